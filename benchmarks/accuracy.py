@@ -48,10 +48,10 @@ def main() -> None:
     )
     objective = Objective(workload, 1, args.seed)
     model, optimiser = objective.initial, Optimiser(workload)
-    steps, step, loss = args.samples // args.batch, 0, 0.0
+    total_steps, step, loss = args.samples // args.batch, 0, 0.0
     start = time.thread_time()
-    while step < steps:
-        num_steps = min(STEPS_PER_CALL, steps - step)
+    while step < total_steps:
+        num_steps = min(STEPS_PER_CALL, total_steps - step)
         model, loss = objective.train(model, 0, step * args.batch, num_steps, optimiser=optimiser)
         model, step = model.copy(), step + num_steps
     cpu_time = time.thread_time() - start

@@ -1,4 +1,4 @@
-"""Resumable benchmarks: each result is appended to a JSON Lines file, and is not computed again."""
+"""Resumable benchmarks: results are appended to a JSON Lines file and reused on restart."""
 
 from __future__ import annotations
 

@@ -2,8 +2,8 @@
 
     python benchmarks/differential.py [--cases 200] [--first 0]
 
-A case that disagrees by more than 2x is repeated with suspected causes removed. It counts as explained if such a
-control agrees. The exit code is 1 if a case fails or remains unexplained.
+A case that disagrees by more than 2x is repeated with suspected causes removed. The discrepancy is explained if the
+engines then agree. The exit code is 1 if a case fails or remains unexplained.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MIN_DURATION, DILATION = 0.01, 100
 
 
 def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case]]:
-    """Yield each suspected cause of a disagreement, with the case from which it is removed."""
+    """Yield each suspected cause of a disagreement, with a variant of the case that eliminates that cause."""
     if measured.virtual < measured.lower_bound or measured.sim < measured.lower_bound:
         return
     yield "queue overflow", replace(case, queue=UNLIMITED_QUEUE)
@@ -36,7 +36,7 @@ def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case
 
 
 def measure(checkpoint: Checkpoint, case: Case, label: str) -> Measurement:
-    """Measure a case, unless it is stored, and print its row."""
+    """Measure a case or load its cached result, and print its row."""
     result = Measurement(**checkpoint.get(repr(case), lambda: asdict(measure_case(case))))
     times = "".join(f"{time:11.4g}" for time in (result.virtual, result.sim, result.lower_bound, result.ideal))
     print(f"{label:66}{times}{result.drops:8}  {', '.join(result.list_disagreements())}", flush=True)

@@ -3,7 +3,7 @@
     python benchmarks/report.py [--algorithms 10] [--seeds 5] [--step 10 1]
 
 The runs are synthetic: 16 workers exchange a model with a parameter server every `--step` seconds. Only report
-generation is timed, including process startup. Writing the runs takes longer than that.
+generation is timed, including process startup. Generating the input runs takes most of the total time.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
 
 HOUR = 3600.0
-WORKERS = 16
+NUM_WORKERS = 16
 MODEL_BYTES = 203_608
 """Model size in bytes."""
 
@@ -34,17 +34,27 @@ MODEL_BYTES = 203_608
 def generate_tables(algorithm: int, seed: int, step: float) -> dict[str, pd.DataFrame]:
     """Generate the tables of a synthetic run. Algorithms with a higher index converge more slowly."""
     rng = np.random.default_rng((algorithm, seed))
-    times, rounds = np.arange(0, HOUR, 2.0), int(HOUR / step)
+    times, num_rounds = np.arange(0, HOUR, 2.0), int(HOUR / step)
     score = 0.95 * (1 - np.exp(-times / (300 + 100 * algorithm + 20 * seed))) + rng.normal(0, 0.01, len(times))
-    version, node = np.tile(np.arange(rounds), WORKERS), np.repeat([f"w{n + 1}" for n in range(WORKERS)], rounds)
+    version, node = (
+        np.tile(np.arange(num_rounds), NUM_WORKERS),
+        np.repeat([f"w{n + 1}" for n in range(NUM_WORKERS)], num_rounds),
+    )
     start = step * version
     arrival = start + step * (0.6 + 0.1 * rng.random(len(start)))
     model = {"version": version, "bytes": MODEL_BYTES}
     up = {"source": node, "target": "server", "tag": "trained", "sent": start + 0.4 * step, "arrived": arrival}
     down = {"source": "server", "target": node, "tag": "model", "sent": start + 0.7 * step, "arrived": start + step}
-    computing = {"node": node, "phase": "compute", "peer": "", "start": start, "end": start + 0.4 * step, "bytes": 0}
-    waiting = {**computing, "phase": "recv", "peer": "server", "start": start + 0.4 * step, "end": start + step}
-    ports = [f"{a}>{b}" for n in range(WORKERS) for a, b in ((f"site{n + 1}", "hub"), ("hub", f"site{n + 1}"))]
+    compute_spans = {
+        "node": node,
+        "phase": "compute",
+        "peer": "",
+        "start": start,
+        "end": start + 0.4 * step,
+        "bytes": 0,
+    }
+    recv_spans = {**compute_spans, "phase": "recv", "peer": "server", "start": start + 0.4 * step, "end": start + step}
+    ports = [f"{a}>{b}" for n in range(NUM_WORKERS) for a, b in ((f"site{n + 1}", "hub"), ("hub", f"site{n + 1}"))]
     seconds = np.repeat(np.arange(HOUR), len(ports))
     link = {"time": seconds, "port": np.tile(ports, int(HOUR)), "bytes": MODEL_BYTES, "packets": 140, "drops": 0}
     return {
@@ -53,7 +63,7 @@ def generate_tables(algorithm: int, seed: int, step: float) -> dict[str, pd.Data
              "loss": 1.0, "accuracy": score.clip(0, 1)}
         ),
         "messages": pd.concat([pd.DataFrame(up | model), pd.DataFrame(down | model)]),
-        "spans": pd.concat([pd.DataFrame(computing), pd.DataFrame(waiting)]),
+        "spans": pd.concat([pd.DataFrame(compute_spans), pd.DataFrame(recv_spans)]),
         "links": pd.DataFrame({**link, "queue": 0.0, "utilisation": rng.random(len(seconds))}),
     }  # fmt: skip
 
@@ -62,7 +72,7 @@ def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
     """Write a finished run under `results` and return its number of rows."""
     channel, label = Channel(10e6, 0.01), f"algorithm{algorithm}"
     run = RunSpec(
-        "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * WORKERS), Tcp(),
+        "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * NUM_WORKERS), Tcp(),
         Workload("fashion-mnist", "mlp", batch=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
     )  # fmt: skip
     run_dir = RunDir.for_run(results, run)
@@ -86,13 +96,13 @@ def main() -> None:
     for step in args.step:
         with tempfile.TemporaryDirectory() as temp_dir:
             pairs = [(algorithm, seed) for algorithm in range(args.algorithms) for seed in range(1, args.seeds + 1)]
-            rows = sum(write_run(Path(temp_dir), algorithm, seed, step) for algorithm, seed in pairs)
+            num_rows = sum(write_run(Path(temp_dir), algorithm, seed, step) for algorithm, seed in pairs)
             start = time.perf_counter()
             command = [sys.executable, "-m", "testbed", "report", f"{temp_dir}/hour"]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
             seconds = time.perf_counter() - start
             size = (Path(temp_dir) / "hour" / "report.html").stat().st_size
-        print(f"a round every {step:g} s: {rows:,} rows, {seconds:.1f} s, {size / 1e6:.1f} MB", flush=True)
+        print(f"a round every {step:g} s: {num_rows:,} rows, {seconds:.1f} s, {size / 1e6:.1f} MB", flush=True)
 
 
 if __name__ == "__main__":

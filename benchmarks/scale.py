@@ -30,7 +30,7 @@ from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
 
 ROUNDS = 100
 HORIZON = 1e6
-"""Virtual time limit in seconds, far beyond the slowest run. The clock skips to it once all nodes finish."""
+"""Virtual time limit in seconds, far beyond the slowest run. Idle time at the end is skipped."""
 
 
 class FedAvg(Algorithm[NoHyper]):
@@ -42,15 +42,15 @@ class FedAvg(Algorithm[NoHyper]):
         model = node.initial_model()
         for version in range(ROUNDS):
             await node.broadcast(node.workers, "model", model, version=version)
-            trained = await node.gather("trained", node.workers, version=version)
-            model = weighted_mean([m.vector for m in trained], [m.meta["samples"] for m in trained])
+            updates = await node.gather("trained", node.workers, version=version)
+            model = weighted_mean([m.vector for m in updates], [m.meta["samples"] for m in updates])
             node.snapshot(model, version + 1)
 
     async def worker(self, node: Node) -> None:
         for version in range(ROUNDS):
             message = await node.recv("model", node.server, version=version)
-            trained = await node.train(message.vector, 1)
-            await node.send(node.server, "trained", trained, version=version, meta={"samples": node.samples})
+            local_model = await node.train(message.vector, 1)
+            await node.send(node.server, "trained", local_model, version=version, meta={"samples": node.samples})
 
 
 class Gossip(Algorithm[NoHyper]):
@@ -83,7 +83,7 @@ class Measurement:
     """Mean virtual time per round, in seconds."""
 
 
-def measure(name: str, workers: int, gradients: bool = True) -> Measurement:
+def measure(name: str, num_workers: int, gradients: bool = True) -> Measurement:
     """Measure one simulation. Must be called in a new process."""
     enable_determinism()
     from testbed.engines.sim.simulate import simulate
@@ -91,11 +91,11 @@ def measure(name: str, workers: int, gradients: bool = True) -> Measurement:
 
     channel = Channel(20e6, 0.010)
     run = RunSpec(
-        "scale", AlgorithmChoice(name, name), 1, star([(channel, channel)] * workers), Tcp(),
+        "scale", AlgorithmChoice(name, name), 1, star([(channel, channel)] * num_workers), Tcp(),
         Workload("fashion-mnist", "softmax", batch=8, lr=0.01), Compute(0.020, jitter=Jitter("lognormal", 0.1)),
         Horizon(HORIZON, evaluate_every=1.0, target=0.8), engine="sim",
     )  # fmt: skip
-    objective = Objective(run.workload, workers, run.seed)
+    objective = Objective(run.workload, num_workers, run.seed)
     if not gradients:
         zeros = np.zeros_like(objective.initial)
         objective.gradient = lambda *_: (zeros, 0.0)  # type: ignore[method-assign]
@@ -103,8 +103,8 @@ def measure(name: str, workers: int, gradients: bool = True) -> Measurement:
     result = simulate(run, lambda: ALGORITHMS[name](NoHyper()), objective, lambda snapshot: None)
     seconds = time.process_time() - start
     assert_complete(result.rows, run.network.workers)
-    last = max(row["arrived"] for row in result.rows["messages"])
-    return Measurement(seconds, result.num_events, _read_peak_rss(), last / ROUNDS)
+    end_time = max(row["arrived"] for row in result.rows["messages"])
+    return Measurement(seconds, result.num_events, _read_peak_rss(), end_time / ROUNDS)
 
 
 def assert_complete(rows: dict[str, list[dict[str, Any]]], workers: tuple[str, ...]) -> None:
@@ -132,12 +132,12 @@ def main() -> None:
     for name in args.algorithm:
         print(f"{name:8} {'seconds':>8} {'events':>9} {'events/s':>9} {'peak MB':>8} {'round':>8}  {'growth':>16}")
         previous = 0.0
-        for workers in args.workers:
+        for num_workers in args.workers:
             with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
-                result = pool.submit(measure, name, workers, not args.no_gradients).result()
+                result = pool.submit(measure, name, num_workers, not args.no_gradients).result()
             growth = f"{result.seconds / previous:16.1f}" if previous else " " * 16
             print(
-                f"{workers:8,} {result.seconds:8.2f} {result.events:9,} {result.events / result.seconds:9,.0f} "
+                f"{num_workers:8,} {result.seconds:8.2f} {result.events:9,} {result.events / result.seconds:9,.0f} "
                 f"{result.peak_rss / 1e6:8.0f} {result.round_time:7.4f}s  {growth}".rstrip(), flush=True,
             )  # fmt: skip
             previous = result.seconds

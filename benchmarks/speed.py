@@ -49,8 +49,8 @@ def main() -> None:
             stamps = json.loads(path.read_text())
             ends = [0.0, *(stamp["host"] for stamp in stamps)]
             phases = dict(zip((stamp["state"] for stamp in stamps), (b - a for a, b in pairwise(ends)), strict=True))
-            paused = {stamp["state"]: stamp["held"] for stamp in stamps}
-            wait_time = paused["done"] - paused["training"]
+            pause_times = {stamp["state"]: stamp["held"] for stamp in stamps}
+            wait_time = pause_times["done"] - pause_times["training"]
             first_step = next(stamp["host"] for stamp in stamps if stamp["state"] == "training")
             name = f"{run.algorithm.label} seed {run.seed}"
             cells = "  ".join(f"{phases[state]:{max(8, len(title))}.2f}" for state, title in PHASES.items())

@@ -5,7 +5,7 @@
 
 SimGrid is compared with the sim engine on 100 FedAvg rounds over a homogeneous star, without gradient computation.
 ns-3 is compared with the virtual engine on 120 s of the quickstart's FedAvg traffic. Times cover the whole process,
-except for the virtual engine, where only the guest's training phase counts, since the rest is gradient computation.
+except for the virtual engine, where only the guest's training phase is timed, as the rest is gradient computation.
 Absolute times depend on the machine, so compare only ratios or results from one invocation.
 """
 
@@ -25,7 +25,7 @@ from ruamel.yaml import YAML
 from testbed.record import load
 
 SOURCE_DIR = Path(__file__).parent
-QUICKSTART, WORKERS = SOURCE_DIR.parents[1] / "experiments" / "quickstart.yaml", 8
+QUICKSTART, NUM_WORKERS = SOURCE_DIR.parents[1] / "experiments" / "quickstart.yaml", 8
 NS3_LIBRARIES = [f"-lns3-{part}" for part in ("internet", "traffic-control", "point-to-point", "network", "core")]
 
 
@@ -57,13 +57,20 @@ def compile_program(source: str, work_dir: Path, *libraries: str) -> str:
     return str(program)
 
 
-def compare_simgrid(program: str, workers: int) -> None:
+def compare_simgrid(program: str, num_workers: int) -> None:
     """Benchmark the sim engine against SimGrid and print the result."""
-    peer = run([program, str(workers)])
-    scale = [str(SOURCE_DIR.parent / "scale.py"), "--algorithm", "fedavg", "--no-gradients", "--workers", str(workers)]
+    peer = run([program, str(num_workers)])
+    scale = [
+        str(SOURCE_DIR.parent / "scale.py"),
+        "--algorithm",
+        "fedavg",
+        "--no-gradients",
+        "--workers",
+        str(num_workers),
+    ]
     result = run([sys.executable, *scale])
     peer_round, our_round = float(peer.output.split()[4]), float(result.output.split()[-1].rstrip("s"))
-    print_row("SimGrid", f"{workers:,} workers", peer.seconds, result.seconds, peer_round, our_round)
+    print_row("SimGrid", f"{num_workers:,} workers", peer.seconds, result.seconds, peer_round, our_round)
 
 
 def compare_ns3(program: str, work_dir: Path) -> None:
@@ -75,11 +82,18 @@ def compare_ns3(program: str, work_dir: Path) -> None:
     yaml.dump(experiment, work_dir / "one.yaml")
     run([sys.executable, "-m", "testbed", "run", str(work_dir / "one.yaml"), "--results", str(work_dir)])
     stamps = {stamp["state"]: stamp for stamp in json.loads(next(work_dir.glob("one/*/*/profile.json")).read_text())}
-    elapsed, paused = (stamps["done"][key] - stamps["training"][key] for key in ("host", "held"))
+    elapsed, pause_time = (stamps["done"][key] - stamps["training"][key] for key in ("host", "held"))
     messages = load(work_dir / "one").messages
     rounds = messages[messages["target"] == "server"].groupby("version")["arrived"].agg(["max", "size"])
-    full = rounds[rounds["size"] == WORKERS]
-    print_row("ns-3", "quickstart", peer.seconds, elapsed - paused, ends[-1] / len(ends), full["max"].max() / len(full))
+    complete_rounds = rounds[rounds["size"] == NUM_WORKERS]
+    print_row(
+        "ns-3",
+        "quickstart",
+        peer.seconds,
+        elapsed - pause_time,
+        ends[-1] / len(ends),
+        complete_rounds["max"].max() / len(complete_rounds),
+    )
 
 
 def print_row(peer: str, scenario: str, peer_cpu: float, our_cpu: float, peer_round: float, our_round: float) -> None:
@@ -97,8 +111,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         work_dir = Path(name)
         star = compile_program("star_simgrid.cc", work_dir, "-lsimgrid")
-        for workers in args.workers:
-            compare_simgrid(star, workers)
+        for num_workers in args.workers:
+            compare_simgrid(star, num_workers)
         compare_ns3(compile_program("fedavg_ns3.cc", work_dir, *NS3_LIBRARIES), work_dir)
 
 

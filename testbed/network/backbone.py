@@ -41,16 +41,16 @@ class Backbone:
 def sort_by_rank(sites: tuple[str, ...]) -> tuple[str, ...]:
     """Return the sites in worker assignment order.
 
-    Sites are sorted by rank if all have host names (`w1`, `w2`, ..., `server`), so that a matrix measured between such
-    machines places each host at the site of the same name. Otherwise the order is unchanged.
+    If all sites are named after hosts (`w1`, `w2`, ..., `server`), they are sorted by rank so that each host is placed
+    at the site with the same name. Otherwise the order is unchanged.
     """
     hosts = [*(f"w{rank}" for rank in range(1, len(sites) + 1)), "server"]
     return tuple(sorted(sites, key=hosts.index)) if set(sites) <= set(hosts) else sites
 
 
-def assign_round_robin(sites: tuple[str, ...], workers: int) -> dict[str, int]:
+def assign_round_robin(sites: tuple[str, ...], num_workers: int) -> dict[str, int]:
     """Distribute workers round-robin and return the number per site."""
-    quotient, remainder = divmod(workers, len(sites))
+    quotient, remainder = divmod(num_workers, len(sites))
     return {site: quotient + (index < remainder) for index, site in enumerate(sites)}
 
 

@@ -62,8 +62,8 @@ def expand_one_off(
     end = at + duration
     effects = [Effect(at, end, a, b, slowdown, **values) for a, b in links]
     if flap is not None:
-        cycles = math.ceil(max(0.0, min(end, horizon) - at) / (2 * flap))
-        starts = [at + 2 * flap * cycle for cycle in range(cycles)]
+        num_cycles = math.ceil(max(0.0, min(end, horizon) - at) / (2 * flap))
+        starts = [at + 2 * flap * cycle for cycle in range(num_cycles)]
         effects += [Effect(start, min(end, start + flap), a, b, loss=1.0) for start in starts for a, b in links]
     return effects
 
@@ -73,7 +73,7 @@ def expand_moving_slowdown(
 ) -> list[Effect]:
     """Expand a slowdown that moves to a different random link every `period` seconds.
 
-    The factor is uniform between `low` and `high`. A link is selected twice in a row only if it is the only one.
+    The factor is uniform between `low` and `high`. Consecutive periods use different links where possible.
     """
     effects: list[Effect] = []
     previous = -1
@@ -107,7 +107,7 @@ def expand_loss_bursts(
 def expand_diurnal(
     links: SitePairs, rng: np.random.Generator, horizon: float, *, day: float, slowdown: float
 ) -> list[Effect]:
-    """Expand a diurnal cycle: a cosine with period `day` that falls from the full rate to `1 / slowdown` of it."""
+    """Expand a diurnal cycle: the rate follows a cosine with period `day`, from `rate` to `rate / slowdown`."""
     effects: list[Effect] = []
     for hour in range(math.ceil(STEPS_PER_DAY * horizon / day)):
         start, end = (day * time / STEPS_PER_DAY for time in (hour, hour + 1))

@@ -1,7 +1,7 @@
 """Link state over time, computed from possibly overlapping effects.
 
 The state of a link is its configuration with all active effects applied: traces first, then the rest by start time.
-When an effect ends, only its change is reverted. No effect can bring up a link that another has taken down.
+When an effect ends, only its change is reverted. An outage takes precedence over all other effects.
 """
 
 from __future__ import annotations

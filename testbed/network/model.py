@@ -32,7 +32,7 @@ class Channel:
     jitter: float = 0.0
     """Standard deviation of the normally distributed delay, in seconds."""
     discipline: str = "fifo"
-    """Stored name of `qdisc`."""
+    """Queueing discipline. The field name is serialised; prefer `qdisc`."""
 
     @property
     def qdisc(self) -> str:
@@ -162,7 +162,7 @@ class Network:
     def get_hosts_per_site(self, role: str) -> tuple[str, ...]:
         """Return the hosts of a role that has one node in every site with workers.
 
-        Without an explicit placement, each site uses the server host if it contains it, and its first worker otherwise.
+        Without an explicit placement, the server's site uses the server host, and other sites use their first worker.
         """
         if any(placement.role == role for placement in self.roles):
             return self.get_hosts(role)

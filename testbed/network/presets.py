@@ -54,9 +54,9 @@ def mesh(workers: int, lan: Channel, link: ChannelPair, name: str = "mesh") -> N
     return replace(_connect(name, sites, combinations(sites, 2), link), routes="fewest-links")
 
 
-def _build_sites(workers: int, lan: Channel) -> tuple[Site, ...]:
+def _build_sites(num_workers: int, lan: Channel) -> tuple[Site, ...]:
     """Build one site per worker, with the server at the first."""
-    return tuple(Site(f"site{i}", (f"w{i}",) if i > 1 else ("server", "w1"), lan) for i in range(1, workers + 1))
+    return tuple(Site(f"site{i}", (f"w{i}",) if i > 1 else ("server", "w1"), lan) for i in range(1, num_workers + 1))
 
 
 def _connect(name: str, sites: tuple[Site, ...], pairs: Iterable[tuple[Site, Site]], link: ChannelPair) -> Network:

@@ -86,10 +86,10 @@ def _make_tree_finder(network: Network) -> PathFinder | None:
         up, down = to_root[source], to_root[target]
         if up[-1] != down[-1]:
             return []
-        shared = 1
-        while shared < min(len(up), len(down)) and up[-shared - 1] == down[-shared - 1]:
-            shared += 1
-        return [*up[: len(up) - shared + 1], *reversed(down[: len(down) - shared])]
+        num_shared = 1
+        while num_shared < min(len(up), len(down)) and up[-num_shared - 1] == down[-num_shared - 1]:
+            num_shared += 1
+        return [*up[: len(up) - num_shared + 1], *reversed(down[: len(down) - num_shared])]
 
     return find
 

@@ -68,6 +68,6 @@ def build_sysctls(tcp: Tcp, bdp: float) -> tuple[Sysctl, ...]:
         # A host kernel may restrict some congestion control algorithms to privileged processes.
         Sysctl("net/ipv4/tcp_congestion_control", tcp.congestion, hosts=True, routers=False, optional=True),
         Sysctl("net/ipv4/tcp_slow_start_after_idle", str(int(tcp.slow_start_after_idle)), hosts=True, routers=False),
-        # Otherwise a connection would start with metrics cached from an earlier one to the same host.
+        # Prevent new connections from inheriting the cached TCP metrics of earlier connections.
         Sysctl("net/ipv4/tcp_no_metrics_save", "1", hosts=True, routers=False),
     )

@@ -41,12 +41,12 @@ def _generate_on_off(traffic: Traffic, rng: np.random.Generator) -> Iterator[tup
     time, chunk_size = 0.0, traffic.rate * SEND_INTERVAL / 8
     while True:
         end = math.inf if traffic.on == math.inf else time + float(rng.exponential(traffic.on))
-        start, sent = time, 0
+        start, num_chunks = time, 0
         while time < end:
             fraction = min(1.0, (end - time) / SEND_INTERVAL)  # the last chunk may be partial
-            yield time, round((sent + fraction) * chunk_size) - round(sent * chunk_size)
-            sent += 1
-            time = start + sent * SEND_INTERVAL
+            yield time, round((num_chunks + fraction) * chunk_size) - round(num_chunks * chunk_size)
+            num_chunks += 1
+            time = start + num_chunks * SEND_INTERVAL
         time = end + float(rng.exponential(traffic.off))
 
 

@@ -60,9 +60,9 @@ class Catalogue:
     model_shapes: Callable[[str], tuple[tuple[int, ...], ...]] = lambda model: ()
     """Return the tensor shapes of a built-in model on its default dataset."""
 
-    def lookup(self, choice: AlgorithmChoice) -> AlgorithmSchema:
+    def lookup(self, algorithm: AlgorithmChoice) -> AlgorithmSchema:
         """Return the metadata of a built-in or custom algorithm."""
-        return self.load(Path(choice.file)) if choice.file else self.algorithms[choice.name]
+        return self.load(Path(algorithm.file)) if algorithm.file else self.algorithms[algorithm.name]
 
 
 @dataclass(frozen=True)

@@ -33,7 +33,7 @@ Factors = Annotated[
 
 class _BaseClaim(Section):
     why: str = ""
-    """Original YAML key of `explanation`."""
+    """Explanation of the outcome. The field name is a legacy YAML key; prefer `explanation`."""
 
     @property
     def explanation(self) -> str:
@@ -80,7 +80,7 @@ class QualityClaim(_BaseClaim):
         dict[str, Annotated[float, BeforeValidator(_parse_score), Field(gt=0)]],
         Field(min_length=1, examples=["{allreduce: 4.62, diloco: 4.64}"]),
     ]
-    """The published score of each algorithm, in the metric of the experiment's target."""
+    """The published score of each algorithm, in the experiment's target metric."""
 
 
 class Study(Section):

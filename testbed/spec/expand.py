@@ -34,11 +34,11 @@ def expand(experiment: Experiment) -> list[RunSpec]:
     return [
         RunSpec(
             experiment=experiment.name,
-            algorithm=choice,
+            algorithm=algorithm,
             seed=seed,
             network=network,
             tcp=tcp,
-            workload=workload if choice.lr is None else replace(workload, lr=choice.lr),
+            workload=workload if algorithm.lr is None else replace(workload, lr=algorithm.lr),
             compute=compute,
             horizon=experiment.horizon.to_horizon(),
             engine=experiment.engine,
@@ -48,14 +48,14 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             sim=experiment.sim.to_flow_model(),
             fidelity=experiment.fidelity.to_fidelity(experiment.engine),
             torch=Torch(**experiment.torch.model_dump()),
-            container=_select_container(experiment, choice),
+            container=_select_container(experiment, algorithm),
         )
         for seed in experiment.seeds
-        for choice in experiment.algorithms
+        for algorithm in experiment.algorithms
     ]
 
 
-def _select_container(experiment: Experiment, choice: AlgorithmChoice) -> Container | None:
+def _select_container(experiment: Experiment, algorithm: AlgorithmChoice) -> Container | None:
     """Return the workers' container, or None if they run as plain processes.
 
     The virtual engine ignores an image given by name rather than by path, unless it runs programs. This lets one file
@@ -66,8 +66,8 @@ def _select_container(experiment: Experiment, choice: AlgorithmChoice) -> Contai
         return None
     container = Container(**experiment.workers.container.model_dump())
     if not container.image:
-        return container if engine.needs_kernel and not choice.programs else None
-    return container if engine.real_time or choice.programs or container.image.startswith("/") else None
+        return container if engine.needs_kernel and not algorithm.programs else None
+    return container if engine.real_time or algorithm.programs or container.image.startswith("/") else None
 
 
 def list_container_warnings(experiment: Experiment) -> list[str]:
@@ -77,7 +77,9 @@ def list_container_warnings(experiment: Experiment) -> list[str]:
     if (engine := ENGINES[experiment.engine]).simulated:
         return ["workers.container is ignored: the sim engine runs all workers in one process"]
     container, warnings = experiment.workers.container, []
-    if labels := [choice.label for choice in experiment.algorithms if _select_container(experiment, choice) is None]:
+    if labels := [
+        algorithm.label for algorithm in experiment.algorithms if _select_container(experiment, algorithm) is None
+    ]:
         hint = (
             "on the virtual engine, give the image as a file (docker save) or use container: installed"
             if container.image

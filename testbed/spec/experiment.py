@@ -86,8 +86,8 @@ class HorizonSection(Section):
     @classmethod
     def _check_sustain(cls, sustain: int, info: ValidationInfo) -> int:
         time, interval = info.data.get("time"), info.data.get("evaluate_every")
-        if time and interval and sustain > (evaluations := int(time / interval * (1 + TIME_RTOL))):
-            problem = f"{sustain} exceeds the number of evaluations ({evaluations})"
+        if time and interval and sustain > (num_evals := int(time / interval * (1 + TIME_RTOL))):
+            problem = f"{sustain} exceeds the number of evaluations ({num_evals})"
             raise ValueError(f"{problem}; reduce it or evaluate_every.")
         return sustain
 
@@ -199,9 +199,9 @@ class Experiment(Section):
         if "network" not in info.data or info.data["network"].network.server is not None:
             return entries
         raise_issues(
-            ((index,), f'"{choice.name}" requires a parameter server; add one to the network, e.g. "server: s1".')
-            for index, choice in enumerate(entries)
-            if "server" in Context.get(info).catalogue.lookup(choice).roles
+            ((index,), f'"{entry.name}" requires a parameter server; add one to the network, e.g. "server: s1".')
+            for index, entry in enumerate(entries)
+            if "server" in Context.get(info).catalogue.lookup(entry).roles
         )
         return entries
 
@@ -231,12 +231,12 @@ class Experiment(Section):
     @field_validator("programs")
     @classmethod
     def _check_programs(cls, programs: Programs, info: ValidationInfo) -> Programs:
-        topology, labels = info.data.get("network"), {choice.label for choice in info.data.get("algorithms", ())}
+        topology, labels = info.data.get("network"), {entry.label for entry in info.data.get("algorithms", ())}
         hosts = topology.network.hosts if topology else ()
-        for choice in programs:
-            if choice.label in labels:
-                raise field_error(f'label "{choice.label}" is already used by an algorithm; rename the program.')
-            for name in (name for program in choice.programs for name in program.on if topology):
+        for entry in programs:
+            if entry.label in labels:
+                raise field_error(f'label "{entry.label}" is already used by an algorithm; rename the program.')
+            for name in (name for program in entry.programs for name in program.on if topology):
                 if name not in hosts:
                     raise field_error(format_unknown(name, "a host of this network", hosts))
         return programs
@@ -245,7 +245,7 @@ class Experiment(Section):
     def _check_roles(self, info: ValidationInfo) -> Self:
         """Reject likely typos in role names. Other unknown roles may be intended for other experiments."""
         catalogue = Context.get(info).catalogue
-        roles = {role for choice in self.algorithms for role in catalogue.lookup(choice).roles}
+        roles = {role for entry in self.algorithms for role in catalogue.lookup(entry).roles}
         unused = [placement.role for placement in self.network.network.roles if placement.role not in roles]
         if unused:  # avoid importing every algorithm in the common case
             for name in catalogue.algorithms:
@@ -257,8 +257,8 @@ class Experiment(Section):
 
     @property
     def controls(self) -> list[str]:
-        """Labels of the no-communication controls, which are excluded from rankings."""
-        return [choice.label for choice in self.algorithms if choice.is_control]
+        """Labels of the no-communication baselines, which are excluded from rankings."""
+        return [entry.label for entry in self.algorithms if entry.is_control]
 
     @property
     def power(self) -> dict[str, Power]:

@@ -27,7 +27,7 @@ class Horizon:
     metric: str = "accuracy"
     """One of `testbed.spec.metric.METRICS`."""
     until_target: bool = False
-    """Whether the run ends soon after the target has been sustained."""
+    """Whether the run stops early once `sustain` consecutive evaluations meet the target."""
     rounds: int | None = None
     """Maximum number of rounds, as counted by the algorithm; None for no limit."""
     samples: int | None = None
@@ -35,7 +35,7 @@ class Horizon:
     score: str = CONSENSUS
     """Scoring mode for decentralised methods; a key of `SCORES`."""
     sustain: int = 1
-    """The number of consecutive evaluations that must meet the target. The first of them gives the time to target."""
+    """Number of consecutive evaluations that must meet the target. Time to target is measured at the first one."""
 
     def iter_eval_times(self) -> Iterator[float]:
         """Yield the evaluation times: positive multiples of `evaluate_every`, up to and including `time`."""

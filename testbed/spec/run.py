@@ -1,8 +1,8 @@
 """Self-contained specification of a run.
 
 An experiment expands into one `RunSpec` per algorithm and seed. Times are in seconds, sizes in bytes and rates in
-bit/s. These are plain dataclasses so that guests can load them without pydantic. Class and field names are part of
-the stored format.
+bit/s. These are plain dataclasses so that guests can load them without pydantic. Field names are part of the stored
+format, and class names are keys in `testbed/record/legacy_fields.json`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ parameter, such as {"dirichlet": 0.1}.
 
 
 CONTROL = "local"
-"""Name of the no-communication control algorithm."""
+"""Name of the no-communication baseline algorithm."""
 ADAPTIVE_OPTIMISERS = ("adam", "adamw")
 """Optimisers with per-parameter step sizes, configured by `betas` instead of `momentum`."""
 
@@ -45,7 +45,7 @@ class Workload:
     data: str
     model: str
     batch: int
-    """Stored name of `batch_size`."""
+    """Mini-batch size. The field name is serialised; prefer `batch_size`."""
     lr: float
     momentum: float = 0.0
     weight_decay: float = 0.0
@@ -71,7 +71,7 @@ class Workload:
     validation: float = 0.0
     """Fraction of the training data held out and evaluated instead of the test set; non-zero only in tuning trials."""
     payload_shapes: tuple[tuple[int, ...], ...] | None = None
-    """The tensor shapes of a named payload model. Empty if the payload is a plain size; None if there is no payload or
+    """Tensor shapes of the payload model. Empty if the payload is specified in bytes; None if there is no payload or
     the run predates this field."""
 
     @property
@@ -135,7 +135,7 @@ class Stragglers:
     """Transient slow phases with exponentially distributed durations, independent across workers."""
 
     slow: float
-    """Stored name of `slowdown`."""
+    """Step time multiplier. The field name is serialised; prefer `slowdown`."""
     on: float
     """Mean duration of a slow phase in seconds."""
     off: float
@@ -155,9 +155,9 @@ class SpeedChange:
     """Seconds since the start of training."""
     rank: int
     slow: float
-    """Stored name of `slowdown`."""
+    """Step time multiplier. The field name is serialised; prefer `slowdown`."""
     lasts: float | None = None
-    """Stored name of `duration`."""
+    """Duration in seconds. The field name is serialised; prefer `duration`."""
 
     @property
     def slowdown(self) -> float:
@@ -224,7 +224,7 @@ class AlgorithmChoice:
     file: str = ""
     """Absolute path of a custom algorithm; empty for a built-in one."""
     lr: float | None = None
-    """Learning rate override; None uses the workload's."""
+    """Learning rate override; defaults to `workload.lr`."""
     programs: tuple[OwnProgram, ...] = ()
     """Programs to run instead of an algorithm, in start order."""
     folder: str = ""
@@ -232,7 +232,7 @@ class AlgorithmChoice:
 
     @property
     def is_control(self) -> bool:
-        """Whether this is the no-communication control, which is excluded from rankings."""
+        """Whether this is the no-communication baseline, which is excluded from rankings."""
         return self.name == CONTROL and not self.file and not self.programs
 
 
@@ -256,7 +256,7 @@ class Fidelity:
     flows: int = 20
     """Maximum number of bulk transfers. Each costs about 20 ms, and a large mesh has a hundred ports."""
     memory: int | None = None
-    """Guest memory in bytes; None derives it from the experiment."""
+    """Guest memory in bytes; if None, the size is estimated from the experiment."""
 
 
 REAL_TIME = Fidelity(round_trip=1e-3, goodput=0.05)
@@ -342,7 +342,7 @@ class RunSpec:
     def evaluates_each_worker(self, time: float) -> bool:
         """Return whether the workers' local models are evaluated at `time`.
 
-        Tuning trials evaluate them only if they determine the score.
+        Tuning trials skip per-worker evaluation unless `horizon.score` requires it.
         """
         horizon = self.horizon
         return horizon.score == WORKERS or (not self.workload.validation and horizon.evaluates_each_worker(time))

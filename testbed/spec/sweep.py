@@ -32,9 +32,9 @@ class Sweep:
     """Name of the result directory, which has one subdirectory per matrix cell."""
     configs: tuple[SweepConfig, ...]
     tuning_dir: str = ""
-    """Name of the tuning directory. Trials have their own engine, so an engine override does not change it."""
+    """Name of the tuning directory. Unaffected by `--engine`, because trials use `tune.engine`."""
     arguments: tuple[str, ...] = field(default=(), compare=False)
-    """The file and engine as arguments of `testbed run`; empty if the experiment was not read from a file."""
+    """`testbed run` arguments that select this file and engine; empty if the experiment was not read from a file."""
     estimate_scaling: bool = field(default=True, compare=False)
     """Whether to estimate the error of `workload.scale`; False for preliminary runs whose times are not reported."""
 

@@ -24,10 +24,10 @@ workload:
   lr: 0.1
   partition: {classes: 5}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
   # optimizer: adamw  # or sgd, nesterov, adam
-  # payload: resnet18 # send messages as large as those of another model
+  # payload: resnet18 # pad messages to the size of a larger model
 
 compute:
-  step: 80 ms         # the time of one mini-batch; or a device from `testbed profiles`
+  step: 80 ms         # time per mini-batch; or a device from `testbed profiles`
   slowdown: [1, 1, 1.5, 2]    # one per worker; or {w4: 2}
   jitter: {lognormal: 0.1}
   # stragglers: {slowdown: 5, on: 10 s, off: 60 s}
@@ -36,7 +36,7 @@ algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_id
   - ssgd
   - fedavg: {local_steps: 10}
   # - {use: fedavg, label: fedavg-50, local_steps: 50}    # a second configuration needs a label
-  - local             # the control: if it reaches the target, the task needs no communication
+  - local             # no-communication baseline; if it reaches the target, the task is too easy
 
 seeds: 1..3
 # tune: {lr: [0.02, 0.05, 0.1, 0.2]}    # choose each algorithm's learning rate on validation data

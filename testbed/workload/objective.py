@@ -130,13 +130,13 @@ class Objective:
         return self.compute_gradient(model, self._batches[rank].take(start, batch_size), raw=True)
 
     def gradient(self, model: Vector, rank: int, start: int, batch_size: int | None = None) -> tuple[Vector, float]:
-        """Compute the mean gradient and loss of one of a worker's mini-batches.
+        """Compute the mean gradient and loss on a worker's mini-batch.
 
         Args:
             model: Flat parameter vector.
             rank: Rank of the worker.
             start: Offset in the worker's sample stream.
-            batch_size: Batch size. Defaults to the workload's.
+            batch_size: Batch size. Defaults to `workload.batch_size`.
 
         Returns:
             The gradient, which is valid until the next call, and the loss.
@@ -154,7 +154,7 @@ class Objective:
             rank: Rank of the worker.
             start: Offset in the worker's sample stream.
             steps: Number of steps.
-            batch_size: Batch size. Defaults to the workload's.
+            batch_size: Batch size. Defaults to `workload.batch_size`.
             optimiser: Optimiser whose state is updated in place. Defaults to a new one.
             lr: Constant or per-step learning rate. Defaults to the workload's initial rate.
 

@@ -4,7 +4,7 @@
     nesterov  v = m v + g;                          w = w - lr (g + m v)
     adam      a = b1 a + (1 - b1) g;  s = b2 s + (1 - b2) g^2
                                                     w = w - lr (a / (1 - b1^t)) / (sqrt(s / (1 - b2^t)) + eps)
-    adamw     w = w - lr decay w first, then as adam
+    adamw     w = w - lr decay w followed by the adam update
 
 Kingma, Ba: "Adam", ICLR 2015 (arXiv:1412.6980); Loshchilov, Hutter: "Decoupled Weight Decay Regularization",
 ICLR 2019 (arXiv:1711.05101). Except for adamw, weight decay is part of the gradient.

@@ -49,7 +49,7 @@ class Scores:
 
 
 class Strata:
-    """The strata of a run's test set."""
+    """Test set strata and their per-worker weights."""
 
     def __init__(self, partition: Partition, info: DatasetInfo, data: Dataset, shards: Sequence[Indices]) -> None:
         if partition == "natural" and data.test_groups is not None:
@@ -61,17 +61,17 @@ class Strata:
         self._num_classes = info.num_classes
         self.test_ids: Indices = np.asarray(test_ids, np.int64)
         ids = np.asarray(train_ids, np.int64)
-        count = int(max(self.test_ids.max(), ids.max())) + 1
-        self._sizes = np.bincount(self.test_ids, minlength=count)
-        counts = np.stack([np.bincount(ids[shard], minlength=count) for shard in shards]) * (self._sizes > 0)
+        num_strata = int(max(self.test_ids.max(), ids.max())) + 1
+        self._sizes = np.bincount(self.test_ids, minlength=num_strata)
+        counts = np.stack([np.bincount(ids[shard], minlength=num_strata) for shard in shards]) * (self._sizes > 0)
         # A worker whose strata are not in the test set is scored on the whole test set.
         counts = np.where(counts.sum(axis=1, keepdims=True) > 0, counts, self._sizes)
         self._weights: FloatArray = counts / counts.sum(axis=1, keepdims=True)
 
     def accumulate(self, losses: FloatArray, correct: FloatArray, start: int) -> ScoreSums:
         """Sum per-sample results by stratum, for the test samples beginning at index `start`."""
-        ids, count = self.test_ids[start : start + len(losses)], len(self._sizes)
-        return ScoreSums(*(np.bincount(ids, values, count).astype(np.float64) for values in (losses, correct)))
+        ids, num_strata = self.test_ids[start : start + len(losses)], len(self._sizes)
+        return ScoreSums(*(np.bincount(ids, values, num_strata).astype(np.float64) for values in (losses, correct)))
 
     def compute_scores(self, sums: ScoreSums) -> Scores:
         """Compute the scores from the sums over the whole test set."""

@@ -36,8 +36,8 @@ class StepTimes:
         compute = self._compute
         if measured is None:
             nominal = compute.step * self._slowdown
-            fixed = compute.base / compute.step if compute.base else 0.0
-            scale = fixed + (1 - fixed) * (size / self._batch_size)
+            fixed_fraction = compute.base / compute.step if compute.base else 0.0
+            scale = fixed_fraction + (1 - fixed_fraction) * (size / self._batch_size)
         else:
             nominal, scale = measured / steps * self._slowdown, 1.0
         times: list[float] = []

@@ -68,13 +68,13 @@ def subsample_test_set(data: Dataset) -> Dataset:
 def subtract_validation(info: DatasetInfo, partition: Partition, fraction: float) -> DatasetInfo:
     """Return the metadata of the remaining training set, with `num_samples` set to 0 if the split is infeasible."""
     num_classes = 1 if info.kind is Modality.TEXT else max(1, info.num_classes)
-    eligible = info.num_samples - (info.num_groups if partition == "natural" else num_classes)
+    num_eligible = info.num_samples - (info.num_groups if partition == "natural" else num_classes)
     count = _get_split_size(info.num_samples, fraction)
-    if count > eligible:
+    if count > num_eligible:
         return replace(info, num_samples=0)
-    removed = math.ceil((info.min_class_size - 1) * count / eligible) if info.min_class_size else 0
-    return replace(info, num_samples=info.num_samples - count, min_class_size=info.min_class_size - removed)
+    num_removed = math.ceil((info.min_class_size - 1) * count / num_eligible) if info.min_class_size else 0
+    return replace(info, num_samples=info.num_samples - count, min_class_size=info.min_class_size - num_removed)
 
 
-def _get_split_size(samples: int, fraction: float) -> int:
-    return max(1, round(samples * fraction))
+def _get_split_size(num_samples: int, fraction: float) -> int:
+    return max(1, round(num_samples * fraction))

@@ -25,7 +25,7 @@ MIN_DURATION = 1e-3
 """Minimum trace duration in seconds. Traces loop, so a shorter one would flood the run with link changes."""
 HEADER = '"time_s,mbit_per_s"'
 _TIMESTAMP_RANGES = {1.0: (1e11, 1e14, "time_ms"), 1e-3: (1e9, 4e9, "time_s")}
-"""Value range that indicates Unix timestamps in the wrong unit, and the correct heading, by column unit in seconds.
+"""Ranges for detecting Unix timestamps in the wrong unit: seconds per column unit -> (min, max, correct heading).
 
 Unix timestamps in this century range from 1e9 to 4e9 seconds.
 """
@@ -50,7 +50,7 @@ def read_trace(path: Path) -> Steps:
 
 
 def _read_rates(table: Table) -> Steps:
-    """Parse a table of increasing times and the bandwidth that takes effect at each."""
+    """Parse a table of (start time, bandwidth) rows in chronological order."""
     (time_col, time_unit), (rate_col, rate_unit) = table.find_column(DURATION, HEADER), table.find_column(RATE, HEADER)
     times: list[Decimal] = []
     rates: list[float] = []
@@ -71,7 +71,7 @@ def _read_rates(table: Table) -> Steps:
 
 
 def _parse_time(table: Table, cell: str, unit: str, previous: Sequence[Decimal]) -> Decimal:
-    """Parse a timestamp in the column's unit and check that it follows the previous ones."""
+    """Parse a timestamp in the column's unit and check that timestamps are strictly increasing."""
     time, cell_unit = table.split_unit(cell, unit)
     if cell_unit != unit:
         raise value_error(f"a time in the column's unit ({unit})", cell)

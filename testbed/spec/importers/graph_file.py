@@ -1,4 +1,4 @@
-"""Importer for GML and GraphML networks, such as those of the Internet Topology Zoo.
+"""Importer for GML and GraphML networks, e.g. from the Internet Topology Zoo.
 
 Delays are derived from node coordinates, and bandwidths from `LinkSpeedRaw` or a label such as "10 Gbps". Parallel
 links are merged and their bandwidths summed. Hyperedges are expanded into pairwise links.
@@ -33,7 +33,7 @@ _MAX_LISTED = 5
 """Maximum number of nodes listed in a message."""
 
 Node: TypeAlias = dict[str, Any]
-"""The attributes of a node, with keys in lower case."""
+"""Node attributes with lower-case keys."""
 Positions: TypeAlias = Mapping[Hashable, tuple[float, float]]
 """Latitude and longitude in degrees, by node."""
 Rates: TypeAlias = dict[tuple[Hashable, Hashable], float | None]
@@ -51,10 +51,10 @@ def load_graph(path: Path) -> Backbone:
     rates = _collect_rates(graph)
     coords = {key: position for key, node in nodes.items() if (position := _get_coordinates(node))}
     for key, node in nodes.items():
-        if key not in coords and _has(node, "hyperedge", "1"):
+        if key not in coords and _has_attr(node, "hyperedge", "1"):
             _expand_hyperedge(key, rates)
-    missing = [key for key in nodes if key not in coords and not _has(nodes[key], "hyperedge", "1")]
-    if transit := [k for k in missing if not _has(nodes[k], "internal", "0") and _is_transit(k, coords, rates)]:
+    missing = [key for key in nodes if key not in coords and not _has_attr(nodes[key], "hyperedge", "1")]
+    if transit := [k for k in missing if not _has_attr(nodes[k], "internal", "0") and _is_transit(k, coords, rates)]:
         problem = f"cannot compute link delays: no coordinates for {_format_nodes(transit, nodes)}"
         raise file_error(path, None, f"{problem}; add a longitude and latitude or remove the node and its links.")
     rates = {(a, b): rate for (a, b), rate in rates.items() if a in coords and b in coords}
@@ -94,7 +94,7 @@ def _read(path: Path) -> nx.Graph[Any]:
         raise file_error(path, None, f"invalid {kind}: {error}.") from None
 
 
-def _has(node: Node, key: str, value: str) -> bool:
+def _has_attr(node: Node, key: str, value: str) -> bool:
     return str(node.get(key, "")) == value
 
 
@@ -109,7 +109,7 @@ def _get_coordinates(node: Node) -> tuple[float, float] | None:
 
 
 def _collect_rates(graph: nx.Graph[Any]) -> Rates:
-    """Return the bandwidth of each link direction. A directed edge with no reverse edge is taken as symmetric."""
+    """Return the bandwidth of each link direction. A directed edge with no reverse edge is assumed symmetric."""
     rates: Rates = {}
     for a, b, data in graph.edges(data=True):
         if a != b:

@@ -62,8 +62,8 @@ def fit_rates(times: Sequence[int]) -> tuple[tuple[float, float], ...]:
     first = bisect_right(times, 0)
     times = [*times[first:], *[end] * first]  # time 0 coincides with the end of the previous loop
     steps, start = [], 0.0
-    for stop, packets in [(end, len(times))] if _is_uniform(times, 0, end) else _split_intervals(times):
-        steps.append((start / 1000, packets * PACKET_BITS * 1000 / (stop - start)))
+    for stop, num_packets in [(end, len(times))] if _is_uniform(times, 0, end) else _split_intervals(times):
+        steps.append((start / 1000, num_packets * PACKET_BITS * 1000 / (stop - start)))
         start = stop
     return (*steps, (end / 1000, 0.0))
 

@@ -3,7 +3,7 @@
     a,b,rtt_ms,gbit_per_s       edge list with one row per pair or per direction; bandwidth is optional
     paris,tokyo,221,0.46
 
-    one_way_ms,paris,tokyo      square matrix from the row's site to the column's; or rtt_ms
+    one_way_ms,paris,tokyo      square matrix (rows are sources, columns are targets); or rtt_ms
     paris,,110
     tokyo,111,
 
@@ -31,10 +31,10 @@ from testbed.spec.parsing.units import DURATION, RATE
 HEADER = '"a,b,rtt_ms,gbit_per_s" for an edge list or "one_way_ms,paris,tokyo" for a square matrix'
 DELAY_HEADINGS = '"rtt_ms" (round trip) or "one_way_ms"'
 _ROUND_TRIP, _ONE_WAY = re.compile(r"\brtt|\bping|\bround.?trip"), re.compile(r"\bowd\b|\bone.?way")
-_FROM = {"a", "from", "source", "src", "origin", "start"}
-_TO = {"b", "to", "target", "destination", "dst", "dest", "end"}
-_IGNORED = {Heading(name, "") for name in ("date", "time", "timestamp", "id", "no", "nr", "index")}
-_UNSUPPORTED = re.compile(r"loss|jitter|queue|dev\b")
+_SOURCE_HEADINGS = {"a", "from", "source", "src", "origin", "start"}
+_TARGET_HEADINGS = {"b", "to", "target", "destination", "dst", "dest", "end"}
+_IGNORED_HEADINGS = {Heading(name, "") for name in ("date", "time", "timestamp", "id", "no", "nr", "index")}
+_UNSUPPORTED_RE = re.compile(r"loss|jitter|queue|dev\b")
 _RATE = re.compile(r"\brate|bandwidth|throughput|goodput|capacity|speed")
 
 Reporter: TypeAlias = Callable[[int, str], None]
@@ -74,7 +74,7 @@ def load_measurements(path: Path) -> Backbone:
 
     header = table.rows[0]
     sites, directions = (_parse_square if _is_square(table) else _parse_pairs)(table, report)
-    if not errors and 2 in map(_count_trips, header.cells):
+    if not errors and 2 in map(_get_delay_divisor, header.cells):
         for (a, b), direction in directions.items():
             if not direction.delay and (b, a) in directions and directions[b, a].delay:
                 report(direction.line, f"RTT from {quote(a)} to {quote(b)} is 0, but the reverse RTT is not.")
@@ -90,14 +90,14 @@ def load_measurements(path: Path) -> Backbone:
 
 
 def _build_links(directions: Directions) -> Iterator[Link]:
-    """Yield the links in file order. A link measured in only one direction is taken as symmetric."""
+    """Yield the links in file order. A link measured in only one direction is assumed to be symmetric."""
     for (a, b), forward in directions.items():
         backward = directions.get((b, a), forward)
         if (b, a) not in directions or forward.line <= backward.line:
             yield Link(a, b, Channel(forward.rate, forward.delay), Channel(backward.rate, backward.delay))
 
 
-def _count_trips(cell: str) -> int:
+def _get_delay_divisor(cell: str) -> int:
     """Return 2 for an RTT heading, 1 for a one-way delay heading and 0 otherwise."""
     name = parse_heading(cell).name
     return 2 if _ROUND_TRIP.search(name) else 1 if _ONE_WAY.search(name) else 0
@@ -107,11 +107,11 @@ def _is_square(table: Table) -> bool:
     """Detect a square matrix: row labels match column labels, or are non-numeric under a delay heading."""
     first, *others = table.rows[0].cells
     labels = {row.cells[0].casefold() for row in table.body}
-    if any(map(_count_trips, others)):
+    if any(map(_get_delay_divisor, others)):
         return False
     if labels & {cell.casefold() for cell in others if cell}:
         return True
-    return bool(_count_trips(first)) and not (labels and all(label[:1].isdigit() for label in labels))
+    return bool(_get_delay_divisor(first)) and not (labels and all(label[:1].isdigit() for label in labels))
 
 
 def _parse_pairs(table: Table, report: Reporter) -> Measurements:
@@ -152,10 +152,10 @@ def _find_columns(table: Table, report: Reporter) -> tuple[int, int, int, int | 
     """Return the source, target, delay and optional bandwidth column indices, or None for an invalid header."""
     header = table.rows[0]
     headings = {i: parse_heading(cell) for i, cell in enumerate(header.cells) if cell}
-    delays = [i for i in headings if _count_trips(header.cells[i])]
+    delays = [i for i in headings if _get_delay_divisor(header.cells[i])]
     rates = [i for i in headings if i not in delays and _is_rate(headings[i])]
-    others = [i for i in headings if i not in delays + rates and headings[i] not in _IGNORED]
-    if unsupported := [header.cells[i] for i in others if _UNSUPPORTED.search(headings[i].name)]:
+    others = [i for i in headings if i not in delays + rates and headings[i] not in _IGNORED_HEADINGS]
+    if unsupported := [header.cells[i] for i in others if _UNSUPPORTED_RE.search(headings[i].name)]:
         report(header.line, f"{quote(unsupported[0])} is not supported in a table; remove the column.")
         return None
     sites = _find_site_columns({i: headings[i].name for i in others}, min(delays + rates, default=0))
@@ -172,10 +172,10 @@ def _find_columns(table: Table, report: Reporter) -> tuple[int, int, int, int | 
 def _find_site_columns(names: Mapping[int, str], first_numeric: int) -> list[int]:
     """Return the source and target column indices. A result of any other length means the header is ambiguous.
 
-    If the names are not recognised, use the only two candidates, or those before the `first_numeric` column.
+    If the names are not recognised, fall back to the only two candidates or the columns before `first_numeric`.
     """
-    sources = [i for i, name in names.items() if name in _FROM]
-    targets = [i for i, name in names.items() if name in _TO]
+    sources = [i for i, name in names.items() if name in _SOURCE_HEADINGS]
+    targets = [i for i, name in names.items() if name in _TARGET_HEADINGS]
     if len(sources) == len(targets) == 1:
         return sources + targets
     if len(names) == 2:
@@ -186,7 +186,7 @@ def _find_site_columns(names: Mapping[int, str], first_numeric: int) -> list[int
 def _parse_square(table: Table, report: Reporter) -> Measurements:
     """Parse a square matrix of delays from each row's site to each column's site."""
     header = table.rows[0]
-    if not _count_trips(header.cells[0]):
+    if not _get_delay_divisor(header.cells[0]):
         report(header.line, format_expected(f"{DELAY_HEADINGS} in the first cell", header.cells[0]))
         return (), {}
     columns = [clean_name(cell) for cell in header.cells[1:]]
@@ -236,7 +236,7 @@ def _check_cells(directions: Directions, sites: list[str], lines: Mapping[str, i
 
 def _parse_delay(table: Table, cell: str, header: str) -> float:
     """Parse a cell as a one-way delay in seconds."""
-    return table.parse_cell(cell, parse_heading(header).unit, DURATION) / _count_trips(header)
+    return table.parse_cell(cell, parse_heading(header).unit, DURATION) / _get_delay_divisor(header)
 
 
 def _is_rate(header: Heading) -> bool:

@@ -76,8 +76,8 @@ def make_legacy_names(labels: Iterable[str]) -> tuple[str, ...]:
 def build_aliases(labels: Sequence[str], sites: Sequence[str]) -> dict[str, str]:
     """Map case-folded and legacy names to their sites.
 
-    Ambiguous aliases are omitted, such as `washington` for both Washington and Washington DC. So are legacy names that
-    resemble another cloud region, such as `ap-south-2` for ap-southeast-2.
+    Ambiguous aliases are omitted, such as `washington` for both Washington and Washington DC. Legacy names that
+    resemble another cloud region are also omitted, such as `ap-south-2` for ap-southeast-2.
     """
     candidates: dict[str, set[str]] = {}
     for site in sites:

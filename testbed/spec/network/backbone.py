@@ -52,7 +52,7 @@ class BackboneSection(Preset):
     """The server's site."""
     rate: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
     slow: Annotated[float, Field(gt=0, examples=["100"])] = 1.0
-    """Original YAML key of `slowdown`."""
+    """Bandwidth divisor. The field name is a legacy YAML key; files should use `slowdown`."""
     name: str = ""
     """Network name; defaults to the name of the backbone."""
 

@@ -89,7 +89,7 @@ class TimedEvent(Event):
     lasts: Annotated[Duration | None, Field(gt=0, examples=["30 s"])] = None
     """Duration of the change; permanent if omitted."""
     slow: Annotated[float, Field(gt=0, examples=["20"])] = 1.0
-    """Divisor of the bandwidth."""
+    """Bandwidth divisor."""
     rate: Annotated[Rate | None, Field(examples=["5 Mbit/s"])] = None
     delay: Annotated[Duration | None, Field(examples=["200 ms"])] = None
     """One-way delay."""
@@ -169,7 +169,7 @@ class DiurnalCycle(Event):
 
     day: Annotated[Interval, Field(examples=["24 h"])]
     slow: Annotated[float, Field(ge=1, examples=["3"])]
-    """Divisor of the bandwidth at the minimum."""
+    """Bandwidth divisor at peak load."""
 
     def get_parameters(self) -> tuple[str, dict[str, float]]:
         return "daily", {"day": self.day, "slow": self.slow}

@@ -41,7 +41,7 @@ class ChannelSection(Section):
     jitter: Annotated[Duration, Field(examples=["1 ms"])] = 0.0
     queue: Annotated[int | float | None, PlainValidator(_parse_queue), Field(examples=["64 kB"])] = None
     discipline: Annotated[Literal["fifo", "red", "fq_codel"], Field(examples=["fifo"])] = "fifo"
-    """Original YAML key of `qdisc`."""
+    """Queueing discipline. The field name is a legacy YAML key; files should use `qdisc`."""
 
     def to_kwargs(self) -> dict[str, float | str]:
         """Return the explicitly set keys as keyword arguments for `Channel`."""

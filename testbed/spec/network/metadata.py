@@ -38,4 +38,4 @@ class NetworkMetadata(Section):
     source: Annotated[str, Field(examples=["measured in May 2025"])] = ""
     """Data source and licence, displayed with the network."""
     places: Coordinates = Field(default_factory=dict)
-    """Latitude and longitude of sites, for maps. This is the original YAML key of `coordinates`."""
+    """Latitude and longitude of sites, for maps. The field name is a legacy YAML key; prefer `coordinates`."""

@@ -21,7 +21,7 @@ from testbed.spec.parsing.diagnostics import field_error, raise_issues, value_er
 
 LINK_EXAMPLE = "{bandwidth: 100 Mbit/s, delay: 20 ms}"
 MAX_WORKERS = 10_000
-"""Limit that stops a typo from exhausting memory; higher than any engine can run."""
+"""Sanity limit on the worker count, which prevents a typo from exhausting memory."""
 MAX_MESH_WORKERS = 200
 """Maximum number of workers in a full mesh (19,900 links)."""
 
@@ -94,7 +94,7 @@ class Star(Preset):
 
 
 class TwoRacks(Preset):
-    """Two LANs connected by one link, each with half of the workers. The server is in the first."""
+    """Two LANs connected by one link, each with half of the workers. The server is in the first LAN."""
 
     preset: Literal["two-racks"]
     workers: Annotated[int, Field(ge=2, le=MAX_WORKERS, examples=["8"])]

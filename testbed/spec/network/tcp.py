@@ -12,7 +12,7 @@ from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import SIZE, parse_quantity
 
 MAX_STREAMS = 64
-"""Maximum number of parallel streams. More bring no benefit, and their buffers would exhaust guest memory."""
+"""Maximum number of parallel streams. Higher values add no throughput and can exhaust guest memory."""
 
 
 def _parse_buffer(value: object) -> int | str:

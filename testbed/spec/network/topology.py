@@ -77,7 +77,7 @@ def parse_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path())
 
     Args:
         value: Section content: a mapping, a network name or a path.
-        folders: Directories to search for named networks. The parameter name is public.
+        folders: Directories to search for named networks.
         base_dir: Base directory for relative paths.
 
     Raises:

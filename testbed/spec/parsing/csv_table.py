@@ -30,11 +30,11 @@ _ERROR = re.compile(
 """Localised spreadsheet errors (#N/A, #DIV/0!, #NAME?) and the column overflow marker ###."""
 _SEPARATORS = "\t;,"
 """Delimiters in order of precedence: commas also occur in numbers, and semicolons in text."""
-_QUOTED = re.compile(r'"[^"]*"')
+_QUOTED_RE = re.compile(r'"[^"]*"')
 _EXCEL_SEP_LINE = re.compile(r'"?sep=(.)"?[,;\t]*', re.IGNORECASE)
-_UNDECODED = re.compile("[\udc80-\udcff\ufffd]")
+_BAD_BYTE = re.compile("[\udc80-\udcff\ufffd]")
 """Undecodable bytes: surrogate escapes from `read_text`, or the Unicode replacement character."""
-_NEEDS_CHECKS = re.compile(f"{_UNDECODED.pattern}|#|Err:")
+_PRECHECK_RE = re.compile(f"{_BAD_BYTE.pattern}|#|Err:")
 """Fast pre-check: text without a match contains no comments or invalid cells."""
 _SNIFF_LINES = 1000
 """Number of lines used to detect the delimiter."""
@@ -132,7 +132,7 @@ def read_table(path: Path) -> Table:
         SpecError: If the file is unreadable or malformed.
     """
     text = read_text(path)
-    needs_checks = _NEEDS_CHECKS.search(text) is not None
+    needs_checks = _PRECHECK_RE.search(text) is not None
     lines = ["" if _is_comment(line) else line for line in text.split("\n")] if needs_checks else text.split("\n")
     first = next((i for i, line in enumerate(lines) if line.strip()), 0)
     if hint := _EXCEL_SEP_LINE.fullmatch(lines[first].strip(" ")):
@@ -156,8 +156,8 @@ def read_table(path: Path) -> Table:
 def _count_title_rows(rows: Sequence[Row]) -> int:
     """Return the number of rows above the header, such as a spreadsheet's title and date.
 
-    The header is the widest row before the first measurement. Among equally wide rows it is the first that names a
-    unit. Rows with a measurement are never skipped, and neither is a header that only lacks some columns.
+    The header is the widest row before the first measurement. Ties are broken in favour of the first row that contains
+    a unit. Data rows and incomplete headers are never skipped.
     """
     leading = list(takewhile(lambda row: not any(map(_is_measurement, row.cells)), rows[:_SNIFF_LINES]))
     ranks = [(sum(map(bool, row.cells)), any(map(_has_unit, row.cells))) for row in leading]
@@ -189,7 +189,7 @@ def _is_comment(line: str) -> bool:
 
 def _detect_delimiter(lines: Sequence[str]) -> str:
     """Return the delimiter that occurs in at least half of the lines, ignoring lines that are a single number."""
-    unquoted = [_QUOTED.sub("", line) for line in lines if not is_number(line)]
+    unquoted = [_QUOTED_RE.sub("", line) for line in lines if not is_number(line)]
     for separator in _SEPARATORS:
         if unquoted and 2 * sum(separator in line for line in unquoted) >= len(unquoted):
             return separator
@@ -223,8 +223,8 @@ def _split_quoted(path: Path, lines: Sequence[str], separator: str) -> Iterator[
 def _check_cell(cell: str) -> str:
     if _ERROR.fullmatch(cell):
         return f"spreadsheet error {quote(cell)}; fix the formula or remove the row."
-    if _UNDECODED.search(cell):
-        return f'unknown encoding in {quote(_UNDECODED.sub("?", cell))}; save the file as UTF-8 (Excel: "CSV UTF-8").'
+    if _BAD_BYTE.search(cell):
+        return f'unknown encoding in {quote(_BAD_BYTE.sub("?", cell))}; save the file as UTF-8 (Excel: "CSV UTF-8").'
     return ""
 
 

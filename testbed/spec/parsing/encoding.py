@@ -16,9 +16,9 @@ from pathlib import Path
 from testbed.spec.parsing.diagnostics import Diagnostic, SpecError
 
 MAX_FILE_BYTES = 100_000_000
-_AS_CSV = 'export it as "CSV UTF-8"'
+_CSV_HINT = 'export it as "CSV UTF-8"'
 _MAGIC_BYTES = {
-    b"\xd0\xcf\x11\xe0": ("a legacy Excel workbook", _AS_CSV),
+    b"\xd0\xcf\x11\xe0": ("a legacy Excel workbook", _CSV_HINT),
     b"%PDF": ("a PDF", "copy the table into a spreadsheet and export it as CSV"),
     b"{\\rtf": ("an RTF document", "save it as plain text"),
     b"\x1f\x8b": ("gzip data", "decompress it with gunzip"),
@@ -34,7 +34,7 @@ _ZIP_FORMATS = {
 }
 """ZIP-based formats, keyed by the prefix of a characteristic archive member."""
 _MARKUP = ("<!doctype", "<html", "<table", "<?xml", "<head", "<body", "<meta")
-_INVISIBLE = dict.fromkeys(map(ord, "\ufeff\u200b\u200c\u200d\u200e\u200f\u2060"))
+_ZERO_WIDTH = dict.fromkeys(map(ord, "\ufeff\u200b\u200c\u200d\u200e\u200f\u2060"))
 _SPACES = dict.fromkeys(map(ord, "\xa0\u2007\u2009\u202f\u3000"), " ")
 
 
@@ -60,10 +60,10 @@ def read_text(path: Path, hint: str = "") -> str:
         raise file_error(path, None, f"expected plain text, got {detected[0]}; {hint or detected[1]}.")
     text = _decode(data)
     if text is None or "\0" in text:
-        raise file_error(path, None, f"expected plain text, got binary data; {hint or _AS_CSV}.")
-    text = text.translate(_INVISIBLE | _SPACES).removesuffix("\x1a")  # DOS end-of-file marker
+        raise file_error(path, None, f"expected plain text, got binary data; {hint or _CSV_HINT}.")
+    text = text.translate(_ZERO_WIDTH | _SPACES).removesuffix("\x1a")  # DOS end-of-file marker
     if text.lstrip()[:20].lower().startswith(_MARKUP):
-        raise file_error(path, None, f"expected plain text, got HTML or XML; {hint or _AS_CSV}.")
+        raise file_error(path, None, f"expected plain text, got HTML or XML; {hint or _CSV_HINT}.")
     return unicodedata.normalize("NFC", io.StringIO(text, newline=None).read())
 
 
@@ -74,7 +74,7 @@ def _detect_format(data: bytes) -> tuple[str, str] | None:
     with suppress(zipfile.BadZipFile), zipfile.ZipFile(io.BytesIO(data)) as archive:
         for prefix, description in _ZIP_FORMATS.items():
             if any(name.startswith(prefix) for name in archive.namelist()):
-                return description, _AS_CSV
+                return description, _CSV_HINT
     return "a ZIP archive", "extract it first"
 
 

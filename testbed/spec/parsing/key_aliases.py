@@ -1,7 +1,7 @@
 """Alternative spellings of YAML keys.
 
 Messages and examples use the aliases. Run specs, result directories and table columns use the canonical keys, so
-respelling a key does not invalidate existing results.
+switching to an alias does not invalidate existing results.
 """
 
 from typing import Any
@@ -30,7 +30,7 @@ def canonicalise(path: str) -> str:
 def merge_keys(base: dict[str, Any], overrides: dict[str, Any]) -> dict[str, Any]:
     """Return `base | overrides`, where an override also replaces the other spelling of its key.
 
-    A base that contains both spellings keeps both, so that validation still rejects it.
+    If `base` contains both spellings, both are kept so that validation reports the duplicate.
     """
     replaced = {PREFERRED.get(key, key) for key in overrides if key not in base}
     return {key: value for key, value in base.items() if PREFERRED.get(key, key) not in replaced} | overrides

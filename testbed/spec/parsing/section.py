@@ -51,13 +51,13 @@ class Section(BaseModel):
         try:
             section = handler(data)
         except ValidationError as error:
-            attempted = {fields.get(key) or fields.get(find_closest(key, fields) or "") for key in value}
+            given_fields = {fields.get(key) or fields.get(find_closest(key, fields) or "") for key in value}
             for details in error.errors(include_url=False):
                 loc = details["loc"]
                 if details["type"] != "missing" or len(loc) != 1:
                     details["loc"] = loc and (spellings.get(loc[0], loc[0]), *loc[1:])
                     errors.append(convert_error(details))
-                elif loc[0] not in attempted:
+                elif loc[0] not in given_fields:
                     key = next(key for key in reversed(fields) if fields[key] == loc[0])  # prefer the alias
                     errors.append(make_details((key,), f"missing required key{cls._format_hint(key)}"))
         if errors:

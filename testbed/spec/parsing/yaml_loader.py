@@ -2,8 +2,8 @@
 
 Parsing uses libyaml, which runs in linear time and limits nesting to 1,000 levels. Scalars are resolved as in YAML 1.2
 rather than libyaml's 1.1: `no` and `on` are strings, and `010` is ten. Keys are always strings. Values are limited to
-dict, list, str, int, float, bool and None; other tags are errors. Tabs count as spaces, except in indentation, where
-their width is undefined.
+dict, list, str, int, float, bool and None; other tags are errors. Tabs are treated as spaces, except in indentation,
+where their width is undefined.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _MAX_VALUES = 500_000
 """Maximum number of values after alias expansion ("billion laughs" protection)."""
 _TABS = re.compile(r"(?<=\S)[ \t]*\t[ \t]*")
 """Runs of whitespace that contain a tab and are not indentation."""
-_UNDECODED = {0xDC00 + byte: 0xF700 + byte for byte in range(0x80, 0x100)}
+_SURROGATE_MAP = {0xDC00 + byte: 0xF700 + byte for byte in range(0x80, 0x100)}
 """Translation of undecodable bytes from lone surrogates to private-use characters, which YAML allows in comments."""
 _UNDECODED_CHARACTER = re.compile("[\uf780-\uf7ff]")
 _ILLEGAL_CHARACTER = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -122,7 +122,7 @@ def read_yaml(path: Path) -> Document:
     except (OSError, ValueError) as error:
         raise file_error(path, None, f"cannot read file: {getattr(error, 'strerror', None) or error}.") from None
     text = read_text(path, hint="use a UTF-8 encoded YAML file")
-    return parse_yaml(text.translate(_UNDECODED), str(path))
+    return parse_yaml(text.translate(_SURROGATE_MAP), str(path))
 
 
 def parse_yaml(text: str, file: str) -> Document:

@@ -48,20 +48,20 @@ def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmChoice, ...
         value = [value]
     if not isinstance(value, list) or not value:
         raise value_error("a list of algorithms such as [ssgd, fedavg]", value)
-    parsed: list[AlgorithmChoice] = []
+    configs: list[AlgorithmChoice] = []
     errors: list[InitErrorDetails] = []
     for index, entry in enumerate(value):
         try:
-            choice = _parse_entry(entry, context)
-            if any(choice.label == other.label for other in parsed):
-                example = f"{{use: {choice.file or choice.name}, label: {choice.name}-2}}"
-                raise field_error(f'duplicate label "{choice.label}"; set a unique one, e.g. {example}.')
-            parsed.append(choice)
+            config = _parse_entry(entry, context)
+            if any(config.label == other.label for other in configs):
+                example = f"{{use: {config.file or config.name}, label: {config.name}-2}}"
+                raise field_error(f'duplicate label "{config.label}"; set a unique one, e.g. {example}.')
+            configs.append(config)
         except ValidationError as error:
             errors += [convert_error(e, (index,)) for e in error.errors(include_url=False)]
     if errors:
         raise ValidationError.from_exception_data("algorithms", errors)
-    return tuple(parsed)
+    return tuple(configs)
 
 
 def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
@@ -86,7 +86,7 @@ def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
     try:
         if not isinstance(name, str):
             raise field_error(format_unknown(str(name), "an algorithm", context.catalogue.algorithms))
-        base, schema = _find(name, context)
+        base, schema = _find_algorithm(name, context)
         if not isinstance(settings, dict):
             raise field_error(f"expected a mapping, got {quote(settings)}; {_SYNTAX_HINT}")
         return _apply_settings(base, dict(settings), schema)
@@ -94,7 +94,7 @@ def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
         raise prefix_errors(error, *loc) from None
 
 
-def _find(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema]:
+def _find_algorithm(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema]:
     """Look up an algorithm by name or path, and return its default configuration and schema."""
     algorithms = context.catalogue.algorithms
     if not is_path(name):

@@ -43,7 +43,7 @@ MIN_STEP_TIME = 1e-6
 MEASURED: Literal["measured"] = "measured"
 """Value of `step` that selects the actual compute time on this machine."""
 Step: TypeAlias = float | StepModel | Profile | Literal["measured"]
-"""Seconds per mini-batch, or a source for that time."""
+"""Seconds per mini-batch, a step time model, a device profile or `measured`."""
 
 
 def _parse_step(value: Any, info: ValidationInfo) -> Step:
@@ -190,7 +190,7 @@ class ComputeSection(Section):
         )
 
     def check_horizon(
-        self, workers: Sequence[str], batch_size: int, end: float, choices: Iterable[AlgorithmChoice]
+        self, workers: Sequence[str], batch_size: int, end: float, algorithms: Iterable[AlgorithmChoice]
     ) -> None:
         """Reject a horizon of `end` seconds that is shorter than a step or far shorter than a round."""
         compute = self.to_compute(workers, batch_size)
@@ -199,10 +199,10 @@ class ComputeSection(Section):
                 problem = f"{end:g} s is too short for the first step of {worker} ({step:g} s)"
                 raise field_error(f"{problem}; increase the time or speed up the worker.", "time")
         step = compute.step * min(compute.slowdown, default=1.0)
-        for choice in choices:
-            steps = choice.hyper.get("local_steps")
+        for entry in algorithms:
+            steps = entry.hyper.get("local_steps")
             if isinstance(steps, int) and steps > MAX_ROUND_RATIO * end / max(step, MIN_STEP_TIME):
-                problem = f"{end:g} s is too short for a round of {choice.label} ({steps:,} steps, {steps * step:g} s)"
+                problem = f"{end:g} s is too short for a round of {entry.label} ({steps:,} steps, {steps * step:g} s)"
                 raise field_error(f"{problem}; increase the time or reduce local_steps.", "time")
 
     def _expand_slowdown(self, workers: Sequence[str]) -> tuple[float, ...]:

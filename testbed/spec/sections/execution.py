@@ -99,7 +99,7 @@ class TuneSection(Section):
     engine: Annotated[Literal["virtual", "sim"], Field(examples=["sim"])] = "sim"
     validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10%"])] = 0.1
     """Fraction of the training data held out for validation, following the 45,000/5,000 CIFAR-10 split of He et al.
-    (2016). Legacy trials, which used the test set, have 0.
+    (2016). The value is 0 for legacy trials, which used the test set.
     """
     finalists: Annotated[int | None, Field(ge=1, examples=["5"])] = None
     """Number of fastest algorithms that advance from tuning to the full experiment; all by default."""
@@ -109,7 +109,7 @@ class ContainerSection(Section):
     """A container for each worker."""
 
     image: Annotated[str, AfterValidator(_resolve_image), Field(examples=["wan-testbed"])] = ""
-    """Without an image, the root file system is assembled from the installed environment."""
+    """Image name or path. If empty, the root file system is assembled from the installed environment."""
     cpus: Annotated[float | None, Field(ge=0.01, le=1024, strict=False, examples=["0.5"])] = None
     memory: Annotated[Annotated[Size, AfterValidator(_check_worker_memory)] | None, Field(examples=["1 GB"])] = None
 

@@ -14,7 +14,7 @@ SIMPLE_PARTITIONS = ("iid", "natural", "contiguous")
 """Partitions without a parameter: random, by sample origin, and consecutive blocks in dataset order."""
 
 
-class _Skew(Section):
+class _NonIIDSection(Section):
     """Non-IID partition with its parameter; exactly one key must be set."""
 
     key_kind: ClassVar[str] = "a partition"
@@ -26,19 +26,21 @@ class _Skew(Section):
     classes: Annotated[int, Field(ge=1, examples=["2"])] = 0
     """Number of classes per worker."""
     quantity: Annotated[float, Field(gt=0, le=10, examples=["1.5"])] = 0.0
-    """Standard deviation of the logarithm of a worker's number of samples."""
+    """Sigma of the lognormal distribution of per-worker sample counts."""
 
 
 def _parse_partition(value: Any) -> Partition:
     if isinstance(value, str) and value in SIMPLE_PARTITIONS:
         return value
     if isinstance(value, str):
-        if value in _Skew.model_fields:
-            raise ValueError(f'{quote(value)} requires a parameter, e.g. "{{{value}: {_Skew._get_example(value)}}}".')
-        raise ValueError(format_unknown(value, "a partition", [*SIMPLE_PARTITIONS, *_Skew.model_fields]))
+        if value in _NonIIDSection.model_fields:
+            raise ValueError(
+                f'{quote(value)} requires a parameter, e.g. "{{{value}: {_NonIIDSection._get_example(value)}}}".'
+            )
+        raise ValueError(format_unknown(value, "a partition", [*SIMPLE_PARTITIONS, *_NonIIDSection.model_fields]))
     if not isinstance(value, dict) or len(value) != 1:
         raise value_error('a single partition such as "iid" or {dirichlet: 0.1}', value)
-    return _Skew.model_validate(value).model_dump(exclude_unset=True)
+    return _NonIIDSection.model_validate(value).model_dump(exclude_unset=True)
 
 
 PartitionKey: TypeAlias = Annotated[Partition, PlainValidator(_parse_partition), Field(examples=["iid"])]

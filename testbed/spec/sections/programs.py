@@ -27,7 +27,7 @@ def _parse_hosts(value: Any) -> tuple[str, ...]:
 
 
 class ProgramSection(Section):
-    """YAML schema of `OwnProgram`."""
+    """YAML schema of an external program."""
 
     run: Annotated[str, Field(examples=["python train.py"])]
     on: Annotated[tuple[str, ...], PlainValidator(_parse_hosts), Field(examples=["[w1, w3]"])] = ()

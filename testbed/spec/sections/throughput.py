@@ -1,4 +1,4 @@
-"""The keys `compression` and `aggregation` of the `compute` section and of device profiles."""
+"""The `compression` and `aggregation` keys, used in the `compute` section and in device profiles."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ class DatasetInfo:
     shape: tuple[int, ...]
     """Shape of one input."""
     classes: int
-    """Original public name of `num_classes`."""
+    """Number of classes. The name is kept for backward compatibility; prefer `num_classes`."""
     num_samples: int
     """Number of training samples."""
     load: Callable[[], Dataset]

@@ -26,6 +26,11 @@ from testbed.workload.datasets.validation import Metadata, check_arrays
 
 # Keys fixed by the cache format.
 _METADATA, _SOURCE_HASH, _CONTENT_HASH = "facts", "text", "content"
+_CACHE_KEYS = {
+    "num_classes": "classes", "num_samples": "samples", "min_class_size": "rarest", "num_groups": "groups",
+    "std": "deviation", "mean": "mean", "kind": "kind", "shape": "shape",
+}  # fmt: skip
+"""On-disk key for each `Metadata` field."""
 
 
 def get_custom_info(name: str) -> DatasetInfo:
@@ -40,11 +45,21 @@ def get_custom_info(name: str) -> DatasetInfo:
     if (record := _load_record(name)) is None:
         with cache.lock_dataset(key):
             record = _load_record(name) or _build(name)  # another process may have built it in the meantime
-    meta: Metadata = deserialise(Metadata, record[_METADATA])
+    meta: Metadata = deserialise(Metadata, {field: record[_METADATA][stored] for field, stored in _CACHE_KEYS.items()})
     hint = f"get it with: testbed data get {name}"
     load, check = partial(_read, key, hint, meta), partial(cache.check_cache, key, hint)
     kind = Modality(meta.kind)
-    return DatasetInfo(kind, meta.shape, meta.classes, meta.samples, load, check, meta.rarest, meta.groups, "custom")
+    return DatasetInfo(
+        kind,
+        meta.shape,
+        meta.num_classes,
+        meta.num_samples,
+        load,
+        check,
+        meta.min_class_size,
+        meta.num_groups,
+        "custom",
+    )
 
 
 def refresh_custom(name: str) -> None:
@@ -73,7 +88,7 @@ def get_custom_digest(name: str) -> str:
 
 def _read(key: str, hint: str, metadata: Metadata) -> Dataset:
     scale = 255 if metadata.kind == Modality.IMAGE else 1
-    return Dataset(**cache.load_arrays(key, hint), scale=scale, mean=metadata.mean, std=metadata.deviation)
+    return Dataset(**cache.load_arrays(key, hint), scale=scale, mean=metadata.mean, std=metadata.std)
 
 
 def _make_cache_key(name: str) -> str:
@@ -110,6 +125,7 @@ def _build(name: str) -> dict[str, Any]:
     except ValueError as error:
         raise UserCodeError(f"{name}: {error}") from None
     hashes = {_SOURCE_HASH: source_hash, _CONTENT_HASH: cache.hash_arrays(arrays)}
-    record = {_METADATA: serialise(metadata), **hashes, "dependencies": dependencies}
+    fields = {_CACHE_KEYS[field]: value for field, value in serialise(metadata).items()}
+    record = {_METADATA: fields, **hashes, "dependencies": dependencies}
     cache.save_arrays(_make_cache_key(name), arrays, record)
     return record

@@ -32,14 +32,14 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
     root = sources[0].parent if sources else Path.cwd()
     # Reimport user modules, which may have changed or may read data at import time.
     import_file.cache_clear()
-    imported = {module: sys.modules.pop(module) for module in _find_modules(root)}
+    saved_modules = {module: sys.modules.pop(module) for module in _find_modules(root)}
     paths = _active_trackers[key] = set()
     try:
         yield stamps
         sources += _find_modules(root).values()
     finally:
         del _active_trackers[key]
-        sys.modules.update(imported)
+        sys.modules.update(saved_modules)
     for source in filter(Path.is_file, sources):
         literals = list_literals(source.name, source.read_bytes())
         candidates = [os.path.join(base, text) for text in literals for base in ("", root)]

@@ -50,13 +50,13 @@ def make_least_squares() -> Dataset:
     )  # fmt: skip
 
 
-def _sample_uncorrelated(rng: np.random.Generator, groups: int, samples: int) -> tuple[FloatArray, FloatArray]:
+def _sample_uncorrelated(rng: np.random.Generator, num_groups: int, group_size: int) -> tuple[FloatArray, FloatArray]:
     """Sample uncorrelated features of shape (groups, samples, NUM_FEATURES) and unit-variance noise.
 
     Feature variances decay from 1 to 1 / CONDITION_NUMBER. Gram-Schmidt is implemented explicitly because the rounding
     of linear algebra libraries depends on their thread count.
     """
-    columns = rng.standard_normal((NUM_FEATURES + 2, groups, samples))
+    columns = rng.standard_normal((NUM_FEATURES + 2, num_groups, group_size))
     columns[0] = 1  # orthogonality to a constant column implies zero mean
     for index, column in enumerate(columns):
         basis = columns[:index]

@@ -81,7 +81,7 @@ def load_dataset(name: str) -> Dataset:
     """Load a dataset.
 
     Raises:
-        DatasetError: If it is not installed.
+        DatasetError: If the dataset is not installed.
     """
     return get_dataset_info(name).load()
 

@@ -58,8 +58,8 @@ def encode_windows(text: str) -> Array:
     """Encode a text as rows of 81 character IDs, dropping the remainder."""
     ids = np.zeros(128, np.uint8)
     ids[[ord(character) for character in ALPHABET]] = np.arange(len(ALPHABET))
-    rows = len(text) // (SEQ_LEN + 1)
-    return ids[np.frombuffer(text.encode("ascii"), np.uint8)[: rows * (SEQ_LEN + 1)]].reshape(rows, SEQ_LEN + 1)
+    num_rows = len(text) // (SEQ_LEN + 1)
+    return ids[np.frombuffer(text.encode("ascii"), np.uint8)[: num_rows * (SEQ_LEN + 1)]].reshape(num_rows, SEQ_LEN + 1)
 
 
 def read_plays(root: Path) -> dict[str, Array]:
@@ -77,7 +77,7 @@ def read_plays(root: Path) -> dict[str, Array]:
     if not speakers:
         raise ValueError("no plays found")
     train = [rows[: -max(1, len(rows) // 5)] for rows in speakers]
-    test = [rows[len(training) :] for rows, training in zip(speakers, train, strict=True)]
+    test = [rows[len(train_rows) :] for rows, train_rows in zip(speakers, train, strict=True)]
     return _build_split("train", train) | _build_split("test", test)
 
 

@@ -20,16 +20,16 @@ MAX_MAGNITUDE = 1e30
 
 @dataclass(frozen=True)
 class Metadata:
-    """Metadata inferred from a dataset's arrays. Field names are keys in the cache."""
+    """Metadata inferred from a dataset's arrays."""
 
     kind: Modality
     shape: tuple[int, ...]
-    classes: int
-    samples: int
-    rarest: int = 0
-    groups: int = 0
+    num_classes: int
+    num_samples: int
+    min_class_size: int = 0
+    num_groups: int = 0
     mean: tuple[float, ...] = (0.0,)
-    deviation: tuple[float, ...] = (1.0,)
+    std: tuple[float, ...] = (1.0,)
 
 
 def check_arrays(result: object) -> tuple[dict[str, Array], Metadata]:
@@ -45,7 +45,7 @@ def check_arrays(result: object) -> tuple[dict[str, Array], Metadata]:
     if inputs.shape[1:] != test_inputs.shape[1:] or inputs.dtype != test_inputs.dtype:
         raise ValueError(f"train_inputs is {_describe(inputs)} but test_inputs is {_describe(test_inputs)}")
     num_groups = _encode_groups(arrays) if "train_groups" in arrays else 0
-    counts = {"samples": len(inputs), "groups": num_groups}
+    counts = {"num_samples": len(inputs), "num_groups": num_groups}
     if inputs.dtype.kind == "f":
         return _prepare_table(arrays, counts)
     if inputs.dtype.kind in "iu" and inputs.ndim == 2 and arrays["train_labels"].ndim == 2:
@@ -140,7 +140,7 @@ def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[di
             arrays[key] = arrays[key].astype(np.float32)
         return arrays, Metadata(Modality.TABLE, inputs.shape[1:], 0, **counts)
     num_classes, min_count = _prepare_labels(arrays)
-    return arrays, Metadata(Modality.TABLE, inputs.shape[1:], num_classes, rarest=min_count, **counts)
+    return arrays, Metadata(Modality.TABLE, inputs.shape[1:], num_classes, min_class_size=min_count, **counts)
 
 
 def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
@@ -150,7 +150,7 @@ def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[d
     num_classes, min_count = _prepare_labels(arrays)
     shape = images.shape[1:] if images.ndim == 4 else (1, *images.shape[1:])
     mean, std = _compute_pixel_stats(images.reshape(-1, shape[0], shape[1] * shape[2]))
-    return arrays, Metadata(Modality.IMAGE, shape, num_classes, rarest=min_count, mean=mean, deviation=std, **counts)
+    return arrays, Metadata(Modality.IMAGE, shape, num_classes, min_class_size=min_count, mean=mean, std=std, **counts)
 
 
 def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:

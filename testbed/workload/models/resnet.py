@@ -53,12 +53,12 @@ class Block(nn.Module):
 
 
 def _resnet(
-    stem: list[nn.Module], widths: list[int], blocks: int, norm: Norm, project: bool, num_classes: int
+    stem: list[nn.Module], widths: list[int], num_blocks: int, norm: Norm, project: bool, num_classes: int
 ) -> nn.Module:
     """Assemble a stem with `widths[0]` output channels, one stage per width, average pooling and a classifier."""
     layers, in_planes = stem, widths[0]
     for planes in widths:
-        for _ in range(blocks):
+        for _ in range(num_blocks):
             layers.append(Block(in_planes, planes, 1 if in_planes == planes else 2, norm, project))
             in_planes = planes
     net = nn.Sequential(*layers, nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(in_planes, num_classes))

@@ -23,10 +23,10 @@ def make_node_rng(seed: int, index: int) -> np.random.Generator:
     return make_rng(seed, RngStream.NODE, index)
 
 
-def split_iid(labels: npt.NDArray[np.uint8], workers: int, seed: int) -> list[Indices]:
+def split_iid(labels: npt.NDArray[np.uint8], num_parts: int, seed: int) -> list[Indices]:
     """Split samples randomly into parts whose sizes differ by at most one."""
     return [
-        np.sort(shard) for shard in np.array_split(make_rng(seed, RngStream.SPLIT).permutation(len(labels)), workers)
+        np.sort(shard) for shard in np.array_split(make_rng(seed, RngStream.SPLIT).permutation(len(labels)), num_parts)
     ]
 
 

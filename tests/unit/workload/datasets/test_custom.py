@@ -107,7 +107,7 @@ def make_splits(inputs: Any, labels: Any) -> dict[str, Any]:
 def test_accepts_pandas_string_groups(dtype: Any) -> None:
     groups = pd.Series(["bob", "ann", "ann", "bob", "eve", "ann", "ann", "ann"], dtype=dtype)
     arrays, metadata = check_arrays(make_images(train_groups=groups))
-    assert metadata.groups == 3 and arrays["train_groups"].tolist() == [1, 0, 0, 1, 2, 0, 0, 0]
+    assert metadata.num_groups == 3 and arrays["train_groups"].tolist() == [1, 0, 0, 1, 2, 0, 0, 0]
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ def test_infers_metadata(
     inputs: np.ndarray, labels: np.ndarray, kind: Modality, shape: tuple[int, ...], classes: int
 ) -> None:
     arrays, metadata = check_arrays(make_splits(inputs, labels))
-    assert (metadata.kind, metadata.shape, metadata.classes, metadata.samples) == (kind, shape, classes, 8)
+    assert (metadata.kind, metadata.shape, metadata.num_classes, metadata.num_samples) == (kind, shape, classes, 8)
     assert arrays["train_inputs"].dtype == (np.float32 if kind is Modality.TABLE else np.uint8)
 
 
@@ -208,4 +208,4 @@ def test_per_channel_statistics() -> None:
     images[:, 1] //= 2
     _, metadata = check_arrays(make_splits(images, np.zeros(1500, int)))
     np.testing.assert_allclose(metadata.mean, (images / 255).mean(axis=(0, 2, 3)))
-    np.testing.assert_allclose(metadata.deviation, (images / 255).std(axis=(0, 2, 3)))
+    np.testing.assert_allclose(metadata.std, (images / 255).std(axis=(0, 2, 3)))
