@@ -72,7 +72,7 @@ class Case:
         return [[list(pairwise(paths[site[a]][site[b]])) for a, b in phase] for phase in phases]
 
     def count_bytes(self) -> int:
-        """Return the bytes of all messages, counted once per link, or once if they stay within a site."""
+        """Return the total traffic in bytes. A message is counted once per link, or once if it stays within a site."""
         return self.size * sum(max(1, len(path)) for phase in self.route_messages() for path in phase)
 
     def compute_lower_bound(self) -> float:
@@ -94,15 +94,15 @@ class Case:
         """
         total = 0.0
         for paths in self.route_messages():
-            hops = max(map(len, paths))
-            round_trip = hops * self.round_trip
-            window = min(self.size, self.rate / 8 * round_trip)
-            doublings = math.ceil(math.log2(max(1.0, window / INITIAL_WINDOW)))
-            handshakes = 0 if self.pattern == "server" else 1  # server connections are pre-established
+            num_hops = max(map(len, paths))
+            rtt = num_hops * self.round_trip
+            window = min(self.size, self.rate / 8 * rtt)
+            num_doublings = math.ceil(math.log2(max(1.0, window / INITIAL_WINDOW)))
+            num_handshakes = 0 if self.pattern == "server" else 1  # server connections are pre-established
             max_flows = max(Counter(link for path in paths for link in path).values())
-            forwarded = (hops - 1) * min(self.size, INITIAL_WINDOW)
-            total += (handshakes + doublings + 0.5) * round_trip + self._compute_tx_time(
-                max_flows * self.size + forwarded
+            forwarded_bytes = (num_hops - 1) * min(self.size, INITIAL_WINDOW)
+            total += (num_handshakes + num_doublings + 0.5) * rtt + self._compute_tx_time(
+                max_flows * self.size + forwarded_bytes
             )
         return total
 
@@ -122,8 +122,8 @@ def generate_case(seed: int) -> Case:
         return float(f"{low * (high / low) ** rng.random():.3g}")
 
     topology, pattern = ("star", "ring", "mesh")[seed % 3], ("server", "neighbour", "all-to-all")[seed // 3 % 3]
-    rate, round_trip = draw(1e6, 1e10), 0.0 if rng.random() < 0.1 else draw(0.001, 0.3)
+    rate, rtt = draw(1e6, 1e10), 0.0 if rng.random() < 0.1 else draw(0.001, 0.3)
     while True:
-        case = Case(seed, topology, pattern, round(draw(2, 32)), rate, round_trip, round(draw(1e4, 5e8)))
+        case = Case(seed, topology, pattern, round(draw(2, 32)), rate, rtt, round(draw(1e4, 5e8)))
         if case.count_bytes() <= MAX_TRAFFIC:
             return case

@@ -12,8 +12,9 @@ from testbed.network.routes import compute_rtt, get_bottleneck_rate
 from testbed.spec.run import AlgorithmChoice, RunSpec
 
 PROBE_DIR = Path(__file__).parent / "probes"
-PROBE_FILES = {"both_ways": "bidirectional.py", "into_one": "incast.py", "one_by_one": "sequential.py"}
-"""Source file of each probe, by the name stored in results."""
+BIDIRECTIONAL, INCAST, SEQUENTIAL = "both_ways", "into_one", "one_by_one"
+"""Probe IDs. The values are part of the results format and must not change."""
+PROBE_FILES = {BIDIRECTIONAL: "bidirectional.py", INCAST: "incast.py", SEQUENTIAL: "sequential.py"}
 MAX_BYTES = 20_000_000
 """Maximum bytes per probe. Larger probes slow down emulation without adding information."""
 MAX_MESSAGES = 10
@@ -28,26 +29,28 @@ def select_first_seed(runs: Sequence[RunSpec]) -> list[RunSpec]:
 
 
 def build_probes(run: RunSpec, model_bytes: int) -> list[RunSpec]:
-    """Build probes for a run's network, with messages of `model_bytes`. A single-host network has none."""
+    """Build the probe runs for a network, using `model_bytes` as the message size. Empty for a single host."""
     runs: list[RunSpec] = []
     pair = find_slowest_pair(run.network)
     if pair is not None:
-        count = _count_messages(model_bytes, 2)
+        num_messages = _count_messages(model_bytes, 2)
         rate = min(get_bottleneck_rate(run.network, *hosts) or 1e9 for hosts in (pair, pair[::-1]))
-        timeout = _compute_timeout(run.network, pair, count * model_bytes, rate)
+        timeout = _compute_timeout(run.network, pair, num_messages * model_bytes, rate)
         network = _place_roles(run.network, left=pair[0], right=pair[1])
         for label, pull in (("both-ways-push", False), ("both-ways-pull", True)):
-            choice = select_probe("both_ways", label, messages=count, pull=pull)
-            runs.append(_build_run(run, choice, network, timeout))
+            probe = select_probe(BIDIRECTIONAL, label, messages=num_messages, pull=pull)
+            runs.append(_build_run(run, probe, network, timeout))
     sink = run.network.server or run.network.workers[0]
     senders = [worker for worker in run.network.workers if worker != sink]
     if senders:
-        count = _count_messages(model_bytes, len(senders))
+        num_messages = _count_messages(model_bytes, len(senders))
         rates = [get_bottleneck_rate(run.network, worker, sink) or 1e9 for worker in senders]
         farthest = max(((worker, sink) for worker in senders), key=lambda hosts: compute_rtt(run.network, *hosts))
-        timeout = _compute_timeout(run.network, farthest, count * model_bytes * len(senders), min(rates))
-        choice = select_probe("into_one", "into-one", messages=count, idle=sink if sink in run.network.workers else "")
-        runs.append(_build_run(run, choice, _place_roles(run.network, sink=sink), timeout))
+        timeout = _compute_timeout(run.network, farthest, num_messages * model_bytes * len(senders), min(rates))
+        probe = select_probe(
+            INCAST, "into-one", messages=num_messages, idle=sink if sink in run.network.workers else ""
+        )
+        runs.append(_build_run(run, probe, _place_roles(run.network, sink=sink), timeout))
     return runs
 
 
@@ -73,10 +76,10 @@ def _place_roles(network: Network, **roles: str) -> Network:
 
 
 def select_probe(name: str, label: str, **hparams: object) -> AlgorithmChoice:
-    """Return the algorithm entry of the probe `name`, a key of `PROBE_FILES`."""
+    """Return the algorithm config for a probe. `name` must be a key of `PROBE_FILES`."""
     return AlgorithmChoice(name, label, hparams, str(PROBE_DIR / PROBE_FILES[name]))
 
 
-def _build_run(run: RunSpec, choice: AlgorithmChoice, network: Network, timeout: float) -> RunSpec:
+def _build_run(run: RunSpec, probe: AlgorithmChoice, network: Network, timeout: float) -> RunSpec:
     horizon = replace(run.horizon, time=timeout, evaluate_every=timeout)
-    return replace(run, experiment=run.engine, algorithm=choice, network=network, horizon=horizon, failures=())
+    return replace(run, experiment=run.engine, algorithm=probe, network=network, horizon=horizon, failures=())

@@ -101,15 +101,15 @@ def build_network(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({
 
 
 def raise_network_limits() -> None:
-    """Raise the global limits that Linux sizes for a single host: TCP memory and the CPU's packet backlog.
+    """Raise the global TCP memory and CPU backlog limits, whose defaults are sized for a single host.
 
-    Only for a dedicated machine such as a guest. The first two thresholds of `tcp_mem` are equal, because between them
-    the kernel stops growing buffers without counting it as memory pressure.
+    Call this only on a dedicated machine, such as a guest. The `min` and `pressure` thresholds of `tcp_mem` are set to
+    the same value, because in between the kernel stops growing buffers without reporting memory pressure.
     """
-    pages = os.sysconf("SC_PHYS_PAGES")
-    pressure = int(pages * TCP_MEMORY_FRACTION)
+    num_pages = os.sysconf("SC_PHYS_PAGES")
+    pressure = int(num_pages * TCP_MEMORY_FRACTION)
     with open("/proc/sys/net/ipv4/tcp_mem", "w") as file:
-        file.write(f"{pressure} {pressure} {(pressure + pages) // 2}")
+        file.write(f"{pressure} {pressure} {(pressure + num_pages) // 2}")
     with open("/proc/sys/net/core/netdev_max_backlog", "w") as file:
         file.write(str(_MAX_BACKLOG))
 

@@ -1,7 +1,7 @@
 """Mininet links and interfaces, created over netlink.
 
-They keep the API of their Mininet base classes. Changes are queued on the node's netlink socket and
-take effect at its next flush, at the latest when a command runs on the node.
+These classes are API-compatible with their Mininet base classes. Changes are queued on the node's netlink socket, which
+is flushed before any command runs on the node.
 """
 
 from __future__ import annotations

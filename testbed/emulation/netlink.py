@@ -30,7 +30,7 @@ _NLA_F_NESTED = 0x8000
 _SOL_NETLINK, _NETLINK_CAP_ACK, _NETLINK_EXT_ACK = 270, 10, 11
 _MAX_BATCH_SIZE = 32_768
 """Maximum batch size in bytes, well below the socket's send buffer."""
-_RECEIVE_BUFFER = 1 << 16
+_RECV_BUFFER_SIZE = 1 << 16
 """Receive buffer size in bytes: twice the largest datagram of a dump."""
 _TIMEOUT = 10.0
 """Socket timeout in seconds. The kernel replies immediately, so a timeout indicates an error."""
@@ -155,7 +155,7 @@ class Netlink:
         return _NLMSGHDR.pack(_NLMSGHDR.size + len(body), msg_type, flags, self._sequence, 0) + body + padding
 
     def _receive(self) -> Iterator[tuple[int, int, int, bytes]]:
-        data = self._socket.recv(_RECEIVE_BUFFER)
+        data = self._socket.recv(_RECV_BUFFER_SIZE)
         while len(data) >= _NLMSGHDR.size:
             length, msg_type, flags, sequence, _ = _NLMSGHDR.unpack_from(data)
             yield msg_type, sequence, flags, data[_NLMSGHDR.size : length]

@@ -18,7 +18,7 @@ from testbed.emulation import namespaces, netlink
 from testbed.emulation.mininet_compat import Node
 from testbed.emulation.netlink import Netlink
 
-_LOOPBACK = 1
+_LOOPBACK_IFINDEX = 1
 _IFF_UP = 1
 _PROMPT = chr(127)
 
@@ -36,7 +36,7 @@ class NlNode(Node):  # type: ignore[misc]
         existing = self.params.get("namespace")
         self.namespace = namespaces.create_netns() if existing is None else existing
         self.netlink = Netlink(self.namespace)
-        body = netlink.pack_ifinfomsg(_LOOPBACK, _IFF_UP, _IFF_UP)
+        body = netlink.pack_ifinfomsg(_LOOPBACK_IFINDEX, _IFF_UP, _IFF_UP)
         self.netlink.post(netlink.RTM_NEWLINK, 0, body, f"{self.name}: lo up")
 
     def mountPrivateDirs(self) -> None:
@@ -155,5 +155,5 @@ class NlRouter(NlNode):
     """A site's router, reachable at its loopback address."""
 
     def IP(self, intf: Any = None) -> str:
-        """Return the router's loopback address, or that of an interface."""
+        """Return the address of `intf`, or the router's loopback address by default."""
         return str(super().IP(intf)) if intf else str(self.params["address"])

@@ -18,7 +18,7 @@ _SO_TIMESTAMPNS = 35
 _HEADER = struct.Struct("!BBHHHQ")
 """Echo message: type, code, checksum, identifier, sequence number, and the probe ID as payload."""
 _GRACE_PERIOD = 0.5
-"""Time beyond the expected RTT after which a ping counts as lost, in seconds."""
+"""Time beyond the expected RTT after which a ping is considered lost, in seconds."""
 ECHO_SIZE = 14 + 20 + _HEADER.size
 """Size of an echo frame in bytes."""
 

@@ -39,7 +39,7 @@ _TAIL_BYTES = 20 * MSS
 _PACING_MARGIN = 0.1
 """Maximum fraction by which the pacing rate exceeds the link rate, to saturate it with a short queue."""
 _MAX_IN_FLIGHT = 300_000_000
-"""Largest measurable bandwidth-delay product in bytes. Sockets need twice this, which fits the smallest guest."""
+"""Largest measurable bandwidth-delay product in bytes. Socket buffers of twice this size fit in any guest."""
 _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_MAX_PACING_RATE, _TCP_WINDOW_CLAMP = 32, 33, 47, 10
 
 
@@ -80,7 +80,7 @@ def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_sampl
 
     Each result is the median of `min_samples` pings, or the mean of `samples` pings on paths with jitter.
     """
-    probes = [Probe(expectation, index) for index, expectation in enumerate(_interleave_paths(plan))]
+    probes = [Probe(path, index) for index, path in enumerate(_interleave_paths(plan))]
     lossy = any(port.channel.loss > 0 for port in plan.ports)
     rates = [port.channel.rate for port in plan.ports if port.channel.rate is not None]
     drain_time = FRAME_SIZE * 8 / min(rates) if rates else 0.0
@@ -159,15 +159,15 @@ def measure_goodput(
 
 
 def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[ExpectedPath, ...]:
-    """Select one host pair per bottleneck port, whose goodput measures that port's rate.
+    """Select one host pair per bottleneck port, for measuring that port's rate.
 
-    Transfers cost about one CPU second per GB. If there are more than `limit` pairs, a sample of that size is drawn,
+    Transfers cost about one CPU second per GB. If there are more than `limit` pairs, `limit` of them are sampled,
     stratified by bandwidth-delay product.
     """
     by_port: dict[str, ExpectedPath] = {}
-    for expectation in plan.expectations:
-        if expectation.bottleneck is not None:
-            by_port.setdefault(expectation.bottleneck, expectation)
+    for path in plan.expectations:
+        if path.bottleneck is not None:
+            by_port.setdefault(path.bottleneck, path)
     pairs = sorted(by_port.values(), key=lambda e: (e.rate or 0) * e.round_trip)
     if limit is None or len(pairs) <= limit:
         return tuple(pairs)

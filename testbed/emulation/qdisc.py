@@ -6,7 +6,7 @@
           3:1 -> 4: bfifo
 
 Placing the queue at the leaf makes its limit exact; with htb above netem, it would be counted in GSO packets. All ports
-use the same hierarchy, so that any setting can be changed in place. If `Port.delayed` is false, htb is the root, which
+use the same hierarchy, so any setting can be changed in place. If `Port.has_netem` is false, htb is the root, which
 supports kernels without netem.
 """
 
@@ -76,8 +76,8 @@ def build_hierarchy(port: Port, channel: Channel) -> list[TcObject]:
         return result
     init = pack_attr(_TCA_HTB_INIT, struct.pack("=5I", 3, 10, CLASS & 0xFFFF, 0, 0))  # sets the default class
     result.append(_make_object(port, HTB, _NETEM_BAND if port.has_netem else TC_H_ROOT, "htb", {}, init))
-    discipline, fifo = QDISCS[channel.qdisc], QDISCS["fifo"]
-    stages = [(QUEUE, CLASS, discipline)] + ([] if discipline.is_leaf else [(CHILD_FIFO, _QUEUE_BAND, fifo)])
+    codec, fifo = QDISCS[channel.qdisc], QDISCS["fifo"]
+    stages = [(QUEUE, CLASS, codec)] + ([] if codec.is_leaf else [(CHILD_FIFO, _QUEUE_BAND, fifo)])
     result.append(_build_class(port, get_htb_settings(channel.rate)))
     for handle, parent, queue in stages:
         result.append(_make_object(port, handle, parent, queue.kind, queue.settings(channel), queue.encode(channel)))

@@ -31,7 +31,7 @@ class PortCounters:
     """Bytes of Ethernet frames, excluding preamble, FCS and interframe gap."""
     packets: int
     drops: int
-    """GSO packets dropped by the queue, each of up to `Plan.segments` segments."""
+    """GSO packets dropped by the queue, each of up to `Plan.gso_max_segs` segments."""
     lost: int
     """GSO packets dropped by the configured random loss."""
     backlog: int
@@ -94,15 +94,15 @@ def change_port(net: Any, port: Port, channel: Channel) -> None:
 
 def change_link(net: Any, plan: Plan, link: Link) -> list[tuple[Port, Channel]]:
     """Reconfigure both directions of a link and return the ports with their new channels."""
-    changed = []
+    updates = []
     for port in plan.ports:
         if port.wan and port.name in (f"{link.a}>{link.b}", f"{link.b}>{link.a}"):
             channel = link.channel(port.name.partition(">")[0])
             change_port(net, port, channel)
             if net.fabric is not None:
                 net.fabric.set_port_state(port, channel.loss < 1)  # 100% loss means the link is down
-            changed.append((port, channel))
-    return changed
+            updates.append((port, channel))
+    return updates
 
 
 def read_port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
@@ -113,7 +113,7 @@ def read_port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
         queues = counters[net.get(port.node).netlink]
         root = queues[port.index, qdisc.NETEM if port.has_netem else qdisc.HTB]
         leaf = queues.get((port.index, qdisc.QUEUE), Counters(0, 0, 0, 0))
-        # A parent's drop count includes that of its children.
+        # A parent qdisc's drop counter includes drops in its children.
         lost = root.drops - leaf.drops
         result[port.name] = PortCounters(root.bytes, root.packets, leaf.drops, lost, leaf.backlog)
     return result

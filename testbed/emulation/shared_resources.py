@@ -1,7 +1,7 @@
-"""Monitoring of kernel resources that emulated hosts share, but real hosts would not.
+"""Monitoring of kernel resources that are shared between emulated hosts.
 
-Exhausting one makes the emulator the bottleneck. The monitor reads no clock and runs on the caller's schedule, so
-virtual runs stay deterministic.
+If a shared resource is exhausted, the emulator becomes the bottleneck. The monitor is polled by the caller and never
+reads the clock, so virtual runs stay deterministic.
 """
 
 from __future__ import annotations
@@ -58,21 +58,21 @@ class ResourceMonitor:
         self._log = _KernelLog()
         self._baseline = self._read_counters()
         self._counts = dict.fromkeys(self._baseline, 0)
-        self._samples = self._pressure_samples = self._low_memory_samples = self._peak_pages = 0
+        self._num_samples = self._pressure_samples = self._low_memory_samples = self._peak_pages = 0
 
     def sample(self, final: bool = False) -> None:
         """Read the current memory use and, periodically or if `final` is set, all cumulative counters."""
-        self._samples += 1
+        self._num_samples += 1
         pages, under_pressure = next(row[3:5] for row in _read_rows("net/protocols") if row[0] == "TCP")
         available = next(1024 * int(row[1]) for row in _read_rows("meminfo") if row[0] == "MemAvailable:")
         self._peak_pages = max(self._peak_pages, int(pages))
         self._pressure_samples += under_pressure == "yes"
         self._low_memory_samples += available < LOW_MEMORY
-        if final or self._samples % FULL_READ_INTERVAL == 0:
+        if final or self._num_samples % FULL_READ_INTERVAL == 0:
             self._counts = {name: count - self._baseline[name] for name, count in self._read_counters().items()}
 
     def get_counters(self) -> dict[str, int | None]:
-        """Return all counters as of the last sample; None for those that the kernel does not expose to this process."""
+        """Return all counters as of the last sample. Counters that this process cannot read are None."""
         # The kernel counts pressure only in the namespace that triggered it, which may not be one of the hosts.
         pressure = self._counts["tcp_memory_pressure"] or self._pressure_samples
         counts = {**self._counts, "tcp_memory_pressure": pressure, "low_memory": self._low_memory_samples}
@@ -91,7 +91,7 @@ class ResourceMonitor:
         return {
             "counters": self.get_counters(),
             "exhausted": bool(self.describe_exhaustion()),
-            "samples": self._samples,
+            "samples": self._num_samples,
             "peak_tcp_memory": self._peak_pages * os.sysconf("SC_PAGE_SIZE"),
         }
 
@@ -110,7 +110,7 @@ class ResourceMonitor:
                         counts[name] += int(value)
         counts["backlog_drops"] = sum(int(row[1], 16) for row in _read_rows("net/softnet_stat"))
         for name, value in _read_rows("vmstat"):
-            if name == "oom_kill":  # needs no access to the log, but the guest kernel is built without it
+            if name == "oom_kill":  # works without log access, but is not available in the guest kernel
                 counts["oom_kills"] = int(value)
         # Unlike /proc/net/stat/arp_cache, netlink reports the global table in every namespace.
         request = struct.pack("=Bxxx", socket.AF_INET)

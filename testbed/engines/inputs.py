@@ -1,4 +1,4 @@
-"""Digests of a run's dataset and container image, whose names in the spec do not identify their content."""
+"""Content digests for a run's dataset and container image, which the spec identifies only by name."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from testbed.workload.datasets.registry import get_dataset_digest, get_installed
 
 
 def describe_inputs(run: RunSpec) -> dict[str, str]:
-    """Return the entries of `env.json` for the run's data and image. An empty digest is unknown or does not apply."""
+    """Return the dataset and image digests for `env.json`. Unknown or inapplicable digests are empty."""
     image = run.container.image if run.container and ENGINES[run.engine].emulated else ""
     return {
         "data": get_dataset_digest(run.workload.data),
@@ -30,7 +30,7 @@ def collect_user_inputs(run: RunSpec) -> Provenance:
 
 
 def _hash_image(name: str) -> str:
-    """Hash an image's layer digests and environment, which do not depend on how it is stored or tagged."""
+    """Hash an image's layer digests and environment. The hash is independent of storage format and tags."""
     try:
         if name.startswith("/"):
             with open_archive(Path(name)) as image:

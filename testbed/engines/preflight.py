@@ -51,7 +51,7 @@ def validate_jobs(runs: Sequence[RunSpec], jobs: int | None) -> None:
 
 
 def require_engines(runs: Sequence[RunSpec]) -> Path | None:
-    """Check the engines of these runs and return the guest kernel, or None if no run needs it.
+    """Check engine requirements and return the guest kernel, or None if no run needs it.
 
     Raises:
         UserError: If a requirement is not met.
@@ -85,7 +85,7 @@ def require_kernel(runs: list[RunSpec]) -> Path:
     """Return the path of the guest kernel.
 
     Raises:
-        UserError: If it is not built, or an SDN dependency of these runs is missing.
+        UserError: If the kernel is not built or a required SDN dependency is missing.
     """
     from testbed.emulation.sdn.checks import check_sdn_dependencies
     from testbed.engines.virtual.kernel.build import find_kernel

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Engine(Protocol):
-    """The interface of all engines."""
+    """Common engine interface."""
 
     def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""

@@ -31,17 +31,17 @@ def estimate_runtime(run: RunSpec) -> float:
     """Estimate a run's wall-clock seconds, up to a factor that is roughly constant across similar runs."""
     if run.algorithm.programs:
         return PROGRAM_TIME
-    workload, workers = run.workload, len(run.network.workers)
+    workload, num_workers = run.workload, len(run.network.workers)
     size = get_model_bytes(workload.model, workload.data)
-    slowdowns = run.compute.slowdown or (1.0,) * workers
+    slowdowns = run.compute.slowdown or (1.0,) * num_workers
     steps = sum(run.horizon.time / (max(run.compute.step, 1e-3) * factor) for factor in slowdowns)
     rounds = math.inf
     if run.max_rounds is not None:
-        rounds = run.max_rounds * workers
+        rounds = run.max_rounds * num_workers
         steps = min(steps, rounds * run.algorithm.hyper.get("local_steps", 1))
     steps = min(steps, (run.max_samples or math.inf) / workload.batch)
-    evaluations = run.horizon.time / run.horizon.evaluate_every
-    samples = workload.batch * steps + EVAL_COST * evaluations * (1 if get_dataset_info(workload.data).classes else 0.1)
+    num_evals = run.horizon.time / run.horizon.evaluate_every
+    samples = workload.batch * steps + EVAL_COST * num_evals * (1 if get_dataset_info(workload.data).classes else 0.1)
     capacity = sum((channel.rate or 1e9) / 8 for link in run.network.links for channel in link.ports.values())
     sent = min(capacity * run.horizon.time, 2 * min(steps, rounds) * (size + workload.get_padding(size, size)))
     return STARTUP_TIME + samples * size / 4 * TIME_PER_PARAM + sent * TIME_PER_BYTE * ENGINES[run.engine].emulated

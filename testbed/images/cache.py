@@ -65,7 +65,7 @@ def unpack(image: ImageArchive, name: str, progress: ProgressCallback) -> None:
 
 
 def find_partial_images() -> Iterator[Path]:
-    """Yield orphaned staging directories, holding the lock of each until the iterator advances."""
+    """Yield orphaned staging directories. Each directory stays locked until the iterator advances."""
     for staging in (get_cache_dir() / "images").glob("*.part"):
         with suppress(BlockingIOError), lock_file(staging.with_suffix(".lock"), blocking=False):
             yield staging

@@ -71,10 +71,10 @@ def import_image(path: str) -> str:
                 with suppress(docker.errors.NotFound):
                     return str(client.images.get(candidate).id)
             with open(path, "rb") as file:
-                loaded = client.images.load(file)
+                images = client.images.load(file)
     except (docker.errors.DockerException, OSError) as error:
         hint = f"check it with: docker load -i {path}"
         raise ImageError(f"the Docker daemon cannot load {path} ({error}); {hint}") from None
-    if not loaded:
+    if not images:
         raise ImageError(f"the Docker daemon found no image in {path}; create one with: {SAVE_COMMAND}")
-    return str(loaded[0].id)
+    return str(images[0].id)

@@ -12,7 +12,7 @@ MAX_SYMLINKS = 40
 
 
 def resolve_in_root(root: str, path: str) -> str:
-    """Resolve `path` within `root`, following symbolic links, and return the host path. It need not exist.
+    """Resolve `path` within `root`, following symbolic links, and return the host path. The path need not exist.
 
     Raises:
         OSError: If there is a symbolic link loop.

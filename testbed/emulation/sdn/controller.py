@@ -1,7 +1,7 @@
 """OpenFlow controller for link discovery, shortest-path forwarding and rerouting on port failure.
 
-Hosts address all frames to their gateway's MAC, which the egress switch rewrites to that of the destination. Neither
-ARP nor flooding is needed, so the topology may contain loops.
+Hosts send all frames to their gateway's MAC address, and the egress switch substitutes the destination host's address.
+Neither ARP nor flooding is needed, so the topology may contain loops.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from testbed.emulation.sdn.openflow import CONFIG_DISPATCHER, MAIN_DISPATCHER, o
 from testbed.network.plan import Plan
 
 _ETH_P_IP, _ETH_P_DISCOVERY = 0x0800, 0x88B5
-"""EtherTypes. IEEE 802 reserves the second for experiments, so hosts and switches do not interpret it."""
+"""EtherTypes. 0x88B5 is reserved for experimental use by IEEE 802, so hosts and switches ignore it."""
 _FRAME = struct.Struct("!6s6sHQ36x")
 """Discovery frame: destination, source, EtherType, sender's datapath ID, and padding to the minimum length."""
 _HIGHEST_PRIORITY = 100
@@ -68,8 +68,8 @@ class ShortestPaths(openflow.Application):  # type: ignore[misc]
         if self._pending_barriers or len(self.switches) < len(self._routers):
             return
         if self._discovery_started:
-            changed, self._num_changed = self._num_changed, 0
-            self._on_update(changed)
+            num_changed, self._num_changed = self._num_changed, 0
+            self._on_update(num_changed)
         else:
             self._discovery_started = True
             for switch in self.switches.values():
@@ -113,7 +113,7 @@ class ShortestPaths(openflow.Application):  # type: ignore[misc]
                 self._send(switch, changes)
 
     def _send(self, switch: Any, messages: list[Any]) -> None:
-        """Send the messages, followed by a barrier, which the switch confirms once it has applied them all."""
+        """Send the messages, followed by a barrier request to detect when the switch has applied them."""
         barrier = switch.ofproto_parser.OFPBarrierRequest(switch)
         self._pending_barriers.add((switch.id, switch.set_xid(barrier)))
         for message in [*messages, barrier]:

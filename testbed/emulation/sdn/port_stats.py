@@ -14,8 +14,10 @@ from testbed.node.journal import Journal
 Counts: TypeAlias = tuple[int, int, int]
 """Port counters: (tx_bytes, tx_packets, tx_dropped)."""
 OPENFLOW_SUFFIX = " (openflow)"
-"""Suffix of port names in the `links` table for switch counters. These count a GSO packet as one packet with one header
-and exclude the qdiscs. Rows without the suffix are exact.
+"""Port name suffix for switch counters in the `links` table.
+
+Switch counters exclude the qdiscs and treat a GSO packet as one packet with one header. Rows without the suffix are
+exact.
 """
 
 
@@ -44,12 +46,12 @@ class PortStatsMonitor(Application):  # type: ignore[misc]
         for switch in switches.values():
             switch.send_msg(switch.ofproto_parser.OFPPortStatsRequest(switch, 0, switch.ofproto.OFPP_ANY))
         counts: dict[tuple[int, int], Counts] = {}
-        pending = len(switches)
-        while pending:
+        num_pending = len(switches)
+        while num_pending:
             reply = self._replies.get()
             for stat in reply.body:
                 counts[reply.datapath.id, stat.port_no] = stat.tx_bytes, stat.tx_packets, stat.tx_dropped
-            pending -= not reply.flags & ofproto_v1_3.OFPMPF_REPLY_MORE
+            num_pending -= not reply.flags & ofproto_v1_3.OFPMPF_REPLY_MORE
         dpids = {router.name: dpid for dpid, router in enumerate(self._plan.routers, 1)}
         ports = [port for port in self._plan.ports if port.node in dpids]
         return {port.name: counts[dpids[port.node], self._routing.ports[port.interface]] for port in ports}

@@ -23,7 +23,7 @@ from testbed.workload.partition.iid_sampling import make_node_rng
 
 
 class ComputeProvider(ABC):
-    """Provider of the compute backend and event loop of participants."""
+    """Interface that supplies participants with a compute backend and an event loop."""
 
     loop: ClassVar[type[HighResLoop]] = HighResLoop
 

@@ -1,4 +1,4 @@
-"""Base class of the packet-level engines. Each run has a process that builds its network and trains on it."""
+"""Base class for packet-level engines, which emulate each run in a separate process."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class EmulationEngine(ABC):
         self._on_progress, self._limits, self._keep_going = on_progress, limits, keep_going
 
     @abstractmethod
-    def _count_jobs(self, runs: Sequence[RunSpec]) -> int:
+    def _get_max_jobs(self, runs: Sequence[RunSpec]) -> int:
         """Return the maximum number of parallel runs."""
 
     @abstractmethod
@@ -46,7 +46,7 @@ class EmulationEngine(ABC):
 
     @abstractmethod
     def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
-        """Create the process of a new run, given those of the active runs."""
+        """Create the process for a new run. `running` lists the active processes."""
 
     def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Orphan]:
         """Yield engine-specific orphaned resources, other than processes and directories."""
@@ -55,7 +55,7 @@ class EmulationEngine(ABC):
     def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""
         runs = [run for run, _ in work]
-        jobs = self._count_jobs(runs)
+        jobs = self._get_max_jobs(runs)
         with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs) as service:
 
             def create(run: RunSpec, run_dir: RunDir, running: Sequence[SupervisedRun]) -> SupervisedRun:

@@ -14,7 +14,7 @@ from typing import Any
 from testbed.node.participant import Pipes
 
 STAGE_TIMEOUT = 120.0
-"""Seconds for all participants to reach the next stage."""
+"""Timeout in seconds for all participants to reach the next stage."""
 
 
 class RunError(Exception):
@@ -23,7 +23,7 @@ class RunError(Exception):
 
 @dataclass
 class Child:
-    """A participant's process, and the pipes to and from it."""
+    """A participant process and its command and report pipes."""
 
     name: str
     command_fd: int

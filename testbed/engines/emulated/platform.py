@@ -34,7 +34,7 @@ class Platform(ComputeProvider):
 
     @abstractmethod
     def open_job_channel(self, slots: list[Slot]) -> JobChannel:
-        """Open the job channel of the last slot, which is used for snapshots of all replicas."""
+        """Open the job channel used for replica snapshots, which occupies the last slot."""
 
     def begin_phase(self) -> None:
         """Make the next phase of the run independent of earlier setup work, if the kernel supports it."""
@@ -45,7 +45,7 @@ class Platform(ComputeProvider):
         return fork(placement.name, partial(run_participant, context, placement, setns=enter_host))
 
     def tick(self, lag: float) -> None:
-        """Do periodic work after each port reading. `lag` is the delay of that reading in seconds."""
+        """Do periodic work after each port sample. `lag` is the sampling delay in seconds."""
 
     def assess_fidelity(self, slots: list[Slot]) -> dict[str, Any]:
         """Return the entries to add to `fidelity.json` after training."""

@@ -19,8 +19,8 @@ MIN_SAMPLES = 40
 
 def get_sample_times(horizon: Horizon) -> list[float]:
     """Return evenly spaced sampling times from 0 to the horizon, at most one second apart."""
-    count = max(MIN_SAMPLES, math.ceil(horizon.time))
-    return [horizon.time * i / count for i in range(count + 1)]
+    num_intervals = max(MIN_SAMPLES, math.ceil(horizon.time))
+    return [horizon.time * i / num_intervals for i in range(num_intervals + 1)]
 
 
 class UtilisationMeter:
@@ -43,7 +43,7 @@ class UtilisationMeter:
 
 
 class PortRecorder:
-    """Writer of the `links` and `changes` tables. `now` returns the seconds since the start of the run."""
+    """Writer for the `links` and `changes` tables. `now` returns the seconds since the start of the run."""
 
     def __init__(self, net: Any, plan: Plan, journal: Journal, now: Callable[[], float]) -> None:
         self._net, self._plan, self._journal, self._now = net, plan, journal, now
@@ -60,16 +60,16 @@ class PortRecorder:
             self._meters[port.name].set_rate(self._now(), channel.rate)
 
     def sample(self, timestamp: float) -> list[float | None]:
-        """Record all port counters at `timestamp`, and return each port's utilisation since the last reading."""
-        sent, utilisations = 0, []
+        """Record all port counters at `timestamp`, and return each port's utilisation since the last sample."""
+        sent_bytes, utilisations = 0, []
         for port, counters in read_port_counters(self._net, self._plan).items():
             baseline = self._baseline[port]
             size = counters.bytes - baseline.bytes
-            sent += size if port in self._wan else 0
+            sent_bytes += size if port in self._wan else 0
             utilisations.append(self._meters[port].sample(timestamp, size))
             self._journal.write(
                 "links", time=timestamp, port=port, bytes=size, packets=counters.packets - baseline.packets,
                 drops=counters.drops - baseline.drops, queue=counters.backlog, utilisation=utilisations[-1],
             )  # fmt: skip
-        self.sent_bytes = sent
+        self.sent_bytes = sent_bytes
         return utilisations

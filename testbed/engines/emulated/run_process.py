@@ -1,4 +1,4 @@
-"""Host-side wrapper of a run process, its console output and its working directory."""
+"""Host-side wrapper for a run process, its console output and its working directory."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class RunProcess(ABC):
         self._process: subprocess.Popen[bytes] | None = None
 
     def plan_network(self, run: RunSpec) -> Plan:
-        """Return the network plan of a run on this kernel."""
+        """Return the run's network plan for this kernel."""
         return plan_network(run.network, run.tcp, run.changes)
 
     @abstractmethod

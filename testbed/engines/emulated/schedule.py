@@ -1,4 +1,4 @@
-"""Timed actions during training: link changes, replica snapshots, port readings and shutdown."""
+"""Timed actions during training: link changes, replica snapshots, port sampling and shutdown."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ HEARTBEAT_INTERVAL = 30.0
 
 
 class RunSchedule:
-    """Executor of a run's timed actions. `start` is the monotonic time at which training begins."""
+    """Timed actions for one run. `start` is the monotonic time at which training begins."""
 
     def __init__(
         self, run: RunSpec, plan: Plan, net: Any, monitor: RunObserver, start: float, journal: Journal,
@@ -59,12 +59,12 @@ class RunSchedule:
         Raises:
             RunError: If a participant fails, dies or does not finish.
         """
-        for due, action in self._merge_actions(participants):
-            self._poll_until(participants, due)
-            if due >= self._end < self._run.horizon.time:
+        for when, action in self._merge_actions(participants):
+            self._poll_until(participants, when)
+            if when >= self._end < self._run.horizon.time:
                 self._sample(self._end)
                 break
-            action(due)
+            action(when)
         self._poll_until(participants, math.inf, STAGE_TIMEOUT)
         if running := [child.name for child in participants.children if not child.finished]:
             raise RunError(f"still running after the horizon: {', '.join(running)}")
@@ -82,18 +82,18 @@ class RunSchedule:
             repeat(partial(self._check_target, participants)),
         )
         samples = zip(get_sample_times(horizon), repeat(self._sample))
-        min_count = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
-        count = max(HEARTBEATS_PER_RUN, min_count)
-        heartbeats = ((horizon.time * i / count, self._send_heartbeat) for i in range(count + 1))
+        min_heartbeats = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
+        num_heartbeats = max(HEARTBEATS_PER_RUN, min_heartbeats)
+        heartbeats = ((horizon.time * i / num_heartbeats, self._send_heartbeat) for i in range(num_heartbeats + 1))
         return merge(changes, snapshots, checks, samples, heartbeats, key=itemgetter(0))
 
-    def _capture(self, due: float) -> None:
-        self._monitor.capture_replicas(due)
-        self._last_capture_time = due
+    def _capture(self, when: float) -> None:
+        self._monitor.capture_replicas(when)
+        self._last_capture_time = when
 
-    def _check_target(self, participants: Participants, due: float) -> None:
+    def _check_target(self, participants: Participants, when: float) -> None:
         """If the target is reached, schedule a stop late enough for every participant to be notified."""
-        end = max(due, self.now() - STOP_DELAY / 2) + STOP_DELAY  # in real time, the snapshot may have been slow
+        end = max(when, self.now() - STOP_DELAY / 2) + STOP_DELAY  # in real time, the snapshot may have been slow
         if self._can_stop_at(end) and self._monitor.is_target_reached():
             self._schedule_stop(end, participants)
 
@@ -105,12 +105,12 @@ class RunSchedule:
         self._end = end
         participants.broadcast(repr(end))
 
-    def _poll_until(self, participants: Participants, due: float, grace: float = 0.0) -> None:
-        """Process reports until `due`, but for at most `grace` seconds past the end of the run.
+    def _poll_until(self, participants: Participants, when: float, grace: float = 0.0) -> None:
+        """Process reports until `when`, but for at most `grace` seconds past the end of the run.
 
         During the grace period, return as soon as all participants have finished.
         """
-        while self.now() < (deadline := min(due, self._end + grace)):
+        while self.now() < (deadline := min(when, self._end + grace)):
             all_finished = all(child.finished for child in participants.children)
             if all_finished and deadline > self._end:
                 return
@@ -120,13 +120,13 @@ class RunSchedule:
                 if self._can_stop_at(end):
                     self._schedule_stop(end, participants)
 
-    def _send_heartbeat(self, due: float) -> None:
-        report_status("progress", time=due, sent_bytes=self.sent_bytes)
+    def _send_heartbeat(self, when: float) -> None:
+        report_status("progress", time=when, sent_bytes=self.sent_bytes)
 
     def _change_link(self, link: Link, _: float) -> None:
         self._ports.change_link(link)
 
-    def _sample(self, due: float) -> None:
-        lag = self.now() - due
-        self._monitor.report_busiest_ports(self._ports.sample(due))
+    def _sample(self, when: float) -> None:
+        lag = self.now() - when
+        self._monitor.report_busiest_ports(self._ports.sample(when))
         self._tick(lag)

@@ -1,4 +1,4 @@
-"""The main sequence of an emulated run: build and measure the network, start the participants, and train.
+"""Emulated run driver: build and measure the network, start the participants, and train.
 
 The same code runs in a guest and on the host kernel; `Platform` abstracts the differences.
 """
@@ -97,7 +97,7 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
 
 
 def _compute_connect_timeout(run: RunSpec, plan: Plan, num_nodes: int) -> float:
-    """Return the seconds allowed for opening connections, which a server does sequentially."""
+    """Return the connection timeout in seconds, allowing for a server that connects to each node sequentially."""
     rtt = max((path.round_trip + 4 * path.jitter for path in plan.expectations), default=0.0)
     return STAGE_TIMEOUT + num_nodes * (run.tcp.streams + 1) * (rtt + SYN_RETRY_ALLOWANCE)
 

@@ -34,7 +34,7 @@ _STATES: dict[str, State] = {
 
 
 class SupervisedRun(RunHandle):
-    """Handle of an emulated run. It completes once its process has exited and all models are evaluated."""
+    """Handle for an emulated run. The run completes once its process has exited and all models are evaluated."""
 
     def __init__(
         self,

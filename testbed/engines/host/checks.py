@@ -19,7 +19,7 @@ class Check:
     hint: str = ""
     """Command or action that fixes the problem; empty if the requirement is met."""
     optional: bool = False
-    """Whether only some experiments need it."""
+    """Whether the requirement applies only to some experiments."""
 
     @property
     def name(self) -> str:
@@ -27,7 +27,7 @@ class Check:
         return self.label.partition(",")[0]
 
     def to_dict(self) -> dict[str, object]:
-        """Return the fields under the stable keys of `testbed doctor --json`."""
+        """Serialise the check for `testbed doctor --json`. The keys are fixed for backward compatibility."""
         return dict(zip(("what", "met", "found", "remedy", "optional"), astuple(self), strict=True))
 
 

@@ -48,7 +48,7 @@ class Orphan:
 
 
 def find_orphans() -> Iterator[Orphan]:
-    """Yield orphaned processes, then orphaned directories, to which those processes may still have been writing."""
+    """Yield orphaned resources. Processes come first, because they may still be writing to the directories."""
     if _is_guest():
         return  # a guest sees the host's files but not their locks
     for proc in Path("/proc").glob("[0-9]*"):
@@ -65,10 +65,10 @@ def find_orphans() -> Iterator[Orphan]:
 
 @contextmanager
 def clean_up_orphans(find_extra: Callable[[], Iterator[Orphan]] = lambda: iter(())) -> Iterator[None]:
-    """Remove all orphans before the body, and those from `find_extra` again after it, ignoring errors.
+    """Remove all orphans on entry, and the orphans returned by `find_extra` again on exit. Errors are ignored.
 
-    The second pass is needed because a session that is killed while Docker creates a container leaves one that never
-    starts and is therefore never removed automatically.
+    The second pass handles sessions that are killed while Docker is creating a container. Such a container never
+    starts, so Docker does not remove it automatically.
     """
     _remove_all(find_extra())
     _remove_all(find_orphans())
@@ -92,14 +92,16 @@ def _is_guest() -> bool:
 
 
 def _identify_orphan(proc: Path) -> str:
-    """Return the main module of a process if it is an orphan of the current user, else an empty string."""
+    """Return the main module of an orphaned process owned by the current user, or "" for any other process."""
     try:
         if proc.stat().st_uid != os.getuid():
             return ""
         argv = (proc / "cmdline").read_bytes().decode(errors="replace").split("\0")
         if COMPUTE_MODULE in argv:
             # Require the lock file, because a running command deletes the directories of its finished runs.
-            mapped = [path for path in _find_mapped(proc) if not is_locked(path) and (path / LOCK_FILE).exists()]
+            mapped = [
+                path for path in _find_mapped_workdirs(proc) if not is_locked(path) and (path / LOCK_FILE).exists()
+            ]
             return COMPUTE_MODULE if mapped else ""
         module = next((arg for arg in argv if arg in SESSION_MODULES), "")
         configs = [Path(arg) for arg in argv if WORKDIR_PREFIX in arg and arg.endswith(".json")]
@@ -109,7 +111,7 @@ def _identify_orphan(proc: Path) -> str:
         return ""
 
 
-def _find_mapped(proc: Path) -> list[Path]:
+def _find_mapped_workdirs(proc: Path) -> list[Path]:
     """Return the working directories whose shared memory a process has mapped."""
     lines = (proc / "maps").read_text(errors="replace").splitlines()
     files = [line.split(maxsplit=5)[-1] for line in lines if WORKDIR_PREFIX in line and line.endswith("/slots")]

@@ -44,7 +44,7 @@ def format_invocation() -> str:
 
 
 def shorten_path(location: str | Path) -> str:
-    """Return a path relative to the current directory if it is below it, else as an absolute path."""
+    """Return a relative path for locations under the current directory, and an absolute path otherwise."""
     path, cwd = Path(os.path.abspath(location)), Path.cwd()
     return str(path.relative_to(cwd)) if path.is_relative_to(cwd) else str(path)
 

@@ -31,12 +31,12 @@ def get_free_memory() -> int | None:
         except OSError:
             continue
         if limit != "max":
-            cached = _read_cached((_CGROUP / usage_file).parent / "memory.stat")
-            free = min(free, max(0, int(limit) - int(usage) + cached))
+            cache_size = _read_cache_size((_CGROUP / usage_file).parent / "memory.stat")
+            free = min(free, max(0, int(limit) - int(usage) + cache_size))
     return free
 
 
-def _read_cached(stat_file: Path) -> int:
+def _read_cache_size(stat_file: Path) -> int:
     """Return the bytes of reclaimable page cache."""
     with suppress(OSError):
         for line in stat_file.read_text().splitlines():

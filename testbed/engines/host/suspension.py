@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 MAX_SLEEP = 10.0
-"""Seconds of sleep in one event loop iteration above which the process is assumed to have been suspended."""
+"""Suspension threshold: the longest expected sleep in one event loop iteration, in seconds."""
 SCHEDSTAT = Path("/proc/thread-self/schedstat")
 """Scheduler statistics: nanoseconds on a CPU, nanoseconds on a run queue, and number of time slices."""
 
@@ -20,7 +20,7 @@ def format_timeout(seconds: float) -> str:
 
 
 class SuspensionDetector:
-    """Detector of process suspension, to be polled in every event loop iteration."""
+    """Process suspension detector. Call `poll` in every event loop iteration."""
 
     def __init__(self) -> None:
         self._last, self._runnable = time.monotonic(), _read_runnable_time()

@@ -1,7 +1,7 @@
-"""Temporary working directories of runs.
+"""Temporary per-run working directories.
 
-The owning process holds a lock on the file `owner` in each directory. The lock is released when the process dies, which
-identifies the directory, and every resource that refers to it, as orphaned.
+The owning process locks the file `owner` in each directory. The lock is released when the process dies, so an unlocked
+directory is orphaned, along with any resources that refer to it.
 """
 
 from __future__ import annotations
@@ -83,13 +83,13 @@ def remove_workdir(workdir: Path) -> None:
     """Delete a working directory.
 
     Raises:
-        OSError: If it contains a mount point or cannot be deleted.
+        OSError: If the directory contains a mount point or cannot be deleted.
     """
     for attempt in range(MAX_ATTEMPTS):
         if not workdir.exists():
             return
         if mounts := find_mounts(workdir):
-            raise OSError(errno.EBUSY, f"{mounts[0]} is mounted in it")
+            raise OSError(errno.EBUSY, f"directory contains mount point {mounts[0]}")
         try:
             _delete(workdir)
         except OSError:  # an exiting process may still be adding files
@@ -117,7 +117,7 @@ def find_mounts(workdir: Path) -> list[str]:
 
 
 def is_locked(workdir: Path) -> bool:
-    """Return whether the owner of a working directory is alive. Those of other users always count as locked."""
+    """Return whether a working directory is in use. Directories owned by other users are treated as locked."""
     try:
         with (workdir / LOCK_FILE).open("rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -1,4 +1,4 @@
-"""Removal of orphaned worker containers, which remain if they hang or the Docker daemon is killed."""
+"""Removal of worker containers orphaned by a hang or by a Docker daemon crash."""
 
 from __future__ import annotations
 
@@ -69,4 +69,4 @@ def _remove(container: Any) -> None:
         while time.monotonic() < deadline:
             container.reload()
             time.sleep(0.1)
-        raise TimeoutError(f"the daemon has not removed it after {REMOVE_TIMEOUT:g} s")
+        raise TimeoutError(f"container removal timed out after {REMOVE_TIMEOUT:g} s")

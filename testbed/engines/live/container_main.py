@@ -18,7 +18,7 @@ from typing import NoReturn
 def main(name: str, workdir: Path, records_dir: Path) -> int:
     """Wait for the worker or the session to exit, and return the worker's exit code.
 
-    `workdir` and `records_dir` are the container paths of the session's working directory and of the run's records.
+    `workdir` and `records_dir` are paths inside the container.
     """
     # O_NONBLOCK makes the open fail immediately if the session has already exited.
     report_fd = os.open(workdir / f"{name}.up", os.O_WRONLY | os.O_NONBLOCK)

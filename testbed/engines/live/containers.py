@@ -35,7 +35,7 @@ TIMEOUT = 30
 SHORT_PERIOD, LONG_PERIOD, MIN_QUOTA = 10_000, 100_000, 1000
 """CFS periods and the kernel's minimum quota, in microseconds. A shorter period means shorter throttling pauses."""
 WARMUP_TIMEOUT = 100.0
-"""Seconds for one batch of containers to load PyTorch and the dataset."""
+"""Timeout in seconds for one batch of containers to load PyTorch and the dataset."""
 ENVIRONMENT = {
     **DETERMINISTIC_ENV, "PYTHONPATH": PROJECT_DIR, "XDG_CACHE_HOME": CACHE_DIR, "HOME": "/tmp",
     "PYTHONDONTWRITEBYTECODE": "1", "PYTHONHASHSEED": "0",
@@ -140,7 +140,7 @@ class Containers:
         return Child(name, os.open(down, os.O_RDWR), report_fd, lambda: "its container stopped")
 
     def _start(self, name: str) -> int:
-        """Start a worker's container and return a descriptor of its network namespace."""
+        """Start a worker container and return its network namespace descriptor."""
         spec = self._run.container
         assert spec is not None
         try:
@@ -155,7 +155,7 @@ class Containers:
             pid = self._docker.api.inspect_container(container.id)["State"]["Pid"]
             return os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         except (docker.errors.DockerException, OSError) as error:
-            raise RunError(f"the container of {name} failed to start: {error}") from None
+            raise RunError(f"the container for {name} failed to start: {error}") from None
 
     def _get_capabilities(self) -> list[str]:
         """Return NET_ADMIN if the host restricts the run's congestion control algorithm to privileged processes."""

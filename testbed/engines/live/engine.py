@@ -26,7 +26,7 @@ LOCK_ADDRESS = "\0wan-testbed.live"
 
 @contextmanager
 def lock_host() -> Iterator[None]:
-    """Hold the host-wide lock on real-time runs, which would slow each other down. Fail if it is already held."""
+    """Hold the host-wide lock that prevents concurrent real-time runs. Fail if the lock is already held."""
     with socket.socket(socket.AF_UNIX) as lock:
         try:
             lock.bind(LOCK_ADDRESS)
@@ -48,7 +48,7 @@ class LiveEngine(EmulationEngine):
             with suppress(DockerUnavailableError):  # reported when the run starts
                 yield from find_orphaned_containers()
 
-    def _count_jobs(self, runs: Sequence[RunSpec]) -> int:
+    def _get_max_jobs(self, runs: Sequence[RunSpec]) -> int:
         return 1  # parallel runs would distort each other's timing
 
     def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:

@@ -20,7 +20,7 @@ class KernelInfo:
 
     release: str
     supports_modules: bool
-    """Whether it was built with support for modules."""
+    """Whether the kernel supports loadable modules."""
     modules_disabled: bool
     """Whether loading modules is disabled until the next boot."""
     in_container: bool
@@ -32,11 +32,11 @@ class KernelInfo:
 
 def get_kernel_info() -> KernelInfo:
     """Inspect the running kernel."""
-    locked = Path("/proc/sys/kernel/modules_disabled")
+    sysctl = Path("/proc/sys/kernel/modules_disabled")
     return KernelInfo(
         release=os.uname().release,
         supports_modules=Path("/proc/modules").exists(),
-        modules_disabled=locked.exists() and locked.read_text().strip() == "1",
+        modules_disabled=sysctl.exists() and sysctl.read_text().strip() == "1",
         in_container=is_container(),
         distributions=_read_distributions(),
     )

@@ -34,8 +34,9 @@ if TYPE_CHECKING:
     from testbed.engines.live.containers import Containers
 
 SCHED_POLICY = os.SCHED_FIFO | os.SCHED_RESET_ON_FORK
-"""Scheduling policy of participants, not inherited by their training processes. With three busy programs running, it
-reduced wake-up latency from up to 4 ms to 0.3 ms.
+"""Scheduling policy for participants. Training subprocesses do not inherit it.
+
+With three CPU-bound programs running, SCHED_FIFO reduced the worst-case wake-up latency from 4 ms to 0.3 ms.
 """
 
 

@@ -1,4 +1,4 @@
-"""Host-side wrapper of a live run: a session in new PID and network namespaces.
+"""Host-side wrapper for a live run: a session in new PID and network namespaces.
 
 All descendants of the session share its PID namespace, and only they hold references to its network namespaces. The
 kernel therefore cleans up everything when the session exits.
@@ -25,7 +25,7 @@ CAPABILITIES = {"NET_ADMIN": 12, "SYS_ADMIN": 21}
 
 
 class Session(RunProcess):
-    """The process of a run on the host kernel."""
+    """Run process that uses the host kernel."""
 
     display_name = "the session"
 

@@ -23,7 +23,7 @@ from testbed.spec.run import RunSpec
 
 
 class ProgramEngine:
-    """Engine for user programs. Each run boots `kernel`; if that is None, runs use the host kernel, one at a time."""
+    """Engine for user programs. If `kernel` is None, runs execute sequentially on the host kernel."""
 
     def __init__(
         self, kernel: Path | None, on_progress: ProgressCallback, *, jobs: int | None, timeout: float, keep_going: bool
@@ -47,7 +47,7 @@ class ProgramEngine:
 
 
 class _ProgramRun(RunHandle):
-    """Handle of a run of user programs."""
+    """Handle for a run that executes user programs."""
 
     def __init__(
         self, run: RunSpec, run_dir: RunDir, programs: ProgramSupervisor, records: ProgramRecords, keep_going: bool
@@ -94,7 +94,7 @@ class _ProgramRun(RunHandle):
 
     def _update(self, state: State, detail: str = "") -> None:
         run, outcome, records = self.run, self.programs.outcome, self._records
-        sent = outcome.total_bytes or outcome.sent_bytes
-        fields = run.title, run.seed, state, outcome.time, records.score, sent, self.elapsed, detail
+        sent_bytes = outcome.total_bytes or outcome.sent_bytes
+        fields = run.title, run.seed, state, outcome.time, records.score, sent_bytes, self.elapsed, detail
         self.updates.append(Progress(*fields, scored=records.score_time))
         self.finished = state in ("done", "failed")

@@ -81,7 +81,7 @@ class Program:
     delay: float = 0.0
     """Seconds between the start of the previous program and this one."""
     service: bool = False
-    """Whether it is a background service, which is stopped when the other programs exit."""
+    """Whether the program is a background service, which is stopped when the other programs exit."""
 
 
 def build_processes(

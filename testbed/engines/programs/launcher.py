@@ -70,7 +70,7 @@ def resolve_command(process: Process) -> Sequence[str]:
 
 
 def find_preloads(command: Sequence[str]) -> list[str]:
-    """Return the large modules that a Python command imports. For a launcher, include those of its scripts."""
+    """Return the large modules imported by a Python command, including any scripts passed to a launcher."""
     if len(command) < 2 or not re.fullmatch(r"python[\d.]*", os.path.basename(command[0])):
         return []
     preloads = get_launcher_modules(command)
@@ -79,9 +79,9 @@ def find_preloads(command: Sequence[str]) -> list[str]:
         tree = ast.parse(b"\n".join(_read_source(script) for script in scripts))
     except (OSError, SyntaxError, ValueError):  # an option, or an error that Python will report
         return [*preloads]
-    imported = [alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
-    imported += [node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and node.module]
-    return [*preloads, *(name for name in LARGE_MODULES if name in {module.partition(".")[0] for module in imported})]
+    imports = [alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
+    imports += [node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and node.module]
+    return [*preloads, *(name for name in LARGE_MODULES if name in {module.partition(".")[0] for module in imports})]
 
 
 def _read_source(script: str) -> bytes:

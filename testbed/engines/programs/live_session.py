@@ -20,7 +20,7 @@ PROBE_SETTINGS = ProbeSettings(num_pings=9, max_seconds=1.0, attempts=3)
 
 
 class ProgramSession(Session):
-    """Host-side wrapper of the session process."""
+    """Host-side wrapper for the session process."""
 
     core = -1
     """No CPU pinning, because programs compute in parallel."""

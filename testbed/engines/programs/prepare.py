@@ -34,7 +34,7 @@ def prepare_programs(
     env = _build_env(extra_env, image)
     if image is not None:
         validate_workdir(image, env["PATH"], cwd)
-    prepared: list[Program] = []
+    result: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
         argv = program.argv
@@ -48,11 +48,11 @@ def prepare_programs(
                 hosts = hosts[:1]
         except UserError as error:
             raise UserError(f"{file}: programs[{index}]: {error}" if file else str(error)) from None
-        expanded = build_processes(argv, hosts, run, env)
+        processes = build_processes(argv, hosts, run, env)
         if len(programs) > 1:
-            expanded = tuple(_assign_name(process, used_names) for process in expanded)
-        prepared.append(Program(expanded, program.after, program.service))
-    return prepared
+            processes = tuple(_assign_name(process, used_names) for process in processes)
+        result.append(Program(processes, program.after, program.service))
+    return result
 
 
 def _assign_name(process: Process, used_names: set[str]) -> Process:

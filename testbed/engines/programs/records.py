@@ -26,13 +26,13 @@ NUM_TAIL_LINES = 20
 
 
 class ProgramRecords:
-    """The records of one run."""
+    """Collector for the output and metrics of one run."""
 
     def __init__(self, run: RunSpec, run_dir: RunDir) -> None:
         self._metric, self._run_dir = METRICS[run.horizon.metric], run_dir
         self._lines: list[str] = []
         self._metrics: list[dict[str, Any]] = []
-        self._notes: list[dict[str, Any]] = []
+        self._scalars: list[dict[str, Any]] = []
         self.error = ""
         """Error message for the first malformed metric line, if any."""
 
@@ -67,24 +67,24 @@ class ProgramRecords:
                 raise ValueError(f'"{name}" must be between 0 and 1')
             if name in COUNTER_KEYS and not (value >= 0 and float(value).is_integer()):
                 raise ValueError(f'"{name}" must be a non-negative integer')
-        reserved: tuple[str, ...] = COUNTER_KEYS
+        reserved_keys: tuple[str, ...] = COUNTER_KEYS
         if self._metric.column in values:  # a training loss alone must not add a point to an accuracy curve
-            reserved = (*COUNTER_KEYS, *CURVE_KEYS)
+            reserved_keys = (*COUNTER_KEYS, *CURVE_KEYS)
             row = {name: values.get(name) for name in CURVE_KEYS}
             row.update(version=int(values.get("round", len(self._metrics) + 1)), samples=int(values.get("samples", 0)))
             self._metrics.append({"time": line.time, "node": line.name, **row, "distance": None})
-        extras = {name: value for name, value in values.items() if name not in reserved}
-        self._notes += [self._make_note(line.time, line.name, name, value) for name, value in extras.items()]
+        extras = {name: value for name, value in values.items() if name not in reserved_keys}
+        self._scalars += [self._make_scalar_row(line.time, line.name, name, value) for name, value in extras.items()]
 
     @staticmethod
-    def _make_note(time: float, node: str, name: str, value: float) -> dict[str, Any]:
+    def _make_scalar_row(time: float, node: str, name: str, value: float) -> dict[str, Any]:
         return {"time": time, "node": node, "name": name, "peer": "", "value": float(value)}
 
     def describe_failure(self, outcome: Outcome) -> str:
-        """Return the reason for a failure, or an empty string. Still running at the horizon is not a failure."""
-        failed = [f"{name} exited with code {code}" for name, code in outcome.exit_codes.items() if code]
-        aborted = [outcome.error] if outcome.error and outcome.total_bytes is None else []
-        return "; ".join(failed + aborted)
+        """Return the failure reason, or an empty string. Reaching the virtual time limit is not a failure."""
+        exit_errors = [f"{name} exited with code {code}" for name, code in outcome.exit_codes.items() if code]
+        session_errors = [outcome.error] if outcome.error and outcome.total_bytes is None else []
+        return "; ".join(exit_errors + session_errors)
 
     def get_tail(self) -> str:
         """Return the last lines of output."""
@@ -94,9 +94,9 @@ class ProgramRecords:
         """Write the output file and all tables."""
         (self._run_dir.path / OUTPUT_FILE).write_text("".join(f"{line}\n" for line in self._lines))
         codes = outcome.exit_codes
-        exits = [self._make_note(time, name, EXIT_CODE, codes[name]) for name, time in outcome.exit_times.items()]
+        exits = [self._make_scalar_row(time, name, EXIT_CODE, codes[name]) for name, time in outcome.exit_times.items()]
         write_rows(self._run_dir.table_path("metrics"), "metrics", self._metrics)
-        write_rows(self._run_dir.table_path("notes"), "notes", [*self._notes, *exits])
+        write_rows(self._run_dir.table_path("notes"), "notes", [*self._scalars, *exits])
         for table in TABLES:
             jsonl_to_parquet(self._run_dir.path, table)
         self._run_dir.remove_records()

@@ -40,7 +40,7 @@ from testbed.spec.serialisation import deserialise
 MAX_LINE_LENGTH = 1 << 16
 """Line length in bytes above which a line is split."""
 MAX_OUTPUT = 10_000_000
-"""Output limit per stream, in bytes. Beyond it, only metric lines are reported."""
+"""Output limit per stream, in bytes. Once the limit is reached, only metric lines are reported."""
 TRUNCATION_NOTICE = b"(output truncated after 10 MB; write to a file instead)"
 
 
@@ -51,7 +51,7 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         raise_network_limits()
     net = build_network(plan)
     apply_shaping(net, plan)
-    if config["recorded"]:
+    if config["record"]:
         report_status("probing")
         fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
         (run_dir / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
@@ -61,45 +61,45 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
     os.chdir(config["cwd"])
     set_up_hosts(net, plan, run.network.workers, config["image"])
     set_priority(PRIORITY + 1)
-    fidelity_path = run_dir / "fidelity.json" if config["recorded"] else None
+    fidelity_path = run_dir / "fidelity.json" if config["record"] else None
     with guard_resources(net, fidelity_path, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
         start = time.monotonic()
         journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
         session = _Session(deserialise(list[Program], config["programs"]))
-        running = session.supervise(start, _Schedule(run, ports, config["recorded"], sample), run.horizon.time)
+        running = session.supervise(start, _Schedule(run, ports, config["record"], sample), run.horizon.time)
         ports.sample(min(time.monotonic() - start, run.horizon.time))
-    if config["recorded"]:
+    if config["record"]:
         for host, begin, end in read_training_steps():
             span = {"start": begin - start, "end": end - start, "peer": "", "bytes": 0}
             journal.write("spans", node=host, phase="compute", **span)
         journal.close()
-    report_status("done", time=time.monotonic() - start, running=running, sent=ports.sent_bytes)
+    report_status("done", time=time.monotonic() - start, running=running, sent_bytes=ports.sent_bytes)
 
 
 def _iter_sample_times() -> Iterator[float]:
-    """Yield every second at first, then growing intervals, so that programs can sleep for days at little cost."""
-    due = 1.0
+    """Yield sample times at intervals that start at one second and then grow, which keeps long idle runs cheap."""
+    when = 1.0
     while True:
-        yield due
-        due += max(1.0, due / 100)
+        yield when
+        when += max(1.0, when / 100)
 
 
 class _Schedule:
     """Timed actions: link changes, resource samples and, in recorded runs, port readings."""
 
-    def __init__(self, run: RunSpec, ports: PortRecorder, recorded: bool, sample: Callable[[], None]) -> None:
+    def __init__(self, run: RunSpec, ports: PortRecorder, record_ports: bool, sample: Callable[[], None]) -> None:
         changes = ((change.time, partial(ports.change_link, change.link)) for change in run.changes)
-        readings = ((due, partial(self._read, ports, due)) for due in get_sample_times(run.horizon) if recorded)
-        samples = ((due, sample) for due in _iter_sample_times())
+        readings = ((when, partial(self._read, ports, when)) for when in get_sample_times(run.horizon) if record_ports)
+        samples = ((when, sample) for when in _iter_sample_times())
         self._actions: Iterator[tuple[float, Callable[[], object]]]
-        self._actions = merge(changes, readings, samples, key=itemgetter(0))  # infinite, as `samples` is
+        self._actions = merge(changes, readings, samples, key=itemgetter(0))  # `samples` never ends
         self.next_time, self._next_action = next(self._actions)
 
     @staticmethod
-    def _read(ports: PortRecorder, due: float) -> None:
-        ports.sample(due)
-        report_status("progress", time=due, sent=ports.sent_bytes)
+    def _read(ports: PortRecorder, when: float) -> None:
+        ports.sample(when)
+        report_status("progress", time=when, sent_bytes=ports.sent_bytes)
 
     def run_until(self, now: float) -> None:
         """Execute all actions that are due."""

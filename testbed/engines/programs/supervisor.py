@@ -41,7 +41,7 @@ class OutputLine:
     """Virtual seconds since the programs started."""
     text: str
     is_stderr: bool
-    """Whether it was written to standard error."""
+    """Whether the line was written to standard error."""
 
 
 LineCallback = Callable[[OutputLine], None]
@@ -68,7 +68,7 @@ class Outcome:
 
 
 class ProgramSupervisor:
-    """User programs that run on an emulated network until they exit or reach the horizon."""
+    """Supervisor that runs user programs on an emulated network until they exit or reach the time limit."""
 
     def __init__(
         self, kernel: Path | None, timeout: float, on_line: LineCallback, busy_cores: Sequence[int] = ()
@@ -89,7 +89,7 @@ class ProgramSupervisor:
         config = {
             "run": serialise(run), "plan": serialise(self.guest.plan_network(run)), "cwd": cwd,
             "programs": serialise(list(programs)), "results": str(run_dir or self.guest.workdir),
-            "recorded": run_dir is not None, "keep_going": keep_going,
+            "record": run_dir is not None, "keep_going": keep_going,
             "image": None if run.container is None else str(prepare_image(run.container.image).root),
         }  # fmt: skip
         if isinstance(self.guest, ProgramGuest):
@@ -153,9 +153,9 @@ def _handle_report(report: dict[str, Any], outcome: Outcome, on_line: LineCallba
         outcome.exit_codes[report["name"]] = report["code"]
         outcome.exit_times[report["name"]] = report["time"]
     elif state == "progress":
-        outcome.time, outcome.sent_bytes = report["time"], report["sent"]
+        outcome.time, outcome.sent_bytes = report["time"], report["sent_bytes"]
     elif state == "done":
-        outcome.total_bytes, outcome.running, outcome.time = report["sent"], report["running"], report["time"]
+        outcome.total_bytes, outcome.running, outcome.time = report["sent_bytes"], report["running"], report["time"]
         outcome.error = "reached the virtual time limit" if report["running"] else ""
     elif state == "failed":
         outcome.error = report["reason"]

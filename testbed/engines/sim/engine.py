@@ -40,7 +40,7 @@ class SimEngine:
 
 
 class _SimRun(RunHandle):
-    """Handle of a simulation process, which normally writes DONE or FAILED itself."""
+    """Handle for a simulation process, which normally writes DONE or FAILED itself."""
 
     def __init__(self, run: RunSpec, run_dir: RunDir, _: Sequence[RunHandle]) -> None:
         super().__init__(run, run_dir)

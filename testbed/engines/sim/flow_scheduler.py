@@ -46,11 +46,11 @@ class FlowScheduler:
         self._fluid = FluidModel(self.paths.capacities)
         self._loop = asyncio.get_running_loop()
         self._active: dict[Flow, _Transfer] = {}
-        self._queued: list[dict[Flow, Sender]] = [{} for _ in self.paths.names]
-        """Flows that may queue at each port, because it is their bottleneck."""
+        self._port_flows: list[dict[Flow, Sender]] = [{} for _ in self.paths.names]
+        """Flows grouped by bottleneck port, where they may build up a queue."""
         self._subscribers: list[Callable[[], None]] = []
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_due = math.inf
+        self._timer_deadline = math.inf
         self._update_pending = False
 
     @property
@@ -83,7 +83,7 @@ class FlowScheduler:
         flow = self._fluid.start(self._loop.time(), path.ports, size)
         self._active[flow] = _Transfer(path, size, on_sent)
         if sender is not None and path.bottleneck is not None:
-            self._queued[path.bottleneck][flow] = sender
+            self._port_flows[path.bottleneck][flow] = sender
         self._schedule_update()
         return flow
 
@@ -96,7 +96,7 @@ class FlowScheduler:
         transfer = self._active.pop(flow)
         path = transfer.path
         if path.bottleneck is not None:
-            self._queued[path.bottleneck].pop(flow, None)
+            self._port_flows[path.bottleneck].pop(flow, None)
         for port in path.ports:
             self.port_bytes[port] += transfer.size - remaining
         return transfer
@@ -108,8 +108,8 @@ class FlowScheduler:
         """
         delay = 0.0
         for port in path.ports:
-            if self._queued[port] and (queued := self._get_port_backlog(port, exclude, bursts)):
-                delay += queued / self.paths.capacities[port]
+            if self._port_flows[port] and (backlog := self._get_port_backlog(port, exclude, bursts)):
+                delay += backlog / self.paths.capacities[port]
         return delay
 
     def get_queued_payload(self, path: Path, exclude: Sender) -> float:
@@ -120,7 +120,7 @@ class FlowScheduler:
     def _get_port_backlog(self, port: int, exclude: Sender, bursts: bool) -> float:
         """Return the wire bytes that other connections have queued at a port, capped at the queue size."""
         now, total, limit = self._loop.time(), 0.0, self.paths.queues[port]
-        for flow, sender in self._queued[port].items():
+        for flow, sender in self._port_flows[port].items():
             if sender is exclude or (sender.is_bursty and not bursts):
                 continue
             total += sender.get_backlog(self._fluid.get_remaining(now, flow), flow.rate)
@@ -146,10 +146,10 @@ class FlowScheduler:
         self._timer = None
         self._update()
 
-    def _set_timer(self, due: float) -> None:
+    def _set_timer(self, when: float) -> None:
         """Arm the timer. An earlier timer is retained, since it only causes a spurious update."""
-        if self._timer is not None and self._timer_due <= due < math.inf:
+        if self._timer is not None and self._timer_deadline <= when < math.inf:
             return
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_due = None if due == math.inf else self._loop.call_at(due, self._on_timer), due
+        self._timer, self._timer_deadline = None if when == math.inf else self._loop.call_at(when, self._on_timer), when

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from heapq import heappop, heappush
 
 EPSILON = 1e-9
-"""Remaining bytes at or below which a flow counts as complete."""
+"""Completion threshold for a flow's remaining bytes."""
 
 
 class Flow:
@@ -166,15 +166,15 @@ class FluidModel:
         if len(flows) == 1:
             return [(flows[0], self._get_capacity(flows[0]))]
         residual = {port: self._capacities[port] for port in ports}
-        count = {port: len(self._flows[port]) for port in ports}
-        heap = sorted((residual[port] / count[port], port) for port in ports if count[port])
+        num_flows = {port: len(self._flows[port]) for port in ports}
+        heap = sorted((residual[port] / num_flows[port], port) for port in ports if num_flows[port])
         unassigned = {flow.flow_id for flow in flows if flow.path}
         rates = [(flow, math.inf) for flow in flows if not flow.path]
         while heap:
             level, port = heappop(heap)
-            if not count[port]:
+            if not num_flows[port]:
                 continue
-            fair_share = max(0.0, residual[port]) / count[port]
+            fair_share = max(0.0, residual[port]) / num_flows[port]
             if fair_share > level:  # some of its flows are bottlenecked elsewhere
                 heappush(heap, (fair_share, port))
                 continue
@@ -184,5 +184,5 @@ class FluidModel:
                     rates.append((flow, level))
                     for hop in flow.path:
                         residual[hop] -= level
-                        count[hop] -= 1
+                        num_flows[hop] -= 1
         return rates

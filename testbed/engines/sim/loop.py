@@ -84,8 +84,8 @@ class SimLoop(asyncio.BaseEventLoop):
         while True:
             if not ready and not self._stopping:
                 self._now = max(self._now, self._advance(self._get_next_deadline()))
-            due = self._now + RESOLUTION
-            while timers and timers[0][0] <= due:  # inclusive: RESOLUTION is rounded away at large times
+            end_time = self._now + RESOLUTION
+            while timers and timers[0][0] <= end_time:  # inclusive: RESOLUTION is rounded away at large times
                 ready.append(heappop(timers)[2])
             for _ in range(len(ready)):  # newly scheduled callbacks run in the next iteration
                 callback = ready.popleft()

@@ -44,7 +44,7 @@ class MonitoredFlowScheduler(FlowScheduler):
         super().__init__(network)
         capacities = self.paths.capacities
         self._budget = {port: 0.0 for port in self.paths.monitored if capacities[port] < math.inf}
-        """Capacity of each port in bytes, accumulated since the last reading."""
+        """Capacity of each port in bytes, accumulated since the last sample."""
         self._last_time = 0.0
         self._last_sent = list(self.port_bytes)
 
@@ -61,7 +61,7 @@ class MonitoredFlowScheduler(FlowScheduler):
         return super().update_link(link)
 
     def sample_busiest_ports(self, now: float) -> dict[str, float]:
-        """Return the utilisation (0 to 1) of the busiest ports since the last reading, in descending order."""
+        """Return the utilisation (0 to 1) of the busiest ports since the last sample, in descending order."""
         self._accrue_budget(now)
         sent = self.get_sent_bytes(now)
         load = {port: (sent[port] - self._last_sent[port]) / budget for port, budget in self._budget.items() if budget}

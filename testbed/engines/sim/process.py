@@ -1,4 +1,4 @@
-"""The process of a simulated run: simulation, evaluation and writing of results."""
+"""Subprocess that simulates a run, evaluates its models and writes the results."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
         objective.warm_up()
     evaluations = Evaluations(run)
     latest = LatestReplicas(run)
-    captured: Replicas | None = None
+    last_capture: Replicas | None = None
 
     def evaluate(models: Snapshot | Replicas) -> None:
         for row in evaluate_submission(objective, models):
@@ -77,15 +77,15 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
             evaluate(snapshot)
 
     def evaluate_replicas(now: float, samples: int) -> None:
-        nonlocal captured
-        if (captured := latest.capture(now, samples)) is not None:
-            evaluate(captured)
+        nonlocal last_capture
+        if (last_capture := latest.capture(now, samples)) is not None:
+            evaluate(last_capture)
 
     def evaluate_final_replicas(end: float, samples: int) -> None:
-        if captured is not None and (end < captured.time or math.isclose(end, captured.time)):
-            if captured.per_worker:
+        if last_capture is not None and (end < last_capture.time or math.isclose(end, last_capture.time)):
+            if last_capture.per_worker:
                 return
-            end = captured.time  # same replicas, but only their mean has been evaluated so far
+            end = last_capture.time  # same replicas, but only their mean has been evaluated so far
         if (replicas := latest.capture(end, samples, final=True)) is not None:
             evaluate(replicas)
 

@@ -35,7 +35,7 @@ _FINAL_ITERATIONS = 5
 
 
 class DeadlockError(Exception):
-    """Workers are blocked with no pending events. A server that blocks after all workers finish does not count."""
+    """Workers are blocked with no pending events. Not raised if only a server is blocked."""
 
 
 @dataclass
@@ -108,10 +108,10 @@ class _Simulation:
         self._nodes: dict[str, NodeImpl] = {}
         self._transports: dict[str, SimTransport] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._dead: set[str] = set()
+        self._dead_nodes: set[str] = set()
         self._error: BaseException | None = None
         self._stopped = False
-        self._horizon = run.horizon.time
+        self._end_time = run.horizon.time
         """End time of the run, which early stopping may reduce."""
         self._loop = SimLoop(self._advance)
         self._workers: dict[str, MonitoredBackend] = {}
@@ -124,7 +124,7 @@ class _Simulation:
             loop.run_until_complete(self._start())
             loop.run_forever()
             for name, node in self._nodes.items():
-                if name not in self._dead:
+                if name not in self._dead_nodes:
                     self._error = self._error or node.tasks.find_unawaited_error()
         finally:
             self._stopped = True
@@ -182,7 +182,7 @@ class _Simulation:
 
     def _kill_nodes(self, specs: list[NodePlacement]) -> None:
         for spec in specs:
-            self._dead.add(spec.name)
+            self._dead_nodes.add(spec.name)
             self._tasks[spec.name].remove_done_callback(self._on_task_done)
             self._tasks[spec.name].cancel()
             self._nodes[spec.name].tasks.cancel()
@@ -198,11 +198,11 @@ class _Simulation:
             self._loop.stop()
 
     def _request_stop(self) -> None:
-        self._horizon = min(self._horizon, self._loop.time() + STOP_GRACE_PERIOD)
+        self._end_time = min(self._end_time, self._loop.time() + STOP_GRACE_PERIOD)
 
     def _advance(self, when: float | None) -> float:
         """Run the actions due before the next event and return its time. Stop the loop at the end of the run."""
-        horizon = self._horizon
+        horizon = self._end_time
         if self._stopped:
             return self._loop.time()
         if when is None:
@@ -229,21 +229,21 @@ class _Simulation:
         lines = [f"{name} waits for {item}" for name, node in self._nodes.items() for item in node.pending_ops.values()]
         return f"deadlock at {self._loop.time():g} s: {'; '.join(lines)}"
 
-    def _sample(self, due: float) -> None:
-        paths, sent = self._scheduler.paths, self._scheduler.get_sent_bytes(due)
+    def _sample(self, now: float) -> None:
+        paths, sent = self._scheduler.paths, self._scheduler.get_sent_bytes(now)
         for port in paths.monitored:
             size, packets = round(sent[port]), math.ceil(sent[port] / FRAME_SIZE)
-            self._results.write("links", time=due, port=paths.names[port], bytes=size, packets=packets, drops=0)
+            self._results.write("links", time=now, port=paths.names[port], bytes=size, packets=packets, drops=0)
         self._results.sent_bytes = round(sum(sent[port] for port in range(2 * len(self._run.network.links))))
         num_received = sum(transport.num_received for transport in self._transports.values())
         self._results.num_events = self._scheduler.num_completed + num_received
         workers = self._workers.items()
         self._results.activity = {
             "samples": {name: worker.num_samples for name, worker in workers},
-            "computing": {name: round(worker.busy_time / due, 3) if due else 0.0 for name, worker in workers},
-            "fullest": self._scheduler.sample_busiest_ports(due),
+            "computing": {name: round(worker.busy_time / now, 3) if now else 0.0 for name, worker in workers},
+            "fullest": self._scheduler.sample_busiest_ports(now),
         }
-        self._on_progress(due, self._results)
+        self._on_progress(now, self._results)
 
     def _shut_down(self) -> None:
         """Cancel pending tasks so that they record their spans. Tasks that ignore cancellation are abandoned."""

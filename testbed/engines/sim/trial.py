@@ -49,7 +49,7 @@ def trial(
         workers: Number of workers.
         horizon: Duration in seconds of virtual time.
         seed: Random seed.
-        objective: Objective to train. Defaults to that of the run's workload, an MLP on the digits dataset.
+        objective: Objective to train. Defaults to the run's workload, an MLP on the digits dataset.
         finished: Predicate that stops the run early.
         **changes: Overrides for fields of the `RunSpec`.
 

@@ -1,4 +1,4 @@
-"""A short benchmark of the emulated network throughput of a guest."""
+"""Short benchmark that measures network emulation throughput in a guest."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def measure_throughput(kernel: Path) -> float:
 
 def _measure(guest: Guest) -> float:
     """Compute the throughput from the guest's progress reports."""
-    start, sent = _wait_for_report(guest, time.monotonic() + BOOT_TIMEOUT)
-    now, baseline = start, sent
+    start, sent_bytes = _wait_for_report(guest, time.monotonic() + BOOT_TIMEOUT)
+    now, baseline = start, sent_bytes
     while now - start < MIN_DURATION:
-        now, sent = _wait_for_report(guest, start + MAX_DURATION)
-    return (sent - baseline) / (now - start)
+        now, sent_bytes = _wait_for_report(guest, start + MAX_DURATION)
+    return (sent_bytes - baseline) / (now - start)
 
 
 def _wait_for_report(guest: Guest, deadline: float) -> tuple[float, int]:

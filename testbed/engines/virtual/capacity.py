@@ -1,4 +1,4 @@
-"""Limits that host memory places on the number of parallel guests and of workers per guest."""
+"""Memory-based limits on parallel guests and on workers per guest."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 GUEST_BYTES = 1_500_000_000
-"""Memory reserved per guest, including its part of the compute service but excluding large models."""
+"""Memory reserved per guest, including its share of the compute service but excluding large models."""
 SMALL_NUMEL = 50_000
-"""Parameter count of a model with negligible memory use, such as that of the quickstart."""
+"""Parameter count of a model with negligible memory use, such as the quickstart model."""
 
 
 def get_memory_budget() -> int:
@@ -40,14 +40,14 @@ def get_max_jobs(runs: Sequence[RunSpec]) -> int:
 
 
 def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
-    """Check that this machine can hold the guests of the virtual runs among `runs`.
+    """Check that the host has enough memory for the runs that need a guest.
 
     Args:
         runs: Runs on any engine.
         jobs: Number of parallel runs, if the user chose one.
 
     Raises:
-        UserError: If the largest run does not fit, or the `jobs` largest do not fit together.
+        UserError: If the largest run does not fit, or the `jobs` largest runs do not fit together.
     """
     guests = [run for run in runs if ENGINES[run.engine].needs_kernel]
     largest = sorted(guests, key=estimate_memory, reverse=True)[: jobs or 1]

@@ -1,4 +1,4 @@
-"""Compute backend of guests: jobs execute on the host while virtual time is paused."""
+"""Guest compute backend. Jobs execute on the host while virtual time is paused."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Guest-side start-up of workers in image containers, all forked from one process of the image's Python."""
+"""Guest-side start-up of containerised workers, which are forked from the image's Python interpreter."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def _get_mounts(run: RunSpec) -> dict[str, str]:
 
 
 def _build_env(image: Mapping[str, str]) -> dict[str, str]:
-    """Merge the image's environment with that of the guest, which takes precedence as it affects virtual time."""
+    """Merge the image and guest environments. Guest variables take precedence, because they affect virtual time."""
     modules = filter(None, (str(PROJECT_DIR), image.get("PYTHONPATH")))
     return {**image, **os.environ, "PATH": image["PATH"], "PYTHONPATH": ":".join(modules)}
 

@@ -101,7 +101,7 @@ def _start(host: str, netns: int, files: Mapping[str, str], mounts: Mapping[str,
     message = os.read(read_fd, 4096).decode()
     os.close(read_fd)
     if message:
-        raise OSError(f"cannot start the container of {host}: {message}")
+        raise OSError(f"cannot start the container for {host}: {message}")
     return pid
 
 

@@ -20,7 +20,7 @@ from testbed.workload.layout import get_model_bytes
 
 
 def choose_num_jobs(runs: Sequence[RunSpec]) -> int:
-    """Return the default number of parallel guests, assuming that each is as large as the largest."""
+    """Return the default number of parallel guests, based on the memory required by the largest run."""
     sizes = [get_model_bytes(run.workload.model, run.workload.data) * (len(run.network.workers) + 1) for run in runs]
     return min(get_max_guests(get_memory_budget(), max(sizes)), get_max_jobs(runs), len(runs))
 
@@ -67,7 +67,7 @@ class VirtualEngine(EmulationEngine):
         compile_project()
         return super().run(work)
 
-    def _count_jobs(self, runs: Sequence[RunSpec]) -> int:
+    def _get_max_jobs(self, runs: Sequence[RunSpec]) -> int:
         return self._jobs or choose_num_jobs(runs)
 
     def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:

@@ -1,4 +1,4 @@
-"""Host-side wrapper of a guest: an unprivileged User-Mode Linux process that exits by powering off."""
+"""Host-side wrapper for a guest: an unprivileged User-Mode Linux process that exits by powering off."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 from testbed.spec.run import RunSpec
 
 MAX_TOTAL_MODEL_BYTES = 500_000_000
-"""Limit on model size times node count, in bytes. At twice this, copying into fresh pages alone takes minutes."""
+"""Limit on model size times node count, in bytes. At 1 GB, copying the models to new pages takes minutes."""
 BASE_SEED = 20_230_811
 """Base seed of the guest kernel's RNG, to which the run's seed is added."""
 GUEST_ENV = {
@@ -83,7 +83,7 @@ class Guest(RunProcess):
         self.kernel, self.core = kernel, core
 
     def set_memory(self, run: RunSpec, slots: SlotLayout | None = None) -> None:
-        """Set the guest's size for a run, before it boots. `slots` counts the nodes of all roles."""
+        """Set the guest's memory size before boot. `slots` provides the node count across all roles."""
         self.memory = compute_guest_size(run)
         if slots is not None and run.fidelity.memory is None:
             self.memory = max(self.memory, compute_node_memory(slots))

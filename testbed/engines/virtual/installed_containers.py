@@ -1,8 +1,8 @@
 """Guest-side worker containers that are assembled from the installed environment and need no image.
 
-A worker is PID 1 of its own PID namespace, and has its own mount, network, UTS and IPC namespaces. Its root file
-system is a tmpfs with read-only bind mounts of the system libraries, Python and this project. They keep their paths, so
-workers are forked from the guest's Python and need no further imports.
+Each worker is PID 1 in a new PID namespace and has private mount, network, UTS and IPC namespaces. The root file system
+is a tmpfs with read-only bind mounts for the system libraries, Python and this project. The mounts preserve the
+original paths, so workers can be forked from the guest's interpreter without importing anything again.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ PRIVATE_DIRS = ("/", "/tmp")
 """Directories that stay writable and private even if the user's algorithm is in one of them."""
 DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", DOORBELL_DEVICE)
 WORKER_TABLES = ("spans", "messages", "notes", "connections")
-"""Tables written by workers. A worker's shards of these are the only host files that it can modify."""
+"""Tables written by workers. A worker can modify only its own table shards on the host."""
 
 
 class InstalledContainers:
-    """Launcher of the containerised workers of a run."""
+    """Launcher for containerised workers."""
 
     def __init__(self, net: Any, context: RunContext) -> None:
         self._net, self._context = net, context

@@ -1,4 +1,4 @@
-"""Memory sizing of a guest, from the processes, messages and socket buffers of its run.
+"""Guest memory sizing, based on a run's processes, messages and socket buffers.
 
 Guest memory is a sparse file, so only the pages in use take host memory. The guest size is therefore an upper bound for
 any communication pattern, while `estimate_memory` decides whether a run fits on a machine. Neither depends on the
@@ -32,19 +32,21 @@ def compute_guest_size(run: RunSpec) -> int:
     """Return the size of the run's guest in MiB: `fidelity.memory` if set, else enough for all-to-all traffic."""
     if run.fidelity.memory is not None:
         return math.ceil(run.fidelity.memory / MIB)
-    nodes = _count_nodes(run)
+    num_nodes = _count_nodes(run)
     pair_buffers = 2 * _get_peer_buffer(run)
     if run.algorithm.programs:
-        process_bytes, per_pair = max(MIN_PROGRAM_MEMORY, nodes * PROGRAM_MEMORY_PER_HOST), pair_buffers
+        process_bytes, per_pair = max(MIN_PROGRAM_MEMORY, num_nodes * PROGRAM_MEMORY_PER_HOST), pair_buffers
     else:
-        process_bytes = MIN_MEMORY // 2 * MIB + nodes * (
+        process_bytes = MIN_MEMORY // 2 * MIB + num_nodes * (
             PARTICIPANT_MEMORY * MIB + MAX_MODEL_COPIES * _get_model_size(run)
         )
         # Allow for one unsent message, one unacknowledged message, and the receiver's copy during loss recovery.
         per_pair = min(pair_buffers, 3 * get_message_size(run))
     # A sender that never waits for a reply fills its buffer, however small its messages are.
-    streaming = (nodes + len(run.traffic)) * pair_buffers
-    sockets = min(nodes * (nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _estimate_socket_memory(run))
+    streaming = (num_nodes + len(run.traffic)) * pair_buffers
+    sockets = min(
+        num_nodes * (num_nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _estimate_socket_memory(run)
+    )
     return max(MIN_MEMORY, math.ceil((process_bytes + sockets / TCP_MEMORY_FRACTION) / MIB))
 
 
@@ -52,12 +54,12 @@ def estimate_memory(run: RunSpec) -> int:
     """Return the bytes of host memory that the run's guest needs with one message in flight for every worker."""
     if run.fidelity.memory is not None:
         return run.fidelity.memory
-    models = 0 if run.algorithm.programs else EXPECTED_MODELS * _get_model_size(run)
-    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + models) + _estimate_socket_memory(run)
+    model_bytes = 0 if run.algorithm.programs else EXPECTED_MODELS * _get_model_size(run)
+    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + model_bytes) + _estimate_socket_memory(run)
 
 
 def get_message_size(run: RunSpec) -> int:
-    """Return the bytes of a message that carries a whole model, after padding and scaling."""
+    """Return the size in bytes of a full-model message, after padding and scaling."""
     workload = run.workload
     return max(_get_model_size(run), round((workload.payload or 0) * workload.scale))
 
@@ -65,10 +67,10 @@ def get_message_size(run: RunSpec) -> int:
 def _estimate_socket_memory(run: RunSpec) -> int:
     if run.algorithm.programs:
         return 0
-    queued = get_message_size(run)
-    if queued > DEFAULT_RMEM_MAX:  # skip the scan of all paths for small messages
-        queued = min(queued, _get_peer_buffer(run))
-    return len(run.network.workers) * queued * 5 // 4  # 25% overhead for sk_buff metadata
+    queued_bytes = get_message_size(run)
+    if queued_bytes > DEFAULT_RMEM_MAX:  # skip the scan of all paths for small messages
+        queued_bytes = min(queued_bytes, _get_peer_buffer(run))
+    return len(run.network.workers) * queued_bytes * 5 // 4  # 25% overhead for sk_buff metadata
 
 
 def _get_peer_buffer(run: RunSpec) -> int:

@@ -1,8 +1,8 @@
 """Fork server that lets launchers such as `torchrun` start Python scripts without repeating imports.
 
 The server is forked just after the large modules are imported. When the launcher starts `python SCRIPT`, or an
-executable script for the same interpreter, the server forks the process instead. It is reparented to the launcher, so
-its PID, output, session and exit code behave like those of a normal child.
+executable script for the same interpreter, the server forks the process instead. The new process is reparented to the
+launcher and behaves like a normal child with respect to its PID, output, session and exit code.
 """
 
 from __future__ import annotations

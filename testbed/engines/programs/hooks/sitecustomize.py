@@ -34,11 +34,11 @@ class StepTimer:
         self._backward_time = 0.0
         """Duration of the current backward pass, in seconds."""
         self._numel = 1
-        self._hooked: set[int] = set()
+        self._hooked_ids: set[int] = set()
         self._start = self._end = 0.0
         """Start of the current step, and end of its latest compute interval."""
         self._cpu_time = 0.0
-        """Thread CPU time at the end of that interval."""
+        """Thread CPU time at the end of the latest compute interval."""
         self._spans_fd: int | None = None
         """Descriptor of the file that records step intervals, if any."""
 
@@ -61,8 +61,8 @@ class StepTimer:
             self._sleep(seconds)
             return
         for param in parameters:
-            if id(param) not in self._hooked:
-                self._hooked.add(id(param))
+            if id(param) not in self._hooked_ids:
+                self._hooked_ids.add(id(param))
                 param.register_post_accumulate_grad_hook(self._on_gradient)
         self._numel = sum(param.numel() for param in parameters)
         self._backward_time = (1 - FORWARD_FRACTION) * seconds

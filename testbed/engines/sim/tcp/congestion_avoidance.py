@@ -18,7 +18,7 @@ MIN_WINDOW = 2
 
 
 class CongestionAvoidance:
-    """Congestion avoidance of one connection after its first random loss. Sizes are in segments."""
+    """Congestion avoidance state, used after a connection's first random loss. Sizes are in segments."""
 
     def __init__(self, congestion: str) -> None:
         self._beta, self._cubic = DECREASE_FACTOR[congestion], congestion == "cubic"
@@ -40,10 +40,10 @@ class CongestionAvoidance:
         """Advance the cubic function by the duration of a round that is not followed by an idle period."""
         self._since_plateau += seconds
 
-    def grow(self, cwnd: float, used: float, rtt: float) -> float:
-        """Return the window after a round of congestion avoidance in which `used` segments were sent."""
-        self._w_est += CUBIC_ALPHA * min(1.0, used / cwnd)
-        if used < math.floor(cwnd):
+    def grow(self, cwnd: float, num_sent: float, rtt: float) -> float:
+        """Return the window after a round of congestion avoidance in which `num_sent` segments were sent."""
+        self._w_est += CUBIC_ALPHA * min(1.0, num_sent / cwnd)
+        if num_sent < math.floor(cwnd):
             return cwnd
         if not self._cubic:
             return cwnd + 1

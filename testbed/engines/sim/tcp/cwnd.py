@@ -14,7 +14,7 @@ from testbed.network.model import MSS
 INITIAL_WINDOW = 10 * MSS
 """Initial window in bytes (RFC 6928)."""
 MIN_RTO = 0.2
-"""Minimum retransmission timeout of Linux in seconds, which is added to the RTT."""
+"""Minimum retransmission timeout in seconds. Linux adds this value to the RTT."""
 HYSTART_LOW_WINDOW = 16 * MSS
 """Window in bytes below which HyStart is inactive."""
 HYSTART_DELAY_MIN, HYSTART_DELAY_MAX = 0.004, 0.016
@@ -27,14 +27,14 @@ HYSTART_ACK_DELTA = 0.002
 """Maximum spacing within an ACK train, in seconds. A long train also ends slow start."""
 
 
-def rescale_deadline(due: float, propagation: float, now: float, factor: float) -> float:
-    """Scale the time remaining until `due` by `factor`, except for the final `propagation` seconds."""
-    wait = due - propagation - now
-    return due + wait * (factor - 1) if wait > 0 else due
+def rescale_deadline(deadline: float, propagation: float, now: float, factor: float) -> float:
+    """Scale the time remaining until `deadline` by `factor`, except for the final `propagation` seconds."""
+    wait = deadline - propagation - now
+    return deadline + wait * (factor - 1) if wait > 0 else deadline
 
 
 class CongestionWindow:
-    """The sender's congestion window of one connection."""
+    """Sender-side congestion window for one connection."""
 
     def __init__(self, rtt: float, capacity: float, queue: float, congestion: str, restart: bool) -> None:
         """Initialise the window for a path (see `set_path`). `restart` enables slow start after idle."""
@@ -50,7 +50,7 @@ class CongestionWindow:
         """Whether the path is saturated, so that the sender never waits for an ACK."""
         self.recovered_at = -math.inf
         """Arrival time of the last retransmission, until which later data is head-of-line blocked."""
-        self._used = self.size
+        self._bytes_sent = self.size
         self._was_idle = True
         """Whether the round started with no data in flight."""
         self._ssthresh = math.inf
@@ -106,7 +106,7 @@ class CongestionWindow:
     def available(self) -> float:
         """Bytes that may still be sent in this round."""
         usable = self.size if self._avoidance is None else self.size // MSS * MSS
-        return max(0.0, usable - self._used)
+        return max(0.0, usable - self._bytes_sent)
 
     @property
     def ack_due(self) -> float:
@@ -115,8 +115,8 @@ class CongestionWindow:
 
     def consume(self, size: float) -> None:
         """Count `size` bytes as sent in this round."""
-        self._used += size
-        if self._used > self._drop_offset:
+        self._bytes_sent += size
+        if self._bytes_sent > self._drop_offset:
             self._on_overflow()
 
     def start_round(self, now: float, queue_delay: float, saturated: bool, cross_traffic: float = 0.0) -> None:
@@ -126,14 +126,14 @@ class CongestionWindow:
         connections have queued at the bottleneck.
         """
         self._was_idle = self.round_start == -math.inf
-        in_flight = 0.0 if self._was_idle else self._used
+        in_flight = 0.0 if self._was_idle else self._bytes_sent
         delayed_ack = 0.0
         if self._avoidance is not None:  # lossy paths have no GSO, and every second segment is acknowledged
             delayed_ack = 2 * MSS / self._capacity
             if not self._was_idle:
                 self._avoidance.advance(now - self.round_start)
         self.round_start, self.queue_delay, self.ack_delay, self.saturated = now, queue_delay, 0.0, saturated
-        self._used, self._drop_offset, self._propagation = 0.0, math.inf, self._rtt + delayed_ack
+        self._bytes_sent, self._drop_offset, self._propagation = 0.0, math.inf, self._rtt + delayed_ack
         self._max_in_flight = max(0.0, self._queue - cross_traffic) + min(in_flight, self._bdp)
         if self.size > self._max_in_flight and not self._recovery_rounds and self._congestion in DECREASE_FACTOR:
             self._drop_offset = self._find_drop_offset(in_flight)
@@ -154,12 +154,12 @@ class CongestionWindow:
         The first RTO is extended by one RTT, because the sender's RTT estimate includes self-induced queueing. This
         term was fitted to emulated runs; without it, transfer times are overestimated by up to 10%.
         """
-        if now < self.ack_due or now == last_used:  # back-to-back messages count as one
+        if now < self.ack_due or now == last_used:  # treat back-to-back messages as one transfer
             return
         if self.round_start > -math.inf:
             self._recovery_rounds = min(self._recovery_rounds, 1)
             self.on_ack()
-        self.round_start, self._used = -math.inf, self.size
+        self.round_start, self._bytes_sent = -math.inf, self.size
         rto = self._rtt + MIN_RTO
         idle = now - last_used - self._rtt
         if self._restart and idle > rto and self.size > INITIAL_WINDOW:
@@ -181,14 +181,14 @@ class CongestionWindow:
             self._ssthresh = min(self._ssthresh, self.size + self._check_hystart(delay))
         self._slow_start = self.size < self._ssthresh
         if self._slow_start:
-            cwnd = self.size + self._used
+            cwnd = self.size + self._bytes_sent
             if self._was_idle:  # an application-limited window grows to at most twice the flight size
-                cwnd = max(self.size, min(cwnd, 2 * self._used))
+                cwnd = max(self.size, min(cwnd, 2 * self._bytes_sent))
             self.size = min(cwnd, self._ssthresh)
         elif self._avoidance is not None:
-            cwnd = self._avoidance.grow(self.size / MSS, self._used / MSS, self._rtt)
+            cwnd = self._avoidance.grow(self.size / MSS, self._bytes_sent / MSS, self._rtt)
             self.size = cwnd * MSS
-        elif self._used >= self.size:
+        elif self._bytes_sent >= self.size:
             self.size += self._compute_increase(delay)
         if self._congestion not in DECREASE_FACTOR:
             self.size = min(self.size, max(INITIAL_WINDOW, self._bdp + self._queue))
@@ -197,7 +197,7 @@ class CongestionWindow:
         """Return the window growth in bytes before HyStart ends slow start, or infinity if it does not trigger."""
         if self._capacity == math.inf:
             return math.inf
-        duration = self._used / self._capacity
+        duration = self._bytes_sent / self._capacity
         is_train = duration > self._rtt / 2 and BYTES_PER_ACK / self._capacity <= HYSTART_ACK_DELTA
         train = self._bdp / 2 if is_train else math.inf
         self_delay = max(0.0, duration - self._rtt)
@@ -217,7 +217,7 @@ class CongestionWindow:
         """Record a random loss that is recovered at `until` and followed by `bytes_after` bytes in its round."""
         self.recovered_at = max(self.recovered_at, until)
         if self._congestion in DECREASE_FACTOR:
-            self._loss_offset = min(self._loss_offset, self._used - bytes_after)
+            self._loss_offset = min(self._loss_offset, self._bytes_sent - bytes_after)
 
     def _on_random_loss(self) -> None:
         """Reduce the window after a random loss, accounting for its growth until the loss was detected."""

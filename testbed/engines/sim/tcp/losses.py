@@ -24,7 +24,7 @@ class LossModel:
         self._rng, self._enabled = rng, enabled
         self.probability = 0.0
         """Segment loss probability; always 0 if the model is disabled."""
-        self._until_loss = math.inf
+        self._segments_to_loss = math.inf
         """Number of segments delivered before the next loss."""
 
     def set_probability(self, probability: float) -> None:
@@ -34,17 +34,17 @@ class LossModel:
             self._sample_gap()
 
     def _sample_gap(self) -> None:
-        self._until_loss = int(self._rng.geometric(self.probability)) - 1 if self.probability else math.inf
+        self._segments_to_loss = int(self._rng.geometric(self.probability)) - 1 if self.probability else math.inf
 
-    def sample_losses(self, segments: int) -> Iterator[int]:
-        """Yield the zero-based indices of the lost segments among the next `segments`."""
+    def sample_losses(self, num_segments: int) -> Iterator[int]:
+        """Yield the zero-based indices of the lost segments among the next `num_segments`."""
         start = 0
-        while start + self._until_loss < segments:
-            index = start + int(self._until_loss)
+        while start + self._segments_to_loss < num_segments:
+            index = start + int(self._segments_to_loss)
             self._sample_gap()
             yield index
             start = index + 1
-        self._until_loss -= segments - start
+        self._segments_to_loss -= num_segments - start
 
     def sample_recovery_time(self, rtt: float, num_after: int, single_segment: bool) -> float:
         """Sample the time in seconds from a lost transmission to its successful retransmission.

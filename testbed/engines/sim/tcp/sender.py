@@ -103,12 +103,12 @@ class MessageSender:
         """Sample random losses in the chunk just sent and record their recovery times."""
         conn, total = self._conn, math.ceil(self._size / MSS)
         offset, self._num_checked = self._num_checked, math.ceil((self._size - self._remaining) / MSS)
-        segments, duration = self._num_checked - offset, self._loop.time() - self._chunk_start
-        for index in conn.losses.sample_losses(segments):
-            sent_at = self._chunk_start + duration * (index + 1) / segments
+        num_segments, duration = self._num_checked - offset, self._loop.time() - self._chunk_start
+        for index in conn.losses.sample_losses(num_segments):
+            sent_at = self._chunk_start + duration * (index + 1) / num_segments
             recovery = conn.losses.sample_recovery_time(conn.rtt, total - offset - index - 1, total == 1)
             arrival = sent_at + conn.window.queue_delay + recovery + conn.delay
-            conn.window.record_loss(arrival, (segments - index) * MSS)
+            conn.window.record_loss(arrival, (num_segments - index) * MSS)
 
     def _on_first_byte(self) -> None:
         window = self._conn.window

@@ -146,11 +146,11 @@ def _configure(recipe: Recipe, runner: CommandRunner, progress: ProgressCallback
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
     """Compile and strip the `linux` executable, reusing existing objects."""
-    done = sum(1 for _ in runner.cwd.rglob("*.o.cmd"))
+    num_compiled = sum(1 for _ in runner.cwd.rglob("*.o.cmd"))
     # Disabling warnings saves about 6% of the build time.
     for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
-        done += line.startswith(("  CC  ", "  AS  "))
-        progress("compiling", min(done, EXPECTED_OBJECTS), EXPECTED_OBJECTS)
+        num_compiled += line.startswith(("  CC  ", "  AS  "))
+        progress("compiling", min(num_compiled, EXPECTED_OBJECTS), EXPECTED_OBJECTS)
     runner.run("strip", "linux")
 
 

@@ -68,7 +68,7 @@ class CommandRunner:
         """Run a command to completion.
 
         Raises:
-            CommandError: If it fails or hangs.
+            CommandError: If the command fails or hangs.
         """
         for _ in self.stream(*command):
             pass

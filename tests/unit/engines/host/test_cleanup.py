@@ -127,7 +127,7 @@ def test_does_not_delete_mounted_directories(temp_root: Path, tmp_path: Path) ->
         pytest.skip("mount namespaces are unavailable")
     result = subprocess.run([*unshare, "sh", "-c", script], capture_output=True, text=True, check=False)
     assert result.returncode == 1
-    expected = f"directory {dead} cannot be removed: {dead}/place is mounted in it\n"
+    expected = f"directory {dead} cannot be removed: directory contains mount point {dead}/place\n"
     expected += f"  -> umount {dead}/place && rm -r {dead}\n"
     assert expected in result.stdout
     assert (tmp_path / "thesis" / "chapter").read_text() == "one"
