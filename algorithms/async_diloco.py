@@ -3,8 +3,8 @@
 Liu et al.: "Asynchronous Local-SGD Training for Language Modeling", 2024 (arXiv:2401.09135).
 
     worker i:  w = x after H_i local steps;  send D = x - w;  receive x
-    server:    on D:  s = s + D;  x = x - e D / n;  after the grace period, send x to all waiting workers
-               every n-th D:  v = m v + s / n;  x = x - e m v;  s = 0     (Delayed Nesterov)
+    server:    on D:  s = s + D;  x = x - eta D / n;  after the grace period, send x to all waiting workers
+               every n-th D:  v = m v + s / n;  x = x - eta m v;  s = 0     (Delayed Nesterov)
                H_i = round(H * speed_i / max_j speed_j)                   (Dynamic Local Updates, DyLU)
 
 Applying n pseudo-gradients computed from the same x equals one DiLoCo outer step, so this reduces to DiLoCo with
@@ -30,7 +30,7 @@ class Hyper:
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: local steps of the fastest worker."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
-    """e: outer learning rate; 0.1 or 0.7 in the paper."""
+    """eta: outer learning rate; 0.1 or 0.7 in the paper."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
     """m: outer momentum."""
     every: Annotated[int, Ge(1), Le(1_000_000)] | None = None
@@ -54,7 +54,7 @@ class AsyncDiLoCo(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         hyper, model, version = self.hyper, node.initial_model(), 0
-        outer = DelayedNesterov(hyper.outer_lr, hyper.outer_momentum, hyper.every or len(node.workers))
+        outer_optimiser = DelayedNesterov(hyper.outer_lr, hyper.outer_momentum, hyper.every or len(node.workers))
         speeds = dict[str, float]()
         while True:
             if version < hyper.synchronous_rounds * len(node.workers):
@@ -66,7 +66,7 @@ class AsyncDiLoCo(Algorithm[Hyper]):
                     while message := node.poll("change"):
                         updates.append(message)
             for update in updates:
-                outer.step(model, update.vector)
+                outer_optimiser.step(model, update.vector)
                 node.log("staleness", version - update.version, update.sender)
                 version += 1
                 speeds[update.sender] = update.meta["speed"]

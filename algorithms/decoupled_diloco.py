@@ -8,11 +8,11 @@ Douillard et al.: "Decoupled DiLoCo for Resilient Distributed Pre-training", 202
     server:    for each fragment, once every H steps, with up to t fragments in flight:
                request p from all workers;  wait for K replies, then for a grace period
                D = mean of the D_i, weighted by c^2 / k
-               v_p = m v_p + D;  x_p = x_p - e (D + m v_p);  publish x_p
+               v_p = m v_p + D;  x_p = x_p - eta (D + m v_p);  publish x_p
 
 Pseudo-gradients are merged per tensor by radial-directional averaging (RDA), except that embeddings use the plain mean.
 The grace period is a fraction of the slack within t steps, capped at one step. The download time of x_p is
-reconstructed as equal to the time to quorum. The paper specifies neither e nor m, so the defaults are DiLoCo's.
+reconstructed as equal to the time to quorum. The paper specifies neither eta nor m, so the defaults are DiLoCo's.
 """
 
 from collections.abc import Sequence
@@ -61,7 +61,7 @@ class Hyper:
     bits: Literal[1, 2, 4, 8] | None = None
     """Quantisation bit width for pseudo-gradients; by default they are sent as float32."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
-    """e: outer learning rate."""
+    """eta: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
     """m: outer momentum."""
 
@@ -97,7 +97,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
                 elif requests[p].done:
                     version = (await requests[p]).version
                     requests[p] = subscribe(f"ask {p}", version)
-                    meta = {"steps": steps[p], "samples": steps[p] * node.batch, "seconds": elapsed}
+                    meta = {"steps": steps[p], "samples": steps[p] * node.batch_size, "seconds": elapsed}
                     tag, delta, size = f"change {p}", base[indices] - model[indices], 4 * lengths[p]
                     if bits:
                         delta, size = quantise(delta, bits), count_quantised_bytes(lengths[p], bits)

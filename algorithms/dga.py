@@ -45,8 +45,8 @@ class DGA(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         model, in_flight = node.initial_model(), deque[tuple[Vector, Task[Vector]]]()
         for version in count(1):
-            trained = await node.train(model, self.hyper.local_steps, reset=False)
-            delta, model = trained - model, trained
+            new_model = await node.train(model, self.hyper.local_steps, reset=False)
+            delta, model = new_model - model, new_model
             in_flight.append((delta, node.spawn(node.all_reduce(node.workers, f"changes {version}", delta))))
             if len(in_flight) > self.hyper.delay:
                 stale_delta, reduction = in_flight.popleft()

@@ -5,15 +5,15 @@ Douillard et al.: "DiLoCo: Distributed Low-Communication Training of Language Mo
 
     worker i:  w_i = x after H local steps;  D_i = x - w_i
                D = the mean of all D_i, by an all-reduce
-               v = m v + D;  x = x - e (D + m v)
+               v = m v + D;  x = x - eta (D + m v)
 
 The inner optimiser state persists across rounds and is never communicated. Variants:
 
-`nesterov: false` uses x = x - e v. With plain local SGD and e = 1, this is SlowMo (Wang et al. 2019, arXiv:1910.00643).
-As in SlowMo, v is rescaled when the inner learning rate changes.
+`nesterov: false` uses x = x - eta v. With plain local SGD and eta = 1, this is SlowMo (Wang et al. 2019,
+arXiv:1910.00643). As in SlowMo, v is rescaled when the inner learning rate changes.
 
 `synchronous_steps: 500` starts with 500 steps of `allreduce`, whose optimiser state carries over to the local steps.
-With e = 1 and m = 0, this is post-local SGD (Lin et al. 2018, arXiv:1808.07217).
+With eta = 1 and m = 0, this is post-local SGD (Lin et al. 2018, arXiv:1808.07217).
 
 `bits: 4` quantises pseudo-gradients to 4 bits, with error feedback.
 
@@ -39,7 +39,7 @@ class Hyper:
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: inner steps per round; the paper uses 500 for language models."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
-    """e: outer learning rate."""
+    """eta: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
     """m: outer momentum."""
     nesterov: bool = True
@@ -94,7 +94,7 @@ class DiLoCo(Algorithm[Hyper]):
                 node.snapshot(model, version)
 
     async def train_locally(self, node: Node, model: Vector, optimiser: Optimiser) -> Vector:
-        """Return the model after H local steps, continuing with the optimiser of the synchronous steps, if any."""
+        """Return the model after H local steps, reusing the optimiser state from any synchronous warm-up."""
         if not self.hyper.synchronous_steps:
             return await node.train(model, self.hyper.local_steps, reset=False)
         model = model.copy()

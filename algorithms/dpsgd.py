@@ -3,16 +3,16 @@
 Lian, Zhang, Zhang, Hsieh, Zhang, Liu: "Can Decentralized Algorithms Outperform Centralized Algorithms?", NIPS 2017
 (arXiv:1705.09056), algorithm 1. With mix(v) = sum_j W_ij v_j over a worker's neighbours and itself:
 
-    worker i:      g = gradient at x, overlapped with mix(x);  x = mix(x) - e g
+    worker i:      g = gradient at x, overlapped with mix(x);  x = mix(x) - eta g
 
 By default the workload's optimiser applies g, and its momentum amplifies drift on non-IID data. `momentum` selects one
 of the following update rules instead, where m is a per-worker buffer:
 
-    local          m = b m + g;  x = x - e ((1 - s (1 - b)) m + s g);  after K such steps  x = mix(x)
-    heavy-ball     x = mix(x) - e g + b ((1 - w) d + w mix(d)),  where d is the last change of x
-    quasi-global   y = mix(x - e (b m + g));  m = b m + (1 - b) (x - y) / e;  x = y
-    decentlam      m = b m + (x - mix(x - e g)) / e;  x = x - e m
-    tracking       m = b m + g;  x = mix(x) - e (m - c);  c = mix(c - m) + m
+    local          m = b m + g;  x = x - eta ((1 - s (1 - b)) m + s g);  after K such steps  x = mix(x)
+    heavy-ball     x = mix(x) - eta g + b ((1 - w) d + w mix(d)),  where d is the last change of x
+    quasi-global   y = mix(x - eta (b m + g));  m = b m + (1 - b) (x - y) / eta;  x = y
+    decentlam      m = b m + (x - mix(x - eta g)) / eta;  x = x - eta m
+    tracking       m = b m + g;  x = mix(x) - eta (m - c);  c = mix(c - m) + m
 
 `local` is D-SUM (Du, Ni 2024, arXiv:2303.00179): s = 0 gives heavy-ball and s = 1 Nesterov momentum; K = 1 and b = 0
 give adapt-then-combine D-PSGD. `heavy-ball` is DMSGD (Balu et al. 2021, arXiv:2010.11166), with the role of w
@@ -37,7 +37,7 @@ class Hyper:
     """Hyperparameters of D-PSGD."""
 
     momentum: Literal["workload", "local", "heavy-ball", "quasi-global", "decentlam", "tracking"] = "workload"
-    """Update rule. All except `workload` use only the weight decay of the workload's optimiser."""
+    """Update rule. Rules other than `workload` ignore all optimiser settings except weight decay."""
     beta: Annotated[float, Ge(0), Lt(1)] = 0.9
     """b: momentum factor; ignored with `momentum: workload`."""
     graph: GraphKind = "ring"
@@ -78,7 +78,7 @@ class DPSGD(Algorithm[Hyper]):
         for step in count(1):
             mix_task = mix(x) if rule in ("workload", "heavy-ball", "tracking") else None
             g = (await node.gradient(x)).vector
-            mixed, e = await mix_task if mix_task else x, np.float32(node.lr)
+            mixed, eta = await mix_task if mix_task else x, np.float32(node.lr)
             decay = optimiser.decay_factor(node.lr)  # 1 except under AdamW; it never enters the momentum
             if rule == "workload":
                 x = mixed
@@ -86,24 +86,24 @@ class DPSGD(Algorithm[Hyper]):
             elif rule == "local":
                 m = b * m + g
                 u = m_weight * m + s * g
-                x = decay * x - e * u
+                x = decay * x - eta * u
                 if step % hyper.local_steps == 0:
                     x = await mix(x)
             elif rule == "heavy-ball":
                 d, mixed_d = x - prev_x, mixed - prev_mixed  # equals mix(d) by linearity
                 prev_x, prev_mixed = decay * x, decay * mixed
-                x = decay * mixed - e * g + b * ((np.float32(1) - w) * d + w * mixed_d)
+                x = decay * mixed - eta * g + b * ((np.float32(1) - w) * d + w * mixed_d)
             elif rule == "quasi-global":
                 x, u = decay * x, b * m + g
-                y = await mix(x - e * u)
-                x, m = y, b * m + (np.float32(1) - b) * (x - y) / e
+                y = await mix(x - eta * u)
+                x, m = y, b * m + (np.float32(1) - b) * (x - y) / eta
             elif rule == "decentlam":
                 x = decay * x
-                m = b * m + (x - await mix(x - e * g)) / e
-                x = x - e * m
+                m = b * m + (x - await mix(x - eta * g)) / eta
+                x = x - eta * m
             else:
                 c = await tracking_task + m if tracking_task else c  # c = mix(c - m) + m, overlapped with the gradient
                 m = b * m + g
-                x = decay * mixed - e * (m - c)
+                x = decay * mixed - eta * (m - c)
                 tracking_task = mix(c - m, "corrections")
             node.snapshot(x, step)

@@ -1,7 +1,7 @@
 """DSE-SGD: decentralised local updates with dual-slow estimation.
 
 Luo, Zhang, Zhang, Li, Gao: "Decentralized Local Updates with Dual-Slow Estimation and Momentum-based Variance-Reduction
-for Non-Convex Optimization", ECAI 2023 (arXiv:2307.08299), and its public code. With mix(v) = sum_j W_ij v_j:
+for Non-Convex Optimization", ECAI 2023 (arXiv:2307.08299), and its reference code. With mix(v) = sum_j W_ij v_j:
 
     worker i:  h' = x - (x after K local steps)
                y = mix(y + h' - h);  h = h'            y tracks the mean update; initially y = h = 0
@@ -69,10 +69,10 @@ class DSESGD(Algorithm[Hyper]):
     async def reduced_steps(self, node: Node, x: Vector) -> Vector:
         """Return the model after local steps with variance reduction."""
         beta, optimiser = np.float32(1 - self.hyper.renewal), node.optimiser()
-        v = (await node.gradient(x, batch=self.hyper.first_batch or node.samples, distinct=True)).vector
+        v = (await node.gradient(x, batch=self.hyper.first_batch or node.num_samples, distinct=True)).vector
         for _ in range(self.hyper.local_steps - 1):
-            previous, x = x, optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * v
-            new = await node.gradient(x)
-            old = await node.gradient(previous, again=True)  # same mini-batch
-            v = new.vector + beta * (v - old.vector)
+            prev_x, x = x, optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * v
+            gradient = await node.gradient(x)
+            prev_gradient = await node.gradient(prev_x, again=True)  # same mini-batch
+            v = gradient.vector + beta * (v - prev_gradient.vector)
         return optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * v

@@ -32,7 +32,7 @@ class Hyper:
     """Hyperparameters of ESync."""
 
     slack: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
-    """e: safety margin in seconds by which a step must finish before the straggler's."""
+    """eps: safety margin in seconds; an extra step must finish this long before the straggler does."""
     server_lr: Annotated[float, Gt(0)] = 1.0
     """Server learning rate."""
     query: Literal["waiting", "pipelined"] = "waiting"
@@ -137,9 +137,9 @@ class ESync(Algorithm[Hyper]):
 
     async def step(self, node: Node, model: Vector, round: int, num_steps: int) -> Vector:
         """Take a local step and post a completion event."""
-        trained = await node.train(model, 1, reset=num_steps == 0)
+        local_model = await node.train(model, 1, reset=num_steps == 0)
         await node.send(node.name, "event", version=round)
-        return trained
+        return local_model
 
     async def ask(self, node: Node, round: int, steps: int) -> None:
         """Send a progress report and query to the state server."""

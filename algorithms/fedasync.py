@@ -76,8 +76,8 @@ class FedAsync(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         while True:
             task = await node.recv("model", node.server)
-            trained = await self.solve(node, task.vector)
-            await node.send(node.server, "trained", trained, version=task.version)
+            local_model = await self.solve(node, task.vector)
+            await node.send(node.server, "trained", local_model, version=task.version)
 
     async def solve(self, node: Node, global_model: Vector) -> Vector:
         """Take H steps on f(x) + rho/2 |x - x_t|^2."""

@@ -45,20 +45,21 @@ class FedAvg(Algorithm[Hyper]):
             clients = self.choose(node)
             await node.broadcast(clients, "model", model, version=version)
             updates = await node.gather("trained", clients, version=version)
-            samples = [message.meta["samples"] for message in updates]
-            model = weighted_mean([message.vector for message in updates], samples)  # W_{t+1} = sum_k (n_k / n_S) w_k
+            weights = [message.meta["samples"] for message in updates]
+            model = weighted_mean([message.vector for message in updates], weights)  # W_{t+1} = sum_k (n_k / n_S) w_k
             node.snapshot(model, version + 1)
 
     def choose(self, node: Node) -> list[str]:
         """Sample the participating workers S_t and return them in rank order."""
-        size = max(int(self.hyper.fraction * len(node.workers) + 1e-9), 1)  # 0.29 * 100 is 28.999...
-        if size == len(node.workers):
+        num_clients = max(int(self.hyper.fraction * len(node.workers) + 1e-9), 1)  # 0.29 * 100 is 28.999...
+        if num_clients == len(node.workers):
             return list(node.workers)
-        ranks = node.rng.choice(len(node.workers), size, replace=False)
+        ranks = node.rng.choice(len(node.workers), num_clients, replace=False)
         return [node.workers[rank] for rank in sorted(ranks)]
 
     async def worker(self, node: Node) -> None:
         while True:
             message = await node.recv("model", node.server)
-            trained = await node.train(message.vector, self.hyper.local_steps)
-            await node.send(node.server, "trained", trained, version=message.version, meta={"samples": node.samples})
+            local_model = await node.train(message.vector, self.hyper.local_steps)
+            meta = {"samples": node.num_samples}
+            await node.send(node.server, "trained", local_model, version=message.version, meta=meta)

@@ -4,7 +4,7 @@ Nguyen, Malik, Zhan, Yousefpour, Rabbat, Malek, Huba: "Federated Learning with B
 AISTATS 2022 (arXiv:2106.06639), algorithm 1.
 
     server:    x_0, t = 0;  on (D, tau):  S = S + D / sqrt(1 + t - tau)
-                            every n-th time:  x_{t+1} = x_t - e S / n;  S = 0;  t = t + 1
+                            every n-th time:  x_{t+1} = x_t - eta S / n;  S = 0;  t = t + 1
                             send x_t to that worker
     worker:    w = x_t after H local steps;  send (x_t - w, t)
 
@@ -29,7 +29,7 @@ class Hyper:
     buffer: Annotated[int, Ge(1), Le(1_000_000)] | None = None
     """n: buffer size in updates; defaults to half the number of workers (10 in the paper)."""
     server_lr: Annotated[float, Gt(0)] = 1.0
-    """e: server learning rate."""
+    """eta: server learning rate."""
 
 
 class FedBuff(Algorithm[Hyper]):

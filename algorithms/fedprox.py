@@ -63,12 +63,12 @@ class FedProx(Algorithm[Hyper]):
 
     def mean(self, model: Vector, updates: list[Message]) -> Vector:
         """Aggregate the local models into the next global model."""
-        samples = [message.meta["samples"] for message in updates]
+        weights = [message.meta["samples"] for message in updates]
         if not self.hyper.normalise:
-            return weighted_mean([message.vector for message in updates], samples)
+            return weighted_mean([message.vector for message in updates], weights)
         norms = [message.meta["way"] for message in updates]
         deltas = [(message.vector - model) / np.float32(norm) for message, norm in zip(updates, norms, strict=True)]
-        return model + np.float32(np.average(norms, weights=samples)) * weighted_mean(deltas, samples)
+        return model + np.float32(np.average(norms, weights=weights)) * weighted_mean(deltas, weights)
 
     async def worker(self, node: Node) -> None:
         rho = np.float32(self.hyper.proximal)
@@ -82,5 +82,5 @@ class FedProx(Algorithm[Hyper]):
                 optimiser.step(model, gradient.vector + rho * (model - message.vector), node.lr)
                 probe_optimiser.step(probe, 1 + rho * probe, node.lr)
             node.log("steps", steps)
-            meta = {"samples": node.samples, "speed": steps / (node.now() - start), "way": float(-probe[0])}
+            meta = {"samples": node.num_samples, "speed": steps / (node.now() - start), "way": float(-probe[0])}
             await node.send(node.server, "trained", model, version=message.version, meta=meta)

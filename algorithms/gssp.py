@@ -4,9 +4,9 @@ Sun, Gui, Guo, Qi, Wang, Liao: "GSSP: Eliminating Stragglers Through Grouping Sy
 in Heterogeneous Cluster", IEEE Transactions on Cloud Computing, 2021 (10.1109/TCC.2021.3062398).
 
     worker:        pull x from the group server;  push g
-    group server:  x = x - e g / N;  S = S + g;  reply as in `ssp`, with the bound applied within the group
+    group server:  x = x - eta g / N;  S = S + g;  reply as in `ssp`, with the bound applied within the group
                    every n pushes, for n group members:  send S to the other group servers;  S = 0
-                   on S from another group:  x = x - e S / N
+                   on S from another group:  x = x - eta S / N
 
 Every server applies every gradient once, and only aggregated gradients cross the WAN. Each site has a server, and by
 default its workers form a group. `groups: 4` instead forms four groups of workers with similar speed.

@@ -1,7 +1,7 @@
 """Hermes: workers push their model only after a significant decrease in loss.
 
 Basani, Vivek, Krishna, Paul: "When Less is More: Achieving Faster Convergence in Distributed Edge Machine Learning",
-HiPC 2024 (arXiv:2410.20495), and its public code.
+HiPC 2024 (arXiv:2410.20495), and its reference code.
 
     worker i:  each round:  H_i local steps on w, with mean loss L_w
                z = z-score of L_w among the last 10 losses
@@ -13,7 +13,7 @@ HiPC 2024 (arXiv:2410.20495), and its public code.
 An outlier is more than 1.5 interquartile ranges outside the quartiles. With n losses, z >= -sqrt(n - 1), so initially a
 worker pushes at most every third round. The threshold is only ever relaxed, so this can become every second round.
 
-The public code uses the test loss, which is not available to workers here, and also adapts the batch size of outliers.
+The reference code uses the test loss, which workers cannot access here, and also adapts the batch size of outliers.
 It sends accumulated gradients, which is equivalent to averaging the corresponding models.
 """
 

@@ -1,7 +1,7 @@
-"""HiPS: hierarchical parameter servers, with one per data centre and a global one.
+"""HiPS: hierarchical parameter servers, with a regional server per data centre and a global server.
 
 Li, Yu, Wang: "Geo-Distributed Machine Learning: Framework and Technology Exceeding LAN Speed", ZTE Technology Journal
-26(5), 2020, and the public code of GeoMX.
+26(5), 2020, and the reference code of GeoMX.
 
     worker:           w = x after K1 local steps;  send w to the regional server
     regional server:  x = mean of its workers' w

@@ -4,7 +4,7 @@ Luo, Lin, Zhuo, Qian: "Hop: Heterogeneity-Aware Decentralized Training", ASPLOS 
 
     worker i, step k:  acquire a token from each neighbour, which issues G initially and one per step
                        send x;  g = gradient at x
-                       x = mean(x, the neighbours' models of step k) - e g,  without waiting for the slowest b
+                       x = mean(x, the neighbours' models of step k) - eta g,  without waiting for the slowest b
 
 The tokens bound the iteration gap between neighbours to G. The b slowest neighbours are backup workers, whose models
 are included only if they have already arrived. With b = 0 on a regular graph, this is `dpsgd`.
@@ -78,7 +78,7 @@ class Hop(Algorithm[Hyper]):
                 self.peer_steps[peer] = token.version
 
     async def average(self, node: Node, x: Vector, step: int) -> Vector:
-        """Average `x` with the neighbours' models of `step`, or their latest ones within the staleness bound."""
+        """Average `x` with the neighbours' models from `step`, or their latest models within the staleness bound."""
         neighbours = list(self.latest_models)
         if self.hyper.staleness is None:
             quorum = max(len(neighbours) - self.hyper.backup, 1)

@@ -4,7 +4,7 @@ Chen, Weng, Wang, Li, Li: "Semi-Dynamic Load Balancing: Efficient Distributed Le
 SoCC 2020 (arXiv:1806.02508).
 
     worker i:  g_i on b_i samples, which takes t_i seconds;  push (g_i, t_i)
-    server:    x = x - e * sum_i b_i g_i / sum_i b_i
+    server:    x = x - eta * sum_i b_i g_i / sum_i b_i
                v_i = moving average of b_i / t_i;  b_i = global batch size * v_i / sum_j v_j
 
 Each update is one step on the union of the mini-batches, so with homogeneous workers this is SSGD. The paper predicts
@@ -47,18 +47,18 @@ class LBBSP(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         model, optimiser, num_workers = node.initial_model(), node.optimiser(), len(node.workers)
-        batch_sizes, speeds = [node.batch] * num_workers, np.zeros(num_workers)
+        batch_sizes, speeds = [node.batch_size] * num_workers, np.zeros(num_workers)
         for version in count():
             meta = {"sizes": batch_sizes, "sent": node.now()}
             await node.broadcast(node.workers, "model", model, version=version, meta=meta)
             messages = await node.gather("gradient", node.workers, version=version)
             gradient = weighted_mean([message.vector for message in messages], batch_sizes)
-            optimiser.step(model, gradient, node.lr, raw=True)  # x = x - e * sum_i b_i g_i / sum_i b_i
+            optimiser.step(model, gradient, node.lr, raw=True)  # x = x - eta * sum_i b_i g_i / sum_i b_i
             node.snapshot(model, version + 1)
             decay = self.hyper.memory if version else 0.0
             speeds = decay * speeds + (1 - decay) * np.array([message.meta["speed"] for message in messages])
             if (version + 1) % self.hyper.every == 0:
-                batch_sizes = apportion(speeds.tolist(), node.batch * num_workers)
+                batch_sizes = apportion(speeds.tolist(), node.batch_size * num_workers)
 
     async def worker(self, node: Node) -> None:
         while True:

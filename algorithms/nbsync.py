@@ -14,9 +14,9 @@ Let L_i(W, n) be worker i's model after n local steps from W. With server_lr = 1
 W_{r+1} = W_r + (1/N) sum_i (L_i(W_{r-1}, n_i) - W_{r-1}). This is FedAvg with updates that are one round stale, where
 n_i is the number of steps that fit in the round. Workers never block unless `n_max` is set.
 
-There are two differences from the published code. It includes the first step in both of the first two updates, whereas
-here every step is applied once. It also acknowledges a push and then serves a pull, whereas here the server sends the
-model directly, which saves a round trip as in the other built-in algorithms.
+This implementation differs from the reference code in two ways. Every step is applied once, whereas the reference code
+includes the first step in two updates. The server also sends the model directly instead of acknowledging the push and
+waiting for a pull, which saves a round trip and matches the other built-in algorithms.
 
 If local training nearly converges within a round, the staleness makes the global model oscillate. On a quadratic with
 curvature h and optimum 0, W_{r+1} = W_r - s W_{r-1} with s = 1 - (1 - lr h)^n. The error contracts by sqrt(s) per
@@ -59,8 +59,8 @@ class NBSync(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         model = node.initial_model()
         for version in count():
-            pushed = await node.gather("change", node.workers, version=version)
-            model += np.float32(self.hyper.server_lr) * self.mean(pushed)  # W_{r+1} = W_r + (1/N) sum_i delta_i
+            updates = await node.gather("change", node.workers, version=version)
+            model += np.float32(self.hyper.server_lr) * self.mean(updates)  # W_{r+1} = W_r + (1/N) sum_i delta_i
             node.snapshot(model, version + 1)
             await node.broadcast(node.workers, "model", model, version=version + 1)
 

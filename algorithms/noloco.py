@@ -5,13 +5,13 @@ Kolehmainen et al.: "NoLoCo: No-all-reduce Low Communication Training Method for
 
     each round, draw a random matching from a shared seed;  worker i, paired with j:
         G_i = x_i after H local steps - x_i;  exchange (x_i, G_i) with peer j
-        v_i = m v_i + e (G_i + G_j) / 2 + c ((x_i + x_j) / 2 - x_i)
+        v_i = m v_i + eta (G_i + G_j) / 2 + c ((x_i + x_j) / 2 - x_i)
         x_i = x_i + v_i
 
 A worker synchronises only with its partner. With an odd number of workers, one is unpaired in each round.
 
 The paper also routes activations randomly between pipeline stages, which adds mixing. Pipeline parallelism is not
-modelled, so this variant is weaker. The public code and summaries of the paper disagree on c.
+modelled, so this variant is weaker. The reference code and summaries of the paper disagree on c.
 """
 
 from dataclasses import dataclass
@@ -31,7 +31,7 @@ class Hyper:
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
     """H: local steps per round."""
     outer_lr: Annotated[float, Gt(0)] = 0.7
-    """e: outer learning rate."""
+    """eta: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.5
     """m: outer momentum."""
     attraction: Annotated[float, Ge(0)] = 0.7

@@ -1,16 +1,16 @@
 """Overlap-FedAvg: federated averaging with overlapped communication and staleness compensation.
 
 Zhou, Ye, Lv: "Communication-Efficient Federated Learning with Compensated Overlap-FedAvg", IEEE Transactions on
-Parallel and Distributed Systems, 2021 (arXiv:2012.06706), and its public code.
+Parallel and Distributed Systems, 2021 (arXiv:2012.06706), and its reference code.
 
     worker i:  w_i = W_{t-1} after E local steps;  send w_i in the background;  receive W_t
     server:    G = sum_i p_i (W_{t-1} - w_i),  where p_i is worker i's fraction of all samples
                G' = G + l (W_t - W_{t-1}) * sum_i p_i (W_{t-1} - w_i)^2,  element-wise
                m = u (m + G' - G) + G';  W_{t+1} = W_t - m
 
-G' estimates the pseudo-gradient at W_t, approximating the Hessian by squared updates. The public code squares them a
-second time, which nearly removes the correction. It also lets fast workers take more steps, whereas all take E here.
-`nbsync` has adaptive step counts and otherwise equals this algorithm with l = u = 0.
+G' estimates the pseudo-gradient at W_t, approximating the Hessian by squared updates. The reference code squares the
+updates twice, which nearly removes the correction, and lets fast workers take more steps. Here every worker takes E
+steps. With l = u = 0, this algorithm matches `nbsync` except for NBSync's adaptive step counts.
 """
 
 from dataclasses import dataclass
@@ -46,23 +46,24 @@ class OverlapFedAvg(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         weight, u = np.float32(self.hyper.compensation), np.float32(self.hyper.momentum)
-        previous = model = node.initial_model()
+        prev_model = model = node.initial_model()
         velocity = np.zeros_like(model)
         for version in count(1):
             updates = await node.gather("trained", node.workers, version=version)
-            samples = [message.meta["samples"] for message in updates]
-            deltas = [previous - message.vector for message in updates]
-            pseudo_grad = weighted_mean(deltas, samples)  # G
-            correction = weight * (model - previous) * weighted_mean([delta**2 for delta in deltas], samples)  # G' - G
+            sizes = [message.meta["samples"] for message in updates]
+            deltas = [prev_model - message.vector for message in updates]
+            pseudo_grad = weighted_mean(deltas, sizes)  # G
+            correction = weight * (model - prev_model) * weighted_mean([delta**2 for delta in deltas], sizes)  # G' - G
             velocity = u * (velocity + correction) + pseudo_grad + correction
-            previous, model = model, model - velocity
+            prev_model, model = model, model - velocity
             node.snapshot(model, version)
             await node.broadcast(node.workers, "model", model, version=version)
 
     async def worker(self, node: Node) -> None:
         model = node.initial_model()
         for version in count(1):
-            trained = await node.train(model, self.hyper.local_steps)
-            node.spawn(node.send(node.server, "trained", trained, version=version, meta={"samples": node.samples}))
+            local_model = await node.train(model, self.hyper.local_steps)
+            meta = {"samples": node.num_samples}
+            node.spawn(node.send(node.server, "trained", local_model, version=version, meta=meta))
             if version > 1:  # the first two rounds both begin with the initial model
                 model = (await node.recv("model", node.server)).vector

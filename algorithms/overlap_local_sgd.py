@@ -1,7 +1,7 @@
 """Overlap-Local-SGD: local SGD with pullback to an anchor model that is averaged in the background.
 
 Wang, Liang, Joshi: "Overlap Local-SGD: An Algorithmic Approach to Hide Communication Delays in Distributed SGD", ICASSP
-2020 (arXiv:2002.09539), and its public code.
+2020 (arXiv:2002.09539), and its reference code.
 
     worker i:  x_i = x_i after K local steps;  wait for the anchor z from the previous round's all-reduce
                x_i = (1 - a) x_i + a z

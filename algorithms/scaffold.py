@@ -3,7 +3,7 @@
 Karimireddy, Kale, Mohri, Reddi, Stich, Suresh: "SCAFFOLD: Stochastic Controlled Averaging for Federated Learning",
 ICML 2020 (arXiv:1910.06378), algorithm 1 with option II and full participation.
 
-    worker i:  y = x;  K times:  y = y - e (g(y) - c_i + c);  c_i = the mean of these K gradients;  send (y, c_i)
+    worker i:  y = x;  K times:  y = y - eta (g(y) - c_i + c);  c_i = the mean of these K gradients;  send (y, c_i)
     server:    x = mean of all y;  c = mean of all c_i;  send (x, c)
 
 Sending the control variates c_i and c doubles the traffic of `fedavg`.
@@ -11,9 +11,9 @@ Sending the control variates c_i and c doubles the traffic of `fedavg`.
 `momentum` mixes the previous round's global direction G into each local step. This gives SCAFFOLD-M or, with
 `control: false`, FedAvg-M, which needs no extra traffic (Cheng, Huang, Wu, Yuan 2024, arXiv:2306.16504):
 
-    worker i:  y = y - e ((1 - m) (g(y) - c_i + c) + m G),  G = (x_prev - x) / (e K)
+    worker i:  y = y - eta ((1 - m) (g(y) - c_i + c) + m G),  G = (x_prev - x) / (eta K)
 
-The workload's optimiser contributes only weight decay. Under AdamW it is applied to y and excluded from c and G.
+The workload's optimiser contributes only weight decay. AdamW's decay is applied to y and excluded from c and G.
 """
 
 from dataclasses import dataclass
@@ -60,11 +60,11 @@ class SCAFFOLD(Algorithm[Hyper]):
         x = node.initial_model()
         c_i = c = direction = np.zeros_like(x)  # control variates and G
         for version in count(1):
-            e, y, grad_sum = np.float32(node.lr), x.copy(), np.zeros_like(x)
+            eta, y, grad_sum = np.float32(node.lr), x.copy(), np.zeros_like(x)
             decay = node.optimiser().decay_factor(node.lr)
             for _ in range(steps):
                 gradient = (await node.gradient(y)).vector
-                y = decay * y - e * (beta * (gradient - c_i + c) + m * direction)
+                y = decay * y - eta * (beta * (gradient - c_i + c) + m * direction)
                 grad_sum += gradient
             if self.hyper.control:
                 c_i = grad_sum / np.float32(steps)
@@ -72,6 +72,6 @@ class SCAFFOLD(Algorithm[Hyper]):
             mean = (await node.recv("mean", node.server)).vector
             x *= decay**steps  # keeps weight decay out of G
             previous, x = x, mean[: len(x)]
-            direction = (previous - x) / (e * np.float32(steps))
+            direction = (previous - x) / (eta * np.float32(steps))
             if self.hyper.control:
                 c = mean[len(x) :]

@@ -4,7 +4,7 @@ Assran, Loizou, Ballas, Rabbat: "Stochastic Gradient Push for Distributed Deep L
 algorithm 1.
 
     worker i:  PushSum weight w = 1;  de-biased model z = x / w
-               x = x - e * gradient at z
+               x = x - eta * gradient at z
                push (x / 2, w / 2) to worker i + 2^k, where k cycles through 0, 1, 2, ...
                on (x', w'):  x = x / 2 + x';  w = w / 2 + w'
 

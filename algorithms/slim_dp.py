@@ -10,8 +10,8 @@ Sun, Chen, Bian, Liu, Liu: "Slim-DP: A Multi-Agent System for Communication-Effi
 
 Parameters outside S receive only local updates. All nodes draw S from a shared seed, so no indices are sent.
 
-The overall scheme, and a significance that combines a parameter with its gradient, are from the paper. The details are
-reconstructed.
+The overall scheme and the significance score, which combines parameter and gradient magnitudes, follow the paper. The
+details are reconstructed.
 """
 
 from dataclasses import dataclass

@@ -4,7 +4,7 @@ Sarfi, Thérien, Lidin, Belilovsky: "Communication Efficient LLM Pre-training wi
 
     worker i:  D_i = x - x after H local steps;  a_i = b a_i + D_i
                s_i = top-k of each chunk of 4,096 in a_i, quantised to 2 bits;  a_i = a_i - s_i
-               all-gather s_i;  x = x - e * mean_i s_i
+               all-gather s_i;  x = x - eta * mean_i s_i
 
 The decaying error feedback buffer a_i replaces DiLoCo's outer momentum. An entry takes 14 bits including its index, and
 is sent to N - 1 peers, so 4-bit `diloco` sends less for large N.
@@ -26,9 +26,9 @@ from testbed.api import (
     Node,
     count_sparse_bytes,
     count_top_k,
+    decode_sparse,
     sparse_mean,
     sparse_vector,
-    split_sparse,
     top_k,
 )
 
@@ -46,7 +46,7 @@ class Hyper:
     decay: Annotated[float, Ge(0), Le(1)] = 0.95
     """b: decay of the error feedback buffer."""
     outer_lr: Annotated[float, Gt(0)] = 1.0
-    """e: outer learning rate."""
+    """eta: outer learning rate."""
     mean: Literal["senders", "all"] = "senders"
     """Whether an entry is averaged over the workers that sent it or over all workers."""
 
@@ -69,7 +69,7 @@ class SparseLoCo(Algorithm[Hyper]):
             residual = np.float32(hyper.decay) * residual + pseudo_grad  # a_i = b a_i + D_i
             selected = top_k(residual, hyper.entries)
             message = sparse_vector(selected, residual[selected], bits=hyper.bits)
-            indices, values = split_sparse(message)  # includes the quantisation error
+            indices, values = decode_sparse(message)  # includes the quantisation error
             residual[indices] -= values  # a_i = a_i - s_i
             await node.charge_compression("top_k")
             copies = [message] * len(node.workers)

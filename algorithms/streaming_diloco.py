@@ -5,7 +5,7 @@ Douillard et al.: "Streaming DiLoCo with overlapping communication: Towards a Di
 
     for each fragment p of P, every H local steps, at staggered offsets:
         D_i = x_p - w_i,p;  start the all-reduce of the mean D;  continue training
-        t steps later:  v_p = m v_p + D;  x_p = x_p - e (D + m v_p)
+        t steps later:  v_p = m v_p + D;  x_p = x_p - eta (D + m v_p)
                         w_i,p = a w_i,p + (1 - a) x_p
 
 DiLoCo's traffic is split into P equal transfers, each of which is hidden if it completes within t steps. Fragments are
@@ -36,7 +36,7 @@ class Hyper:
     mixing: Annotated[float, Ge(0), Le(1)] = 0.5
     """a: weight of the local fragment when merging."""
     outer_lr: Annotated[float, Gt(0)] = 0.4
-    """e: outer learning rate."""
+    """eta: outer learning rate."""
     outer_momentum: Annotated[float, Ge(0), Lt(1)] = 0.9
     """m: outer momentum."""
     bits: Literal[1, 2, 4, 8] | None = None

@@ -14,7 +14,7 @@ from testbed.api.graphs import Graph, GraphKind, build_graph, build_ring, mixing
 from testbed.api.node import Node, Optimiser, Task
 from testbed.api.outer_optimisers import DelayedNesterov, outer_step
 from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
-from testbed.api.sparse import count_sparse_bytes, count_top_k, sparse_mean, sparse_vector, split_sparse, top_k
+from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
 from testbed.api.vectors import apportion, build_fragments, count_fragment_values, split_evenly, weighted_mean
 
@@ -24,7 +24,7 @@ from testbed.api.errors import ComputeFailed, DeadlinePassed, PeerLost
 from testbed.api.graphs import graph_of, ring
 from testbed.api.node import Activity
 from testbed.api.quantisation import count_packed_bytes, packed, rounded, unpacked
-from testbed.api.sparse import count_largest, largest
+from testbed.api.sparse import count_largest, largest, split_sparse
 from testbed.api.vectors import fragments, parts, shares
 
 __all__ = [
@@ -59,6 +59,7 @@ __all__ = [
     "count_quantised_bytes",
     "count_sparse_bytes",
     "count_top_k",
+    "decode_sparse",
     "dequantise",
     "fake_quantise",
     "fragments",

@@ -38,7 +38,7 @@ class Gradient:
 
 @dataclass(frozen=True)
 class Tensor:
-    """Position of one tensor of the model in the flat vector: `vector[start:stop].reshape(shape)`."""
+    """Location of a model tensor in the flat vector: `vector[start:stop].reshape(shape)`."""
 
     name: str
     shape: tuple[int, ...]

@@ -113,14 +113,18 @@ class Node(Protocol):
     """Worker names grouped by site, in topology order and omitting empty sites. A site's workers share its uplink."""
     server: str
     """Name of the first parameter server, or an empty string if there is none."""
-    samples: int
+    num_samples: int
     """Number of local training samples; 0 for roles other than `worker`."""
+    samples: int
+    """Alias of `num_samples`."""
+    batch_size: int
+    """Configured mini-batch size."""
     batch: int
-    """Mini-batch size of the workload."""
+    """Alias of `batch_size`."""
     tensors: Sequence[Tensor]
     """Layout of the model's tensors in the flat vector, without gaps."""
     payload_tensors: Sequence[Tensor]
-    """Layout of the model that the workload's `payload` names, with numbered tensors; otherwise `tensors`."""
+    """Tensor layout of the named payload model, with numbered tensors. Defaults to `tensors`."""
     rng: np.random.Generator
     """Per-node random generator, derived from the run's seed."""
 
@@ -188,12 +192,12 @@ class Node(Protocol):
 
         Args:
             model: Parameters at which to evaluate the gradient.
-            batch: Batch size, if different from the workload's. The step time scales with it.
+            batch: Batch size; defaults to `batch_size`. The step time scales with it.
             again: Whether to reuse the previous mini-batch. It takes the same time, but its samples are not counted
                 again.
             raw: Whether to skip the workload's clipping and L2 penalty; see `Optimiser.step`.
             distinct: Whether to skip to the next epoch if the mini-batch would span two and could thus contain
-                duplicates. `batch=node.samples, distinct=True` gives the full local gradient.
+                duplicates. `batch=node.num_samples, distinct=True` gives the full local gradient.
 
         Returns:
             The mean gradient and mean loss.
@@ -208,7 +212,7 @@ class Node(Protocol):
         Args:
             model: Initial parameters; not modified.
             steps: Number of steps, each of which takes one modelled step time.
-            batch: Batch size, if different from the workload's.
+            batch: Batch size; defaults to `batch_size`.
             reset: Whether to reset the optimiser state. If false, it carries over from the previous call.
 
         Returns:
@@ -270,8 +274,8 @@ class Node(Protocol):
     ) -> Coroutine[Any, Any, None]:
         """Send a message, blocking until at most about one message remains in the send buffer.
 
-        Messages to a peer arrive in order, except that those without a vector may overtake those with one. Completion
-        does not guarantee delivery if the peer fails. Messages to this node itself arrive immediately.
+        Messages to a peer arrive in order, except that metadata-only messages may overtake vectors. Completion does not
+        guarantee delivery if the peer fails. Loopback messages arrive immediately.
 
         Args:
             peer: Destination node.
@@ -466,8 +470,8 @@ class Node(Protocol):
         `on_exchange` selects whether the vectors are sent sequentially, as in the public AD-PSGD code, or concurrently,
         as in BlueFog's `pair_gossip`.
 
-        A request that is cancelled or times out is withdrawn, and has no effect on a peer that was busy or had not
-        called `on_exchange`. If the reply was already in flight, however, only the peer has called `take`.
+        A cancelled or timed-out request has no effect on a peer that was busy or had not called `on_exchange`. If the
+        reply was already in flight, however, only the peer has called `take`.
 
         Args:
             peer: Node to exchange with.

@@ -1,6 +1,6 @@
 """Outer optimisers for DiLoCo and its variants.
 
-They apply pseudo-gradients: D is the model before a round of local steps minus the model after it.
+The pseudo-gradient D is the model before a round of local steps minus the model after it.
 """
 
 from __future__ import annotations
@@ -13,33 +13,33 @@ from testbed.api.datatypes import Vector
 def outer_step(
     model: Vector, velocity: Vector, change: Vector, lr: float, momentum: float, *, nesterov: bool = True
 ) -> tuple[Vector, Vector]:
-    """Take an outer SGD step with momentum: v = m v + D;  x = x - e (D + m v).
+    """Take an outer SGD step with momentum: v = m v + D;  x = x - eta (D + m v).
 
     Args:
         model: Global model x.
         velocity: Momentum buffer v.
         change: Pseudo-gradient D, the model before the round minus the model after it.
-        lr: Outer learning rate e.
+        lr: Outer learning rate eta.
         momentum: Momentum factor m.
-        nesterov: Whether to use Nesterov momentum. If false, the update is x = x - e v.
+        nesterov: Whether to use Nesterov momentum. If false, the update is x = x - eta v.
 
     Returns:
         The new model and momentum buffer. The arguments are not modified.
     """
-    e, m = np.float32(lr), np.float32(momentum)
+    eta, m = np.float32(lr), np.float32(momentum)
     velocity = m * velocity + change
-    return model - e * (change + m * velocity if nesterov else velocity), velocity
+    return model - eta * (change + m * velocity if nesterov else velocity), velocity
 
 
 class DelayedNesterov:
     """Delayed Nesterov optimiser for asynchronous pseudo-gradients (Liu et al. 2024).
 
-        x = x - e D / n;  after every n-th D:  v = m v + mean of the last n;  x = x - e m v
+        x = x - eta D / n;  after every n-th D:  v = m v + mean of the last n;  x = x - eta m v
 
     Applying n pseudo-gradients computed from the same model equals one `outer_step` with their mean.
 
     Args:
-        lr: Outer learning rate e.
+        lr: Outer learning rate eta.
         momentum: Momentum factor m.
         every: Number n of pseudo-gradients per momentum update.
     """

@@ -33,13 +33,13 @@ def sparse_vector(indices: Indices, values: Vector, *, bits: int | None = None) 
     Args:
         indices: Indices of the entries.
         values: Values of the entries.
-        bits: None for 4 bytes per index and 4 per value. With 2 or 32, the bit width of a value; indices then take 12
-            bits each, plus 2 bytes per 4,096 elements of the dense vector. 32 is lossless. 2 quantises each block of
-            1,024 values to the means of four bins, with edges at the block mean and 1.5 standard deviations on either
-            side.
+        bits: Value bit width, 2 or 32. If set, indices take 12 bits each, plus 2 bytes per 4,096 elements of the dense
+            vector. If None, indices and values take 4 bytes each. The 32-bit encoding is lossless. The 2-bit encoding
+            quantises each block of 1,024 values to the means of four bins, with edges at the block mean and 1.5
+            standard deviations on either side.
 
     Returns:
-        An opaque buffer typed as float32, to be decoded with `split_sparse` or `sparse_mean`.
+        An opaque buffer typed as float32, to be decoded with `decode_sparse` or `sparse_mean`.
 
     Raises:
         ValueError: If the lengths differ or `bits` is invalid.
@@ -66,7 +66,7 @@ def count_sparse_bytes(count: int, size: int, *, bits: int | None = None) -> int
 
     Args:
         count: Number of entries.
-        size: Length of the dense vector over which they are spread.
+        size: Length of the dense vector.
         bits: Encoding, as for `sparse_vector`.
 
     Returns:
@@ -74,8 +74,8 @@ def count_sparse_bytes(count: int, size: int, *, bits: int | None = None) -> int
     """
     if bits is None:
         return 8 * count
-    values = 16 * -(-count // _BLOCK_SIZE) + -(-count // 4) if bits == 2 else 4 * count
-    total = 4 + 2 * -(-size // CHUNK_SIZE) + 3 * -(-count // 2) + values
+    value_bytes = 16 * -(-count // _BLOCK_SIZE) + -(-count // 4) if bits == 2 else 4 * count
+    total = 4 + 2 * -(-size // CHUNK_SIZE) + 3 * -(-count // 2) + value_bytes
     return 4 * (-(-total // 4) | 1)
 
 
@@ -93,7 +93,7 @@ def count_top_k(size: int, count: int, chunk: int = CHUNK_SIZE) -> int:
     return size // chunk * min(count, chunk) + min(count, size % chunk)
 
 
-def split_sparse(packed: Vector) -> tuple[npt.NDArray[np.int32], Vector]:
+def decode_sparse(packed: Vector) -> tuple[npt.NDArray[np.int32], Vector]:
     """Decode a sparse vector.
 
     Args:
@@ -151,12 +151,12 @@ def sparse_mean(messages: Sequence[Vector], size: int, *, of: Literal["all", "se
     Returns:
         The dense mean.
     """
-    total, senders = np.zeros(size, np.float32), np.zeros(size, np.float32)
+    total, counts = np.zeros(size, np.float32), np.zeros(size, np.float32)
     for message in messages:
-        indices, values = split_sparse(message)
+        indices, values = decode_sparse(message)
         total[indices] += values
-        senders[indices] += 1
-    return total / (np.maximum(senders, 1) if of == "senders" else np.float32(len(messages)))
+        counts[indices] += 1
+    return total / (np.maximum(counts, 1) if of == "senders" else np.float32(len(messages)))
 
 
 def _pack_offsets(offsets: Indices) -> Bytes:
@@ -193,3 +193,4 @@ def _decode_2bit(packed: Bytes, count: int) -> Vector:
 # Backward-compatible aliases
 largest = top_k
 count_largest = count_top_k
+split_sparse = decode_sparse

@@ -16,7 +16,7 @@ class Clocks:
     def __init__(self, workers: Sequence[str], bound: int) -> None:
         self.steps = dict.fromkeys(workers, 0)
         """Number of steps completed by each worker."""
-        self._bound, self._waiting, self._allowed = bound, list(workers), dict[str, int]()
+        self._bound, self._waiting, self._step_limits = bound, list(workers), dict[str, int]()
 
     @property
     def slowest(self) -> int:
@@ -44,7 +44,7 @@ class Clocks:
             worker: Worker name.
             steps: Number of steps beyond its current count.
         """
-        self._allowed[worker] = self.steps[worker] + steps - 1
+        self._step_limits[worker] = self.steps[worker] + steps - 1
 
     def last(self, worker: str) -> int:
         """Compute a worker's current step limit.
@@ -55,15 +55,15 @@ class Clocks:
         Returns:
             The zero-based index of the last step that the worker may start.
         """
-        return max(self.slowest + self._bound, self._allowed.get(worker, 0))
+        return max(self.slowest + self._bound, self._step_limits.get(worker, 0))
 
     def ready(self) -> list[str]:
         """Release the waiting workers that may start another step.
 
         Returns:
-            Their names in FIFO order.
+            Worker names in FIFO order.
         """
         bound = self.slowest + self._bound
-        ready = [w for w in self._waiting if self.steps[w] <= max(bound, self._allowed.get(w, 0))]
+        ready = [w for w in self._waiting if self.steps[w] <= max(bound, self._step_limits.get(w, 0))]
         self._waiting = [w for w in self._waiting if w not in ready] if len(ready) < len(self._waiting) else []
         return ready

@@ -102,7 +102,9 @@ def build_fragments(
         lengths = iter(apportion([size for size in sizes if size], tensors[-1].stop))
         bounds = accumulate((next(lengths) if size else 0 for size in sizes), initial=0)
         return [np.arange(start, stop) for start, stop in pairwise(bounds)]
-    ranges = [[np.arange(tensor.start, tensor.stop) for tensor in group] for group in _group(tensors, count, how)]
+    ranges = [
+        [np.arange(tensor.start, tensor.stop) for tensor in group] for group in _group_tensors(tensors, count, how)
+    ]
     return [np.sort(np.concatenate(group or [np.arange(0)])) for group in ranges]
 
 
@@ -122,15 +124,15 @@ def count_fragment_values(
     Raises:
         ValueError: If `how` is invalid.
     """
-    return [sum(tensor.stop - tensor.start for tensor in group) for group in _group(tensors, count, how)]
+    return [sum(tensor.stop - tensor.start for tensor in group) for group in _group_tensors(tensors, count, how)]
 
 
-def _group(tensors: Sequence[Tensor], count: int, strategy: str) -> list[list[Tensor]]:
-    groups: list[list[Tensor]] = [[] for _ in range(count)]
+def _group_tensors(tensors: Sequence[Tensor], num_groups: int, strategy: str) -> list[list[Tensor]]:
+    groups: list[list[Tensor]] = [[] for _ in range(num_groups)]
     if strategy == "strided":
-        groups = [list(tensors[start::count]) for start in range(count)]
+        groups = [list(tensors[start::num_groups]) for start in range(num_groups)]
     elif strategy == "balanced":
-        sizes = [0] * count
+        sizes = [0] * num_groups
         for tensor in sorted(tensors, key=lambda t: t.start - t.stop):
             smallest = sizes.index(min(sizes))
             groups[smallest].append(tensor)

@@ -72,9 +72,9 @@ class RunObserver:
             ComputeError: If a replica contains non-finite values.
         """
         replicas = [slot for slot in self._slots if slot.header[Slot.KIND] == Job.REPLICA]
-        failed = self._run.get_failed_hosts(time)
+        failed_hosts = self._run.get_failed_hosts(time)
         for slot in replicas:
-            if slot.text in failed:  # exclude replicas of failed workers
+            if slot.text in failed_hosts:  # exclude replicas of failed workers
                 slot.header[Slot.KIND] = 0
         if not any(slot.header[Slot.KIND] for slot in replicas):
             return
@@ -88,7 +88,7 @@ class RunObserver:
     def is_target_reached(self) -> bool:
         """Return whether any model has reached the target.
 
-        In virtual time, this waits for all pending evaluations. In real time, only completed ones count.
+        In virtual time, this waits for all pending evaluations. In real time, pending evaluations are ignored.
         """
         header = self._channel.slot.header
         num_submitted = sum(int(slot.header[Slot.SUBMITTED]) for slot in self._slots)
@@ -123,7 +123,7 @@ class SlotBackend:
         self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
         self._jobs.slot.input[:] = model
         self._jobs.slot.header[Slot.PROCESSED] = self.processed
-        self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch=batch_size, reset=reset, lr=lr)
+        self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch_size=batch_size, reset=reset, lr=lr)
 
     async def wait(self, due: float | None = None) -> None:
         await self._jobs.wait_async()

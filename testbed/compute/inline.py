@@ -1,4 +1,4 @@
-"""In-process compute backend for the simulator. Results are identical to those of the compute service."""
+"""In-process compute backend for the simulator. Produces the same results as the compute service."""
 
 from __future__ import annotations
 

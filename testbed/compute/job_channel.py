@@ -18,14 +18,14 @@ class JobChannel(ABC):
         self.slot = slot
 
     def submit(
-        self, job: Job, *, rank: int = 0, offset: int = 0, steps: int = 0, batch: int = 0, reset: bool = True,
+        self, job: Job, *, rank: int = 0, offset: int = 0, steps: int = 0, batch_size: int = 0, reset: bool = True,
         lr: float = 0.0,
     ) -> None:  # fmt: skip
         """Start a job whose input vector is already in the slot."""
         header = self.slot.header
         header[Slot.KIND], header[Slot.RANK] = job, rank
         header[Slot.OFFSET], header[Slot.STEPS] = offset, steps
-        header[Slot.BATCH], header[Slot.RESET] = batch, reset
+        header[Slot.BATCH], header[Slot.RESET] = batch_size, reset
         self.slot.floats[Slot.LR] = lr
         self._start()
 

@@ -63,8 +63,8 @@ def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
     else:
         if not np.isfinite(slot.input).all():
             raise NonFiniteError("the model contains values that are not finite")
-        version, samples = int(header[Slot.VERSION]), int(header[Slot.SAMPLES])
-        sink(Snapshot(slot.text, float(slot.floats[Slot.TIME]), version, samples, slot.input.copy()))
+        version, num_samples = int(header[Slot.VERSION]), int(header[Slot.SAMPLES])
+        sink(Snapshot(slot.text, float(slot.floats[Slot.TIME]), version, num_samples, slot.input.copy()))
 
 
 def _collect_replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
@@ -72,5 +72,5 @@ def _collect_replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
     live = [slot for slot in slots if slot.header[Slot.KIND] == Job.REPLICA]
     nodes, versions = tuple(slot.text for slot in live), tuple(int(slot.header[Slot.VERSION]) for slot in live)
     models = np.stack([slot.read_input() for slot in live])
-    samples, per_worker = int(request.header[Slot.SAMPLES]), bool(request.header[Slot.STEPS])
-    return Replicas(float(request.floats[Slot.TIME]), samples, nodes, versions, models, per_worker)
+    num_samples, per_worker = int(request.header[Slot.SAMPLES]), bool(request.header[Slot.STEPS])
+    return Replicas(float(request.floats[Slot.TIME]), num_samples, nodes, versions, models, per_worker)

@@ -24,11 +24,11 @@ class LiveStatus:
 
     def set_evaluated(self, count: int, target_reached: bool) -> None:
         """Publish the number of evaluated models and whether any has reached the target."""
-        self._status.header[Slot.TARGET_REACHED] = target_reached  # write first: the run polls EVALUATED
+        self._status.header[Slot.TARGET_REACHED] = target_reached  # must precede the polled counter
         self._status.header[Slot.EVALUATED] = count
 
     def read_progress(self, time: float) -> dict[str, dict[str, Any]]:
-        """Return the `samples`, `computing` and `fullest` fields of `Progress` at `time` seconds."""
+        """Return the `Progress` fields for sample counts, compute utilisation and busiest ports at `time` seconds."""
         busiest = zip(self._status.header[Slot.PORTS], self._status.floats[Slot.UTILISATION], strict=True)
         busy_times = {name: float(slot.floats[Slot.BUSY_TIME]) for name, slot in self._workers.items()}
         return {

@@ -41,11 +41,11 @@ class Replicas:
 
 
 def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Evaluation | None]:
-    """Yield the evaluation of the mean model and, if requested, of each replica. Yield None between chunks.
+    """Evaluate the mean model and, if requested, each replica. Yield None between chunks.
 
-    A replica's `distance` is its Euclidean distance from the mean. The mean model's is the root mean square of these
-    (the consensus distance). Bitwise identical replicas are evaluated once. If only one worker submits a model, the
-    result is a single evaluation without a distance.
+    For a replica, `distance` is the Euclidean distance from the mean model. For the mean model, it is the RMS replica
+    distance (the consensus distance). Bitwise identical replicas are evaluated once. If only one worker submits a
+    model, the result is a single evaluation without a distance.
     """
     if len(replicas.nodes) == 1:
         (node,), (version,) = replicas.nodes, replicas.versions
@@ -87,10 +87,10 @@ class LatestReplicas:
     def capture(self, time: float, samples: int, final: bool = False) -> Replicas | None:
         """Return the replicas of the workers alive at `time` in rank order, or None if there are none.
 
-        If `final` is true, they are marked for individual evaluation.
+        If `final` is true, the replicas are marked for individual evaluation.
         """
-        workers, failed = self._run.network.workers, self._run.get_failed_hosts(time)
-        snapshots = [self._latest[name] for name in workers if name in self._latest and name not in failed]
+        workers, failed_hosts = self._run.network.workers, self._run.get_failed_hosts(time)
+        snapshots = [self._latest[name] for name in workers if name in self._latest and name not in failed_hosts]
         if not snapshots:
             return None
         names, versions = tuple(item.node for item in snapshots), tuple(item.version for item in snapshots)

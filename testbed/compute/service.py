@@ -41,15 +41,15 @@ class ServiceHandles:
 class ComputeService:
     """Pool of compute processes, one per core, shared by all guests."""
 
-    def __init__(self, processes: int, preload: Sequence[str] = (), *, idle: bool = False) -> None:
+    def __init__(self, num_processes: int, preload: Sequence[str] = (), *, idle: bool = False) -> None:
         """Start the processes.
 
         Args:
-            processes: Number of processes.
+            num_processes: Number of processes.
             preload: Modules to import before forking.
             idle: Whether to run under the SCHED_IDLE policy.
         """
-        pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(processes)]
+        pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(num_processes)]
         self.sockets = [sock for sock, _ in pairs]
         """Control sockets. Pass one to `receive` when it becomes readable."""
         self._pids: dict[socket.socket, int] = {}

@@ -109,16 +109,16 @@ class Slot:
     """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 
     def __init__(self, memory: mmap.mmap, index: int, layout: SlotLayout) -> None:
-        base, dimension = layout.get_offset(index), layout.dimension
-        input_size = 0 if index == layout.count - 1 else dimension
-        output_size = dimension * (index % 2 == 0 and input_size > 0)
+        base, num_params = layout.get_offset(index), layout.dimension
+        input_size = 0 if index == layout.count - 1 else num_params
+        output_size = num_params * (index % 2 == 0 and input_size > 0)
         self.index = index
         self.header = np.frombuffer(memory, np.int64, _NUM_FIELDS, base)
         self.floats = np.frombuffer(memory, np.float64, _NUM_FIELDS, base + 8 * _NUM_FIELDS)
         self.input: Vector = np.frombuffer(memory, np.float32, input_size, base + PAGE_SIZE if input_size else 0)
-        offset = base + PAGE_SIZE + _page_align(4 * dimension)
+        offset = base + PAGE_SIZE + _page_align(4 * num_params)
         self.output: Vector = np.frombuffer(memory, np.float32, output_size, offset if output_size else 0)
-        state_size, offset = 2 * output_size * layout.stateful, offset + _page_align(4 * dimension)
+        state_size, offset = 2 * output_size * layout.stateful, offset + _page_align(4 * num_params)
         self.optimiser_state: Vector = np.frombuffer(memory, np.float32, state_size, offset if state_size else 0)
         """Optimiser state, preserved between training jobs along with OPTIMISER_STEPS."""
         self._text = np.frombuffer(memory, np.uint8, PAGE_SIZE - _TEXT_OFFSET, base + _TEXT_OFFSET)

@@ -40,7 +40,7 @@ class Spool:
 
 
 def claim_files(directory: Path) -> list[Path]:
-    """Claim all complete files and return them oldest first. A missing directory counts as empty."""
+    """Claim all complete files and return them oldest first. A missing directory is treated as empty."""
     try:
         paths = sorted(directory.glob(f"*{SPOOL_SUFFIX}"), key=lambda path: path.stat().st_mtime_ns)
         return [path.rename(path.with_suffix(".claimed")) for path in paths]

@@ -85,5 +85,5 @@ def _time_batch(objective: Objective, batch_size: int, duration: float) -> StepT
         objective.gradient(objective.initial, 0, (warmup_steps + len(times)) * batch_size, batch_size)
         times.append(time.thread_time() - step_start)
     utilisation = (time.thread_time() - cpu_start) / (time.perf_counter() - start)
-    low, median, high = (float(value) for value in np.quantile(times, (0.05, 0.5, 0.95)))
-    return StepTiming(median, low, high, len(times), min(1.0, utilisation))
+    p5, median, p95 = (float(value) for value in np.quantile(times, (0.05, 0.5, 0.95)))
+    return StepTiming(median, p5, p95, len(times), min(1.0, utilisation))

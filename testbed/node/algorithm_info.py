@@ -23,11 +23,13 @@ from testbed.spec.serialisation import serialise
 
 _OPERATORS = {"gt": ">", "ge": ">=", "lt": "<", "le": "<=", "multiple_of": "multiple of", "min_length": "length >=",
               "max_length": "length <="}  # fmt: skip
+_JSON_KEYS = {"constraints": "limits", "description": "explanation", "summary": "purpose", "hparams": "settings"}
+"""JSON output keys that differ from their field names."""
 
 
 @dataclass(frozen=True)
 class HyperparameterInfo:
-    """Description of a hyperparameter. Field names are keys of the JSON output."""
+    """Hyperparameter metadata."""
 
     name: str
     type: str
@@ -40,7 +42,7 @@ class HyperparameterInfo:
 
 @dataclass(frozen=True)
 class AlgorithmDescription:
-    """Description of an algorithm. Field names are keys of the JSON output."""
+    """Algorithm metadata."""
 
     name: str
     """Name used in experiment files."""
@@ -53,6 +55,10 @@ class AlgorithmDescription:
     settings: tuple[HyperparameterInfo, ...]
     text: str
     """Module docstring."""
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert to a dictionary for JSON output."""
+        return dataclasses.asdict(self, dict_factory=lambda items: {_JSON_KEYS.get(k, k): v for k, v in items})
 
 
 def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
@@ -83,8 +89,8 @@ def _describe_file(name: str, available: Sequence[str]) -> AlgorithmDescription:
         raise
 
 
-def _describe(name: str, choice: AlgorithmChoice) -> AlgorithmDescription:
-    cls = find_algorithm(choice)
+def _describe(name: str, config: AlgorithmChoice) -> AlgorithmDescription:
+    cls = find_algorithm(config)
     module_doc = inspect.cleandoc(sys.modules[cls.__module__].__doc__ or "")
     summary = (inspect.cleandoc(cls.__doc__ or module_doc).splitlines() or [""])[0]
     roles, hyperparameters = (*cls.roles, "worker"), tuple(_describe_hyperparameters(cls.Hyper))
@@ -93,9 +99,9 @@ def _describe(name: str, choice: AlgorithmChoice) -> AlgorithmDescription:
     )
 
 
-def _describe_hyperparameters(hyper: Any) -> Iterable[HyperparameterInfo]:
-    hints, field_docs = typing.get_type_hints(hyper, include_extras=True), _read_field_docs(hyper)
-    for field in dataclasses.fields(hyper):
+def _describe_hyperparameters(hparams_cls: Any) -> Iterable[HyperparameterInfo]:
+    hints, field_docs = typing.get_type_hints(hparams_cls, include_extras=True), _read_field_docs(hparams_cls)
+    for field in dataclasses.fields(hparams_cls):
         if not field.init:
             continue
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
@@ -105,10 +111,10 @@ def _describe_hyperparameters(hyper: Any) -> Iterable[HyperparameterInfo]:
         yield HyperparameterInfo(field.name, _format_type(hint), default, required, tuple(_iter_constraints(hint)), doc)
 
 
-def _read_field_docs(hyper: type) -> dict[str, str]:
+def _read_field_docs(hparams_cls: type) -> dict[str, str]:
     """Return the field docstrings of a dataclass, including inherited fields."""
     docs: dict[str, str] = {}
-    for cls in reversed(hyper.__mro__):
+    for cls in reversed(hparams_cls.__mro__):
         file = getattr(sys.modules.get(cls.__module__), "__file__", None)
         if not dataclasses.is_dataclass(cls) or file is None:
             continue

@@ -62,7 +62,7 @@ def build_catalogue() -> Catalogue:
 
     return Catalogue(
         _BuiltinAlgorithms(), DATASETS, MODELS, check_partition, check_custom_dataset, check_model, check_metric,
-        get_model_bytes, load=lambda path: _make_entry(load_algorithm_file(path)), model_shapes=list_shapes,
+        get_model_bytes, load=lambda path: _make_schema(load_algorithm_file(path)), model_shapes=list_shapes,
     )  # fmt: skip
 
 
@@ -72,7 +72,7 @@ class _BuiltinAlgorithms(Mapping[str, AlgorithmSchema]):
     def __getitem__(self, name: str) -> AlgorithmSchema:
         if name not in self:
             raise KeyError(name)
-        return _make_entry(_load_builtin(name))
+        return _make_schema(_load_builtin(name))
 
     def __contains__(self, name: object) -> bool:
         return name in list_algorithm_names()
@@ -84,7 +84,7 @@ class _BuiltinAlgorithms(Mapping[str, AlgorithmSchema]):
         return len(list_algorithm_names())
 
 
-def _make_entry(cls: type[Algorithm[Any]]) -> AlgorithmSchema:
+def _make_schema(cls: type[Algorithm[Any]]) -> AlgorithmSchema:
     return AlgorithmSchema(cls.Hyper, cls.roles)
 
 
@@ -148,7 +148,7 @@ def _extract_algorithm(module: ModuleType, location: str) -> type[Algorithm[Any]
         names = f": {', '.join(cls.__name__ for cls in algorithms)}" if algorithms else ""
         message = f"{location}: defines {len(algorithms) or 'no'} subclasses of testbed.api.Algorithm{names}"
         raise AlgorithmLoadError(f"{message}; expected one")
-    if error := _check_roles(algorithms[0]) or _check_hyper(algorithms[0]):
+    if error := _check_roles(algorithms[0]) or _check_hparams(algorithms[0]):
         raise AlgorithmLoadError(f"{location}: {algorithms[0].__name__}{error}")
     return algorithms[0]
 
@@ -182,23 +182,23 @@ def _check_roles(cls: type[Algorithm[Any]]) -> str:
     return ""
 
 
-def _check_hyper(cls: type[Algorithm[Any]]) -> str:
+def _check_hparams(cls: type[Algorithm[Any]]) -> str:
     """Return an error message if the `Hyper` class is invalid, otherwise an empty string."""
-    hyper: Any = cls.Hyper
-    params = vars(hyper).get("__dataclass_params__") if isinstance(hyper, type) else None
+    hparams_cls: Any = cls.Hyper
+    params = vars(hparams_cls).get("__dataclass_params__") if isinstance(hparams_cls, type) else None
     if params is None:  # an undecorated subclass would silently lose its new fields
         return '.Hyper is not a dataclass; decorate it with "@dataclass(frozen=True)"'
     if not params.frozen:
         return '.Hyper is not frozen; decorate it with "@dataclass(frozen=True)"'
     bases = vars(cls).get("__orig_bases__", ())
     type_args = [typing.get_args(base)[0] for base in bases if typing.get_origin(base) is Algorithm]
-    if any(isinstance(arg, type) and arg is not hyper for arg in type_args):
+    if any(isinstance(arg, type) and arg is not hparams_cls for arg in type_args):
         return f' is an Algorithm[{type_args[0].__name__}]; add "Hyper = {type_args[0].__name__}" to the class'
-    for field in dataclasses.fields(hyper):
+    for field in dataclasses.fields(hparams_cls):
         if field.name in _RESERVED_KEYS:
             return f'.Hyper.{field.name}: "{field.name}" is a reserved key in experiment files; rename it'
     try:
-        typing.get_type_hints(hyper)
+        typing.get_type_hints(hparams_cls)
     except Exception as error:
         return f".Hyper has an unresolvable type annotation: {error}; import or correct it"
     return ""

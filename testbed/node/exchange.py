@@ -3,9 +3,9 @@
 A node's vector is locked from the time it sends a request until the reply arrives. To prevent deadlock, a locked node
 queues only requests from nodes with a lower index. Other requesters receive BUSY and retry on FREE. To prevent
 starvation, a node serves the peers it rejected before issuing its next request. Two crossing requests form a single
-exchange. A cancelled request is withdrawn, but a reply that is already in flight cannot be recalled.
+exchange. CANCEL revokes a request, but a reply that is already in flight cannot be recalled.
 
-By default, the request carries the sender's vector and the reply is sent when it has arrived. In full-duplex mode
+By default, the request carries the sender's vector and the receiver replies on receipt. In full-duplex mode
 (`at_once`), an announcement precedes the request and an unlocked receiver sends its vector speculatively. If another
 exchange intervenes, the receiver resends the vector, so a slow link delays only the nodes that use it.
 
@@ -23,6 +23,7 @@ import numpy as np
 
 from testbed.api import Message, PeerLostError, Vector
 
+# Tag values are stored in the `messages` table and must not change.
 REQUEST, REPLY, BUSY, FREE, WITHDRAWN = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
 ANNOUNCE, SPECULATIVE_REPLY, CONFIRM = "\0coming", "\0early", "\0holds"
 """Full-duplex tags: request announcement, speculative reply, and confirmation that this reply is still valid."""
@@ -46,10 +47,10 @@ class ExchangeProtocol:
         self._peer_free: asyncio.Future[None] | None = None
         self._queue: list[Message] = []
         """Incoming requests awaiting a reply."""
-        self._rejected: dict[str, None] = {}
+        self._rejected_peers: dict[str, None] = {}
         """Peers that were sent BUSY and have not retried yet."""
         self._last_seq: dict[str, int] = {}
-        """Sequence number of each peer's last answered, rejected or withdrawn request. Needed because control messages
+        """Sequence number of each peer's last answered, rejected or cancelled request. Needed because control messages
         can overtake the request.
         """
         self._full_duplex = False
@@ -58,7 +59,7 @@ class ExchangeProtocol:
         self._speculative_reply: Message | None = None
         """Speculative reply received from the partner."""
         self._all_served = asyncio.Event()
-        self._lost: dict[str, str] = {}
+        self._lost_peers: dict[str, str] = {}
 
     def register(self, get_vector: Callable[[], Vector], on_recv: Callable[[Message], None], full_duplex: bool) -> None:
         """Register the exchange callbacks and serve any queued requests."""
@@ -74,7 +75,7 @@ class ExchangeProtocol:
             raise ValueError(f"{self._name} cannot exchange with itself")
         async with self._lock:
             while True:
-                while self._rejected:
+                while self._rejected_peers:
                     self._all_served.clear()
                     await self._all_served.wait()
                 if (message := await self._request(peer, self._get_vector())) is not None:
@@ -82,8 +83,8 @@ class ExchangeProtocol:
 
     async def _request(self, peer: str, vector: Vector) -> Message | None:
         """Send one request and return the reply. If the peer is busy, wait for FREE and return None."""
-        if peer in self._lost:
-            raise PeerLostError(peer, self._lost[peer])
+        if peer in self._lost_peers:
+            raise PeerLostError(peer, self._lost_peers[peer])
         loop = asyncio.get_running_loop()
         self._seq += 1
         self._partner, self._response = peer, loop.create_future()
@@ -110,7 +111,7 @@ class ExchangeProtocol:
         if self._response is not None:
             self._partner, self._response = "", None
             self._drain_queue()
-            for name in self._rejected:
+            for name in self._rejected_peers:
                 self._post(name, FREE, None, 0, {})
 
     def handle_control(self, message: Message) -> bool:
@@ -129,14 +130,14 @@ class ExchangeProtocol:
             else:  # the request was cancelled, so the peer must not wait for a retry
                 self._post(message.sender, WITHDRAWN, None, 0, {})
         elif message.tag == WITHDRAWN:
-            self._withdraw(message)
+            self._handle_cancel(message)
         else:
             return False
         return True
 
     def on_peer_lost(self, peer: str, reason: str) -> None:
         """Handle the loss of a peer."""
-        self._lost[peer] = reason
+        self._lost_peers[peer] = reason
         self._queue = [request for request in self._queue if request.sender != peer]
         self._clear_rejection(peer)
         self._speculation = ("", 0) if self._speculation[0] == peer else self._speculation
@@ -146,11 +147,11 @@ class ExchangeProtocol:
             self._peer_free.set_result(None)
 
     def _clear_rejection(self, peer: str) -> None:
-        self._rejected.pop(peer, None)
-        if not self._rejected:
+        self._rejected_peers.pop(peer, None)
+        if not self._rejected_peers:
             self._all_served.set()
 
-    def _withdraw(self, message: Message) -> None:
+    def _handle_cancel(self, message: Message) -> None:
         """Discard the sender's requests up to the sequence number in `message`."""
         sender, seq = message.sender, message.version
         self._last_seq[sender] = max(seq, self._last_seq.get(sender, 0))
@@ -171,7 +172,7 @@ class ExchangeProtocol:
             self._queue.append(message)
         elif self._partner:
             self._last_seq[message.sender] = message.version
-            self._rejected[message.sender] = None
+            self._rejected_peers[message.sender] = None
             self._post(message.sender, BUSY, None, message.version, {})
         else:
             self._reply(message)

@@ -46,7 +46,7 @@ class NodeImpl(PointToPointMixin):
         self.workers: Sequence[str] = run.network.workers
         self.sites: Sequence[Sequence[str]] = nodes.sites
         self.server = next(iter(self.members("server")), "")
-        self.batch, self.tensors = run.workload.batch_size, backend.tensors
+        self.batch_size, self.tensors = run.workload.batch_size, backend.tensors
         self.rng = make_node_rng(run.seed, placement.index)
         self.mailbox = Mailbox()
         self.transport: FrameTransport
@@ -59,12 +59,13 @@ class NodeImpl(PointToPointMixin):
         self._run, self._records, self._backend = run, writer, backend
         self._clock: Callable[[], float] = asyncio.get_running_loop().time
         self._compute_lock = asyncio.Lock()
-        self._step_times = StepTimes(run.compute, self.batch, placement.rank, run.seed)
+        self._step_times = StepTimes(run.compute, self.batch_size, placement.rank, run.seed)
         self._offset = 0  # position in the sample stream
         self._last_batch: tuple[int, int] | None = None  # offset and size
         self._next_snapshot = 0.0
         self._pending_snapshot: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
-        self.samples = backend.samples
+        self.num_samples = backend.samples
+        self.samples, self.batch = self.num_samples, self.batch_size  # backward-compatible aliases
         self._init_point_to_point()
         self._payload = Payload(run.workload, self.tensors, len(backend.initial))
         self.payload_tensors = self._payload.tensors
@@ -73,7 +74,7 @@ class NodeImpl(PointToPointMixin):
 
     @property
     def lr(self) -> float:
-        return self._run.workload.get_lr(self._backend.processed, self.batch * len(self.workers))
+        return self._run.workload.get_lr(self._backend.processed, self.batch_size * len(self.workers))
 
     def optimiser(self) -> Optimiser:
         return Optimiser(self._run.workload)
@@ -120,7 +121,7 @@ class NodeImpl(PointToPointMixin):
 
     async def _compute(
         self, job: Job, model: Vector, steps: int, batch_size: int | None, reset: bool, reuse_batch: bool = False,
-        distinct: bool = False,
+        single_epoch: bool = False,
     ) -> tuple[Vector, float]:  # fmt: skip
         """Submit a job, sleep for its modelled duration and collect the result.
 
@@ -129,7 +130,7 @@ class NodeImpl(PointToPointMixin):
         if self.role != "worker":
             raise ComputeError(f"{self.name} is a {self.role}, which has no training data; only workers can compute")
         self._check_model(model)
-        size = self.batch if batch_size is None else batch_size
+        size = self.batch_size if batch_size is None else batch_size
         if size < 1 or steps < 0:
             error = f"{self.name} cannot compute {steps} steps of {size} samples"
             raise ComputeError(f"{error}; expected steps >= 0 and batch >= 1")
@@ -141,7 +142,7 @@ class NodeImpl(PointToPointMixin):
                     raise ValueError(f"{self.name}: again=True requires a previous mini-batch")
                 offset, size = self._last_batch
             else:
-                if distinct and (rest_of_epoch := -self._offset % self.samples) < size:
+                if single_epoch and (rest_of_epoch := -self._offset % self.num_samples) < size:
                     self._offset += rest_of_epoch
                 offset, self._offset = self._offset, self._offset + steps * size
                 self._last_batch = self._offset - size, size
@@ -153,7 +154,7 @@ class NodeImpl(PointToPointMixin):
                         await self._backend.wait()
                         result, cpu_time = self._backend.collect(), self._backend.cpu_time
                     duration = self._step_times.sample_duration(steps, size, start, cpu_time)
-                    await asyncio.sleep(duration - (self.now() - start))  # in real time, part has already elapsed
+                    await asyncio.sleep(duration - (self.now() - start))  # subtract the time already elapsed
                     if result is None:
                         await self._backend.wait(self.start_time + start + duration)
             finally:
@@ -372,7 +373,7 @@ class NodeImpl(PointToPointMixin):
         self._processor.aggregate(sender, unscaled, partial(self._dispatch, message))
 
     def on_peer_lost(self, peer: str, reason: str) -> None:
-        """Handle the loss of a peer once the messages that have already arrived from it are processed."""
+        """Handle a lost peer after processing its pending messages."""
         self._processor.aggregate(peer, 0, partial(super().on_peer_lost, peer, reason))
 
     def _dispatch(self, message: Message) -> None:

@@ -1,7 +1,7 @@
-"""Node process: connects to its peers, runs the algorithm until the horizon and writes records.
+"""Node process that connects to its peers, runs the algorithm and writes the records.
 
 The process communicates with its parent over two pipes. It reports its state as JSON lines (`listening`, `ready`,
-`enough`, `ended`, `failed`). The parent sends `connect`, the start time and, optionally, an early stop time.
+`limit_reached`, `ended`, `failed`). The parent sends `connect`, the start time and, optionally, an early stop time.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from testbed.node.tcp_info import TcpStats
 from testbed.node.tcp_transport import TcpTransport
 from testbed.spec.run import RunSpec
 
-LIMIT_REACHED = "enough"
+LIMIT_REACHED = "limit_reached"
 """State reported when the run reaches its round or sample limit."""
 SHUTDOWN_GRACE = 1e-3
-"""Seconds before the horizon during which a lost peer is not an error, because nodes exit one after another."""
+"""Grace period in seconds. Nodes do not exit simultaneously, so peer loss is ignored this close to the time limit."""
 
 
 @dataclass(frozen=True)
@@ -97,7 +97,7 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes)
         node.on_end = lambda: _report(pipes, placement, LIMIT_REACHED)
         baseline = transport.get_stats()
         await asyncio.sleep(node.start_time - loop.time())
-        await _run_to_horizon(context.run, placement, node, pipes.from_parent)
+        await _run_algorithm(context.run, placement, node, pipes.from_parent)
         for peer, stats in transport.get_stats().items():
             delta = stats - baseline.get(peer, TcpStats())
             journal.write("connections", node=placement.name, peer=peer, **delta.to_row())
@@ -107,8 +107,8 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes)
         journal.close()
 
 
-async def _run_to_horizon(run: RunSpec, placement: NodePlacement, node: NodeImpl, control_fd: int) -> None:
-    """Run the algorithm until the horizon, an error or a scheduled host failure.
+async def _run_algorithm(run: RunSpec, placement: NodePlacement, node: NodeImpl, control_fd: int) -> None:
+    """Run the algorithm until the time limit, an error or a scheduled host failure.
 
     If the run can stop early, the stop time is read from `control_fd`.
     """

@@ -14,8 +14,8 @@ class Payload:
 
     Attributes:
         has_shapes: Whether the workload names a payload model. Otherwise all messages grow by the same factor.
-        tensors: The layout of the named payload model, or else of the trained model.
-        model_bytes: The size of the whole payload model, before `scale` is applied.
+        tensors: Payload model layout. Defaults to the trained model's layout.
+        model_bytes: Total payload model size, before `scale` is applied.
     """
 
     def __init__(self, workload: Workload, tensors: Sequence[Tensor], num_params: int) -> None:

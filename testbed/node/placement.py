@@ -46,7 +46,7 @@ class Participants:
         return list(self._by_role.get(role, []))
 
     def find_nearest(self, name: str, role: str) -> str:
-        """Return a node with the given role at the same site as `name`, or else the one with the lowest RTT."""
+        """Return a node with the given role at the same site as `name`, falling back to the lowest-RTT node."""
         network, host = self._network, self._hosts[name]
         if neighbour := self._by_site.get((role, network.get_site(host).name)):
             return neighbour

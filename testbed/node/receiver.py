@@ -1,8 +1,9 @@
 """Receiving end of a connection, which parses frames with about one wake-up per frame.
 
-In virtual time, each segment would otherwise wake the receiver, and wake-ups dominate the cost of a run. SO_RCVLOWAT is
-therefore set to the remainder of the current frame or, between frames, to the size of the previous two if they were
-equal. The sender announces shorter frames on the control connection. Both ends use `SizePredictor` to stay in sync.
+Wake-ups dominate the cost of a virtual-time run, and by default every segment causes one. SO_RCVLOWAT is therefore set
+to the remaining size of the current frame. Between frames, it is set to the previous frame size if the last two frames
+were equally large. The sender announces shorter frames on the control connection. Both ends use `SizePredictor` to stay
+in sync.
 """
 
 from __future__ import annotations
@@ -59,11 +60,11 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self._on_frame, self._on_close, self._on_hello = on_frame, on_close, on_hello
         self._scratch = memoryview(bytearray(SCRATCH_BYTES))
         self._buffer = self._scratch
-        self._filled = 0
+        self._buffer_len = 0
         self._header: FrameHeader | None = None
         self._vector: Vector = _EMPTY_VECTOR
         self._body = memoryview(b"")
-        self._received = 0
+        self._body_len = 0
         self._padding_left = 0
         """Remaining padding in bytes."""
         self._low_water = 1
@@ -92,17 +93,17 @@ class FrameReceiver(asyncio.BufferedProtocol):
 
     def get_buffer(self, sizehint: int) -> memoryview:
         if self._header is None:
-            return self._buffer[self._filled :]
-        return self._body[self._received :] if self._received < self._header.payload else _PADDING[: self._padding_left]
+            return self._buffer[self._buffer_len :]
+        return self._body[self._body_len :] if self._body_len < self._header.payload else _PADDING[: self._padding_left]
 
     def buffer_updated(self, nbytes: int) -> None:
         try:
             if self._header is None:
-                self._filled += nbytes
+                self._buffer_len += nbytes
                 self._read_buffer()
                 return
-            if self._received < self._header.payload:
-                self._received += nbytes
+            if self._body_len < self._header.payload:
+                self._body_len += nbytes
             else:
                 self._padding_left -= nbytes
             self._read_body()
@@ -127,11 +128,11 @@ class FrameReceiver(asyncio.BufferedProtocol):
     def _read_buffer(self) -> None:
         """Deliver all complete frames in the buffer and start reading any partial frame."""
         start = 0
-        while self._header is None and (unpacked := unpack(self._buffer[start : self._filled])) is not None:
+        while self._header is None and (unpacked := unpack(self._buffer[start : self._buffer_len])) is not None:
             header, length = unpacked
             offset = start + length
-            available = min(header.payload, self._filled - offset)
-            skipped = min(header.padding, self._filled - offset - available)
+            available = min(header.payload, self._buffer_len - offset)
+            skipped = min(header.padding, self._buffer_len - offset - available)
             start = offset + available + skipped
             if available == header.payload and skipped == header.padding:
                 self._complete(header, self._extract(offset, available))
@@ -155,12 +156,12 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self._vector = np.empty(header.payload // 4, np.float32)
         self._body = self._vector.data.cast("B")
         self._body[:available] = self._buffer[offset : offset + available]
-        self._header, self._received = header, available
+        self._header, self._body_len = header, available
 
     def _read_body(self) -> None:
         header = self._header
         assert header is not None
-        if self._received < header.payload or self._padding_left:
+        if self._body_len < header.payload or self._padding_left:
             self._wait_for_body(header)
             return
         vector, self._vector, self._header = self._vector, _EMPTY_VECTOR, None
@@ -183,20 +184,20 @@ class FrameReceiver(asyncio.BufferedProtocol):
 
     def _compact(self, start: int) -> None:
         """Move unparsed bytes to the front of the scratch buffer."""
-        remaining = self._filled - start
-        self._scratch[:remaining] = bytes(self._buffer[start : self._filled])
-        self._buffer, self._filled = self._scratch, remaining
+        remaining = self._buffer_len - start
+        self._scratch[:remaining] = bytes(self._buffer[start : self._buffer_len])
+        self._buffer, self._buffer_len = self._scratch, remaining
 
     def _wait_for_body(self, header: FrameHeader) -> None:
         """Set the low-water mark to the remaining payload, or else the remaining padding, which is read separately."""
-        self._set_low_water(min(header.payload - self._received or self._padding_left, MAX_RCVLOWAT))
+        self._set_low_water(min(header.payload - self._body_len or self._padding_left, MAX_RCVLOWAT))
 
     def _wait_for_frame(self) -> None:
         """Prepare the buffer and low-water mark for the next frame, using its predicted size if available."""
         length = self._predictor.length
-        if length and not self._filled and self._predictor.count not in self._short_frames:
+        if length and not self._buffer_len and self._predictor.count not in self._short_frames:
             self._buffer = np.empty(length, np.uint8).data
-        elif not self._filled:
+        elif not self._buffer_len:
             self._buffer, length = self._scratch, 1
         else:
             length = 1

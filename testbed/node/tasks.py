@@ -91,7 +91,7 @@ class TaskSet:
 
 
 def format_task_error(error: BaseException) -> str:
-    """Format an exception on one line, with its location in the algorithm or else where it was raised."""
+    """Format an exception on one line, with its source location. Frames in algorithm code take precedence."""
     frames = traceback.extract_tb(error.__traceback__)
     files = [frame.filename for frame in frames]
     user_file = next((file for file in files if not any(Path(file).is_relative_to(root) for root in _LIBRARY_DIRS)), "")
@@ -100,7 +100,7 @@ def format_task_error(error: BaseException) -> str:
 
 
 def get_task_error(task: asyncio.Task[Any]) -> BaseException | None:
-    """Return the exception of a node's main task. An uncaught cancellation counts as an error."""
+    """Return the exception of a node's main task. An uncaught cancellation is treated as an error."""
     if task.cancelled():
         return asyncio.CancelledError("awaited a cancelled task")
     return task.exception()
@@ -109,8 +109,8 @@ def get_task_error(task: asyncio.Task[Any]) -> BaseException | None:
 def get_fatal_error(context: dict[str, Any]) -> BaseException | None:
     """Return the exception in an event loop's error context if it should fail the run.
 
-    Exceptions from callbacks and unawaited tasks are fatal. Those from plain futures are ignored, because their waiter
-    has been cancelled.
+    Exceptions from callbacks and unawaited tasks are fatal. Exceptions from plain futures are ignored, because the
+    waiting task has been cancelled.
     """
     future = context.get("future")
     if future is not None and not isinstance(future, asyncio.Task):

@@ -74,13 +74,13 @@ class TcpTransport:
         self._all_outgoing: list[FrameSender] = []
         self._all_incoming: list[FrameReceiver] = []
         """All connections, including closed ones, retained for their statistics."""
-        self._bulk: dict[tuple[str, int], FrameReceiver] = {}
+        self._bulk_receivers: dict[tuple[str, int], FrameReceiver] = {}
         self._pending_short: dict[tuple[str, int], list[int]] = {}
         """SHORT announcements received before the HELLO of their bulk connection."""
         self._buffers: dict[str, ReorderBuffer | StripeAssembler] = {}
         self._locks: dict[tuple[str, bool], asyncio.Lock] = {}
         """Send locks by (peer, bulk). They are also held during reconnection."""
-        self._lost: dict[str, str] = {}
+        self._lost_peers: dict[str, str] = {}
         self._server: asyncio.Server | None = None
 
     async def listen(self) -> None:
@@ -141,20 +141,20 @@ class TcpTransport:
     def _on_hello(self, receiver: FrameReceiver) -> None:
         if receiver.conn_id:
             key = receiver.peer, receiver.conn_id
-            self._bulk[key] = receiver
+            self._bulk_receivers[key] = receiver
             for seq in self._pending_short.pop(key, []):
                 receiver.expect_short(seq)
 
     def _on_close(self, receiver: FrameReceiver, reason: str, is_corrupt: bool) -> None:
         self._incoming.pop(receiver, None)
-        if self._bulk.pop((receiver.peer, receiver.conn_id), None) is not None:
+        if self._bulk_receivers.pop((receiver.peer, receiver.conn_id), None) is not None:
             self._get_buffer(receiver.peer).mark_closed(receiver.conn_id)
         if is_corrupt or not receiver.conn_id:
             self._mark_lost(receiver.peer or "an unknown node", reason)
 
     def _mark_lost(self, peer: str, reason: str) -> None:
-        if peer not in self._lost:
-            self._lost[peer] = reason
+        if peer not in self._lost_peers:
+            self._lost_peers[peer] = reason
             self._on_lost(peer, reason)
 
     def _get_buffer(self, peer: str) -> ReorderBuffer | StripeAssembler:
@@ -176,14 +176,14 @@ class TcpTransport:
             self._get_buffer(receiver.peer).receive(receiver.conn_id, header, vector)
         elif header.tag != SHORT:
             self._dispatch(receiver.peer, header, vector)
-        elif (key := (receiver.peer, int(header.meta["bulk"]))) in self._bulk:
-            self._bulk[key].expect_short(header.version)
+        elif (key := (receiver.peer, int(header.meta["bulk"]))) in self._bulk_receivers:
+            self._bulk_receivers[key].expect_short(header.version)
         else:
             self._pending_short.setdefault(key, []).append(header.version)
 
     async def _get_connection(self, peer: str, bulk: bool) -> FrameSender | StripedSender:
-        if peer in self._lost:
-            raise PeerLostError(peer, self._lost[peer])
+        if peer in self._lost_peers:
+            raise PeerLostError(peer, self._lost_peers[peer])
         future = self._outgoing.get((peer, bulk))
         if future is None or (bulk and future.done() and not future.exception() and future.result().closed):
             striped = bulk and self._tcp.streams > 1

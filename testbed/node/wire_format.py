@@ -94,7 +94,7 @@ class FrameHeader(NamedTuple):
 
 
 def pack(
-    tag: str, version: int, sent: float, meta: dict[str, Any] | None = None, vector: Vector | None = None,
+    tag: str, version: int, send_time: float, meta: dict[str, Any] | None = None, vector: Vector | None = None,
     padding: int = 0,
 ) -> Frame:  # fmt: skip
     """Build a frame without copying the vector.
@@ -109,7 +109,9 @@ def pack(
     if (length := len(raw_tag) + len(raw_meta)) > MAX_META_BYTES:
         raise ValueError(f"tag and meta are too large ({length} > {MAX_META_BYTES} bytes); send a vector instead")
     size = 0 if vector is None else vector.nbytes
-    header = HEADER.pack(MAGIC, len(raw_tag), len(raw_meta), version, sent, size, max(padding, 0)) + raw_tag + raw_meta
+    header = (
+        HEADER.pack(MAGIC, len(raw_tag), len(raw_meta), version, send_time, size, max(padding, 0)) + raw_tag + raw_meta
+    )
     return Frame(header.ljust(_align(len(header)), b"\0"), vector, padding, bool(raw_meta))
 
 
@@ -135,7 +137,7 @@ def unpack(buffer: memoryview) -> tuple[FrameHeader, int] | None:
     """
     if len(buffer) < HEADER.size:
         return None
-    magic, tag_len, meta_len, version, sent, payload, padding = HEADER.unpack_from(buffer)
+    magic, tag_len, meta_len, version, send_time, payload, padding = HEADER.unpack_from(buffer)
     if magic != MAGIC or min(payload, padding) < 0 or payload % 4 or tag_len + meta_len > MAX_META_BYTES:
         raise FrameError(f"invalid frame header: {bytes(buffer[: HEADER.size]).hex()}")
     end = HEADER.size + tag_len + meta_len
@@ -145,4 +147,6 @@ def unpack(buffer: memoryview) -> tuple[FrameHeader, int] | None:
     tag = bytes(buffer[HEADER.size : HEADER.size + tag_len]).decode()
     raw_meta = bytes(buffer[HEADER.size + tag_len : end])
     size = length + payload + padding
-    return FrameHeader(tag, version, sent, json.loads(raw_meta) if raw_meta else {}, payload, padding, size), length
+    return FrameHeader(
+        tag, version, send_time, json.loads(raw_meta) if raw_meta else {}, payload, padding, size
+    ), length

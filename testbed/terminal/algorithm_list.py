@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import json
 from collections.abc import Iterable
 
@@ -16,7 +15,7 @@ from testbed.node.algorithm_info import AlgorithmDescription
 
 def format_json(algorithms: Iterable[AlgorithmDescription]) -> str:
     """Serialise algorithm descriptions as JSON."""
-    return json.dumps([dataclasses.asdict(info) for info in algorithms], indent=1, ensure_ascii=False, default=str)
+    return json.dumps([info.to_dict() for info in algorithms], indent=1, ensure_ascii=False, default=str)
 
 
 def render_algorithms(algorithms: Iterable[AlgorithmDescription]) -> RenderableType:

@@ -19,6 +19,7 @@ ALIASES = {
     "ring": "build_ring",
     "rounded": "fake_quantise",
     "shares": "apportion",
+    "split_sparse": "decode_sparse",
     "unpacked": "dequantise",
 }
 

@@ -7,13 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.api import sparse_mean, sparse_vector, split_sparse, top_k
+from testbed.api import decode_sparse, sparse_mean, sparse_vector, top_k
 
 
 def test_plain_format_round_trip() -> None:
     message = sparse_vector(np.array([70_000, 3]), np.array([0.5, -2], np.float32))
     assert message.tobytes() == np.array([70_000, 3], "<i4").tobytes() + np.array([0.5, -2], "<f4").tobytes()
-    indices, values = split_sparse(message)
+    indices, values = decode_sparse(message)
     assert (indices.tolist(), values.tolist()) == ([70_000, 3], [0.5, -2])
 
 
@@ -23,7 +23,7 @@ def test_compact_format_round_trip(size: int, density: float, seed: int, bits: i
     selected = rng.permutation(size)[: round(density * size)]
     vector = rng.normal(size=size).astype(np.float32)
     message = sparse_vector(selected, vector[selected], bits=bits)
-    indices, values = split_sparse(message)
+    indices, values = decode_sparse(message)
     assert np.array_equal(indices, np.sort(selected)) and indices.dtype == np.int32
     if bits == 32:
         assert np.array_equal(values, vector[indices])
@@ -46,19 +46,19 @@ def test_compact_format_size() -> None:
 def test_two_bit_values_decode_to_bin_means() -> None:
     """The standard deviation is sqrt((10 + 200) / 12) = 4.18, so the outer bins start 6.27 from the mean."""
     values = np.array([-1.5, -0.5, -1, -1, -1, 0.5, 1.5, 1, 1, 1, 10, -10], np.float32)
-    _, decoded = split_sparse(sparse_vector(np.arange(12), values, bits=2))
+    _, decoded = decode_sparse(sparse_vector(np.arange(12), values, bits=2))
     assert decoded.tolist() == [-1] * 5 + [1] * 5 + [10, -10]
 
 
 def test_edge_cases() -> None:
     for bits in (2, 32):
-        indices, values = split_sparse(sparse_vector(np.arange(0), np.zeros(0, np.float32), bits=bits))
+        indices, values = decode_sparse(sparse_vector(np.arange(0), np.zeros(0, np.float32), bits=bits))
         assert len(indices) == len(values) == 0
-        indices, values = split_sparse(sparse_vector(np.array([9_999_999]), np.array([0.1], np.float32), bits=bits))
+        indices, values = decode_sparse(sparse_vector(np.array([9_999_999]), np.array([0.1], np.float32), bits=bits))
         assert indices.tolist() == [9_999_999] and values.tolist() == [np.float32(0.1)]
     vector = np.ones(2048, np.float32)
     vector[5], vector[1500] = np.nan, 3
-    _, values = split_sparse(sparse_vector(np.arange(2048), vector, bits=2))
+    _, values = decode_sparse(sparse_vector(np.arange(2048), vector, bits=2))
     assert np.isnan(values[:1024]).all()  # NaN propagates, so divergence is detected
     assert values[1500] == 3 and np.isfinite(values[1024:]).all()
     with pytest.raises(ValueError, match="expected 2 or 32, got 4"):

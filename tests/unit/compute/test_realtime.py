@@ -45,7 +45,7 @@ def slots(objective: Objective) -> Iterator[list[Slot]]:
 def test_child_process_gradient_matches_objective(objective: Objective, slots: list[Slot]) -> None:
     channel = ProcessChannel(slots, 0, objective)
     channel.slot.input[:] = objective.initial
-    channel.submit(Job.GRADIENT, rank=1, offset=32, batch=16)
+    channel.submit(Job.GRADIENT, rank=1, offset=32, batch_size=16)
     assert np.array_equal(channel.wait(), objective.gradient(objective.initial, 1, 32, 16)[0])
 
 
@@ -57,7 +57,7 @@ def test_reply_survives_cancellation(objective: Objective, slots: list[Slot]) ->
 
     async def run_step() -> None:
         channel.slot.input[:] = objective.initial
-        channel.submit(Job.GRADIENT, rank=0, batch=16)
+        channel.submit(Job.GRADIENT, rank=0, batch_size=16)
         try:
             await channel.wait_async()
         finally:
