@@ -26,9 +26,8 @@ def test_module_names_in_strings_exist(graph):
     pattern = re.compile(r'(?:"|-m |from )(testbed(?:\.\w+)+)["\s]')
     names = {name for file in files for name in pattern.findall(file.read_text())}
     assert "testbed.engines.virtual.init" in names
-    assert {
-        name for name in names - graph.modules if not name.startswith("testbed.shipped") and name != "testbed.run"
-    } == set()
+    not_modules = {"testbed.run", "testbed.events"}  # a function and a logger
+    assert {name for name in names - graph.modules - not_modules if not name.startswith("testbed.shipped")} == set()
 
 
 def test_old_module_names_are_not_reused(graph):
