@@ -16,7 +16,7 @@ from pathlib import Path
 import pandas as pd
 
 from testbed.calibration.plan import select_probe
-from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.preflight import require_kernel
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
@@ -25,7 +25,7 @@ from testbed.network.presets import star
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import Compute, Fidelity, RunSpec, Workload
+from testbed.spec.run import Compute, FidelityConfig, RunSpec, Workload
 
 HEADER_SIZE = 48
 """Size of a message header in bytes."""
@@ -54,7 +54,7 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
     return RunSpec(
         engine, select_probe("one_by_one", "one-by-one", sizes=sizes, messages=list(MESSAGES.values())), args.seed,
         star([(link, link) for link in links]), Tcp(args.congestion), Workload("digits", "softmax", batch=1, lr=0.1),
-        Compute(0.01), Horizon(HORIZON, HORIZON, 0.99), engine=engine, fidelity=Fidelity(flows=0),
+        Compute(0.01), Horizon(HORIZON, HORIZON, 0.99), engine=engine, fidelity=FidelityConfig(flows=0),
     )  # fmt: skip
 
 
@@ -64,7 +64,7 @@ def measure(run: RunSpec, results: Path) -> pd.DataFrame:
     if ENGINES[run.engine].simulated:
         SimEngine(lambda _: None).run([(run, run_dir)])
     else:
-        limits = Limits(total=3600, idle=1200)
+        limits = Timeouts(total=3600, idle=1200)
         VirtualEngine(require_kernel([run]), lambda _: None, limits=limits, keep_going=True).run([(run, run_dir)])
     if run_dir.failure:
         raise SystemExit(run_dir.failure)

@@ -23,7 +23,7 @@ from testbed.network.presets import star
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, get_schema
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, Workload
 
 HOUR = 3600.0
 NUM_WORKERS = 16
@@ -72,7 +72,7 @@ def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
     """Write a finished run under `results` and return its number of rows."""
     channel, label = Channel(10e6, 0.01), f"algorithm{algorithm}"
     run = RunSpec(
-        "hour", AlgorithmChoice(label, label), seed, star([(channel, channel)] * NUM_WORKERS), Tcp(),
+        "hour", AlgorithmConfig(label, label), seed, star([(channel, channel)] * NUM_WORKERS), Tcp(),
         Workload("fashion-mnist", "mlp", batch=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
     )  # fmt: skip
     run_dir = RunDir.for_run(results, run)

@@ -26,7 +26,7 @@ from testbed.compute.determinism import enable_determinism
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, Jitter, RunSpec, Workload
 
 ROUNDS = 100
 HORIZON = 1e6
@@ -91,7 +91,7 @@ def measure(name: str, num_workers: int, gradients: bool = True) -> Measurement:
 
     channel = Channel(20e6, 0.010)
     run = RunSpec(
-        "scale", AlgorithmChoice(name, name), 1, star([(channel, channel)] * num_workers), Tcp(),
+        "scale", AlgorithmConfig(name, name), 1, star([(channel, channel)] * num_workers), Tcp(),
         Workload("fashion-mnist", "softmax", batch=8, lr=0.01), Compute(0.020, jitter=Jitter("lognormal", 0.1)),
         Horizon(HORIZON, evaluate_every=1.0, target=0.8), engine="sim",
     )  # fmt: skip

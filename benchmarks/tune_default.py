@@ -29,7 +29,7 @@ from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.runner.loading import read_single
 from testbed.runner.planning import find_pending_runs
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 
 SEEDS, VALIDATION = (1001, 1002), 0.1
 LR_GRID = (0.005, 0.01, 0.02, 0.04)
@@ -50,7 +50,7 @@ def run_trials(base: RunSpec, name: str, results: Path, jobs: int | None) -> pd.
     choices = {}
     for lr, hparams in product(*SEARCH_SPACES[name]):
         label = "-".join([f"lr-{lr}", *(f"{key}-{value}" for key, value in hparams.items())])
-        choices[label] = AlgorithmChoice(name, label, hparams, lr=lr)
+        choices[label] = AlgorithmConfig(name, label, hparams, lr=lr)
     if name == "local":  # stays far below the target, so only its final accuracy matters
         base = replace(base, horizon=replace(base.horizon, evaluate_every=base.horizon.time / 4))
     runs = [

@@ -13,7 +13,7 @@ from testbed.network import presets
 from testbed.network.model import FRAME_SIZE, MSS, Channel, Network, Tcp
 from testbed.network.routes import find_site_paths
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
 
 MAX_TRAFFIC = 2e9
 """Maximum bytes per case, counted once per link traversed."""
@@ -51,12 +51,12 @@ class Case:
 
     def build_run(self, engine: str) -> RunSpec:
         """Build the run for `engine`. It ends when all messages have arrived."""
-        probe = AlgorithmChoice("transfers", "transfers", {"pattern": self.pattern}, str(PROBE_DIR / "transfers.py"))
+        probe = AlgorithmConfig("transfers", "transfers", {"pattern": self.pattern}, str(PROBE_DIR / "transfers.py"))
         timeout = 600 + 20 * self.compute_ideal_time()
         return RunSpec(
             f"case-{self.seed}-{engine}", probe, 1, self.build_network(), Tcp(self.congestion),
             Workload("digits", "softmax", batch=1, lr=0.1, payload=self.size), Compute(0.0),
-            Horizon(timeout, timeout, 0.99, rounds=1), engine=engine, fidelity=Fidelity(flows=0),
+            Horizon(timeout, timeout, 0.99, rounds=1), engine=engine, fidelity=FidelityConfig(flows=0),
         )  # fmt: skip
 
     def route_messages(self) -> list[list[list[tuple[str, str]]]]:

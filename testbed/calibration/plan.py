@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testbed.network.model import Network, Placement
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 
 PROBE_DIR = Path(__file__).parent / "probes"
 BIDIRECTIONAL, INCAST, SEQUENTIAL = "both_ways", "into_one", "one_by_one"
@@ -75,11 +75,11 @@ def _place_roles(network: Network, **roles: str) -> Network:
     return replace(network, roles=tuple(Placement(role, (host,)) for role, host in roles.items()))
 
 
-def select_probe(name: str, label: str, **hparams: object) -> AlgorithmChoice:
+def select_probe(name: str, label: str, **hparams: object) -> AlgorithmConfig:
     """Return the algorithm config for a probe. `name` must be a key of `PROBE_FILES`."""
-    return AlgorithmChoice(name, label, hparams, str(PROBE_DIR / PROBE_FILES[name]))
+    return AlgorithmConfig(name, label, hparams, str(PROBE_DIR / PROBE_FILES[name]))
 
 
-def _build_run(run: RunSpec, probe: AlgorithmChoice, network: Network, timeout: float) -> RunSpec:
+def _build_run(run: RunSpec, probe: AlgorithmConfig, network: Network, timeout: float) -> RunSpec:
     horizon = replace(run.horizon, time=timeout, evaluate_every=timeout)
     return replace(run, experiment=run.engine, algorithm=probe, network=network, horizon=horizon, failures=())

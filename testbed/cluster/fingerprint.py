@@ -12,7 +12,7 @@ from testbed.compute.numerics_fingerprint import compute_numerics_fingerprint
 from testbed.paths import ALGORITHMS, PACKAGE
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.engines import ENGINES
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 
 Fingerprint: TypeAlias = Mapping[str, str]
 """Versions and digests, keyed by display name."""
@@ -46,7 +46,7 @@ class Scope:
 
 def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
     """Return the local fingerprint. `kernel` is the guest kernel, if available."""
-    versions = collect_environment(kernel, AlgorithmChoice("", ""))
+    versions = collect_environment(kernel, AlgorithmConfig("", ""))
     result = {"Python": versions["python"], NUMERICS_KEY: compute_numerics_fingerprint()}
     result |= {name: version or MISSING for name, version in versions["packages"].items()}
     if not scope.needs_sdn:

@@ -26,7 +26,7 @@ _JSON_KEYS = ("cores", "free_memory", "runs_at_once", "most_workers", "traffic")
 class HostCapacity:
     """Capacity of this machine for the virtual engine. Values that were not measured are None."""
 
-    cores: int
+    num_cores: int
     free_memory: int | None
     """Free memory in bytes."""
     max_jobs: int | None = None
@@ -80,7 +80,7 @@ def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
         checks.append(Check("guest boot", False, str(error), suggest_kernel_fix(kernel)))
         return host
     memory = get_memory_budget()
-    return HostCapacity(host.cores, host.free_memory, get_max_guests(memory), get_max_workers(memory), throughput)
+    return HostCapacity(host.num_cores, host.free_memory, get_max_guests(memory), get_max_workers(memory), throughput)
 
 
 def _to_json(by_engine: dict[str, list[Check]], host: HostCapacity) -> dict[str, object]:
@@ -127,7 +127,7 @@ def _format_requirement(check: Check) -> str:
 
 
 def _describe_machine(host: HostCapacity) -> str:
-    text = format_count(host.cores, "core")
+    text = format_count(host.num_cores, "core")
     if host.free_memory is not None:
         text += f", {host.free_memory / 1e9:.0f} GB of free memory"
     if host.throughput is not None:

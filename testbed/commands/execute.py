@@ -16,7 +16,7 @@ from testbed.commands.options import File
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.spec.run import AlgorithmChoice
+    from testbed.spec.run import AlgorithmConfig
 
 
 def execute(
@@ -45,7 +45,7 @@ def execute(
     from testbed.engines.programs.supervisor import run_programs
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_programs
-    from testbed.spec.run import OwnProgram
+    from testbed.spec.run import ProgramSpec
     from testbed.terminal.image_progress import unpack_image
     from testbed.terminal.program_output import create_printer, format_outcome
 
@@ -59,7 +59,7 @@ def execute(
         unpack_image(run.container.image)
     if command:
         hosts = tuple(name.strip() for name in host_list.split(",")) if host_list else ()
-        selected = replace(run.algorithm, programs=(OwnProgram(shlex.join(command), hosts),))
+        selected = replace(run.algorithm, programs=(ProgramSpec(shlex.join(command), hosts),))
         programs = prepare_programs(selected.programs, run, cwd := os.getcwd(), env or ())
     else:
         selected = _select_programs(choices, only, host_list, file)
@@ -72,7 +72,7 @@ def execute(
     raise typer.Exit(int(bool(outcome.running or outcome.error or any(outcome.exit_codes.values()))))
 
 
-def _select_programs(choices: Sequence[AlgorithmChoice], only: str, host_list: str, file: Path) -> AlgorithmChoice:
+def _select_programs(choices: Sequence[AlgorithmConfig], only: str, host_list: str, file: Path) -> AlgorithmConfig:
     """Select the entry of `programs` to run.
 
     Raises:

@@ -14,7 +14,7 @@ class ComputeBackend(Protocol):
     initial: Vector
     tensors: tuple[Tensor, ...]
     """Layout of the model's tensors in the flat vector."""
-    samples: int
+    dataset_size: int
     """Number of training samples assigned to this node."""
 
     def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
@@ -38,7 +38,7 @@ class ComputeBackend(Protocol):
         """CPU time of the last collected job, in seconds."""
 
     @property
-    def processed(self) -> int:
+    def num_processed(self) -> int:
         """Number of samples processed by all workers."""
 
     def add_samples(self, samples: int) -> None:

@@ -83,7 +83,7 @@ class RunObserver:
         per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
         self._channel.submit(Job.REPLICAS, steps=per_worker)
         self._channel.wait()
-        self._channel.slot.header[Slot.SUBMITTED] += 1
+        self._channel.slot.header[Slot.NUM_SUBMITTED] += 1
 
     def is_target_reached(self) -> bool:
         """Return whether any model has reached the target.
@@ -91,8 +91,8 @@ class RunObserver:
         In virtual time, this waits for all pending evaluations. In real time, pending evaluations are ignored.
         """
         header = self._channel.slot.header
-        num_submitted = sum(int(slot.header[Slot.SUBMITTED]) for slot in self._slots)
-        while self._channel.pauses_clock and header[Slot.EVALUATED] < num_submitted:
+        num_submitted = sum(int(slot.header[Slot.NUM_SUBMITTED]) for slot in self._slots)
+        while self._channel.pauses_clock and header[Slot.NUM_EVALUATED] < num_submitted:
             self._channel.submit(Job.FLUSH)
             self._channel.wait()
         return bool(header[Slot.TARGET_REACHED])
@@ -115,14 +115,14 @@ class SlotBackend:
         self._jobs, self._snapshots = jobs, snapshots
         self._jobs.submit(Job.INITIAL, rank=rank)
         self.initial = self._jobs.wait().copy()
-        self.samples = int(self._jobs.slot.header[Slot.SAMPLES])
+        self.dataset_size = int(self._jobs.slot.header[Slot.SAMPLES])
         self._jobs.slot.header[Slot.SAMPLES] = 0  # reused as the count of processed samples
         self._start_time = 0.0
 
     def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
         self._jobs.slot.input[:] = model
-        self._jobs.slot.header[Slot.PROCESSED] = self.processed
+        self._jobs.slot.header[Slot.NUM_PROCESSED] = self.num_processed
         self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch_size=batch_size, reset=reset, lr=lr)
 
     async def wait(self, due: float | None = None) -> None:
@@ -137,7 +137,7 @@ class SlotBackend:
         return float(self._jobs.slot.floats[Slot.CPU_TIME])
 
     @property
-    def processed(self) -> int:
+    def num_processed(self) -> int:
         return count_processed(self._slots)
 
     def add_samples(self, samples: int) -> None:
@@ -150,10 +150,10 @@ class SlotBackend:
         slot.text = node
         slot.floats[Slot.TIME] = time
         slot.header[Slot.VERSION] = version
-        slot.header[Slot.SAMPLES] = self.processed if samples is None else samples
+        slot.header[Slot.SAMPLES] = self.num_processed if samples is None else samples
         self._snapshots.submit(Job.SNAPSHOT)
         self._snapshots.wait()
-        slot.header[Slot.SUBMITTED] += 1
+        slot.header[Slot.NUM_SUBMITTED] += 1
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
         slot = self._snapshots.slot

@@ -28,7 +28,7 @@ class InlineBackend:
         self, objective: Objective, rank: int, counter: SampleCounter, sink: Callable[[Snapshot], None]
     ) -> None:
         self.initial, self.tensors = objective.initial, objective.tensors
-        self.samples = len(objective.parts[rank]) if rank >= 0 else 0
+        self.dataset_size = len(objective.parts[rank]) if rank >= 0 else 0
         self._objective, self._rank, self._counter, self._sink = objective, rank, counter, sink
         self._optimiser = Optimiser(objective.workload)
         self._result: tuple[Vector, float] | NonFiniteError | None = None
@@ -61,7 +61,7 @@ class InlineBackend:
         return self._result
 
     @property
-    def processed(self) -> int:
+    def num_processed(self) -> int:
         return self._counter.samples
 
     def add_samples(self, samples: int) -> None:
@@ -71,7 +71,7 @@ class InlineBackend:
         if not np.isfinite(model).all():
             error = NonFiniteError("the model contains values that are not finite")
             raise ComputeError(str(error)) from error
-        self._sink(Snapshot(node, time, version, self.processed if samples is None else samples, model.copy()))
+        self._sink(Snapshot(node, time, version, self.num_processed if samples is None else samples, model.copy()))
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
         self._sink(Snapshot(node, time, version, self._counter.samples, model.copy(), replica=True))

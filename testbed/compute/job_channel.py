@@ -25,7 +25,7 @@ class JobChannel(ABC):
         header = self.slot.header
         header[Slot.KIND], header[Slot.RANK] = job, rank
         header[Slot.OFFSET], header[Slot.STEPS] = offset, steps
-        header[Slot.BATCH], header[Slot.RESET] = batch_size, reset
+        header[Slot.BATCH_SIZE], header[Slot.RESET] = batch_size, reset
         self.slot.floats[Slot.LR] = lr
         self._start()
 

@@ -42,7 +42,7 @@ def run_job(objective: Objective, slots: Sequence[Slot], index: int, sink: Snaps
 def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
     header = slot.header
     job, rank = Job(int(header[Slot.KIND])), int(header[Slot.RANK])
-    offset, steps, batch_size = int(header[Slot.OFFSET]), int(header[Slot.STEPS]), int(header[Slot.BATCH])
+    offset, steps, batch_size = int(header[Slot.OFFSET]), int(header[Slot.STEPS]), int(header[Slot.BATCH_SIZE])
     if job is Job.INITIAL:
         slot.output[:] = objective.initial
         header[Slot.SAMPLES] = len(objective.parts[rank]) if rank >= 0 else 0
@@ -56,7 +56,7 @@ def _compute(objective: Objective, slot: Slot, sink: SnapshotSink) -> None:
                 slot.optimiser_state[:] = 0
         optimiser = Optimiser(objective.workload, slot.optimiser_state, int(header[Slot.OPTIMISER_STEPS]))
         global_batch = batch_size * len(objective.parts)
-        lrs = objective.workload.get_lrs(steps, int(header[Slot.PROCESSED]), global_batch)
+        lrs = objective.workload.get_lrs(steps, int(header[Slot.NUM_PROCESSED]), global_batch)
         lr = lrs or float(slot.floats[Slot.LR])
         model, loss = objective.train(slot.input, rank, offset, steps, batch_size, optimiser, lr)
         slot.output[:], slot.floats[Slot.LOSS], header[Slot.OPTIMISER_STEPS] = model, loss, optimiser.steps

@@ -25,7 +25,7 @@ class LiveStatus:
     def set_evaluated(self, count: int, target_reached: bool) -> None:
         """Publish the number of evaluated models and whether any has reached the target."""
         self._status.header[Slot.TARGET_REACHED] = target_reached  # must precede the polled counter
-        self._status.header[Slot.EVALUATED] = count
+        self._status.header[Slot.NUM_EVALUATED] = count
 
     def read_progress(self, time: float) -> dict[str, dict[str, Any]]:
         """Return the `Progress` fields for sample counts, compute utilisation and busiest ports at `time` seconds."""

@@ -62,36 +62,36 @@ class SlotLayout:
     the guest's address space.
     """
 
-    nodes: int
-    dimension: int
+    num_nodes: int
+    num_params: int
     """Number of model parameters."""
     stateful: bool
     """Whether job slots include two additional vectors for the optimiser state."""
 
     @property
-    def count(self) -> int:
-        return 2 * self.nodes + 1
+    def num_slots(self) -> int:
+        return 2 * self.num_nodes + 1
 
     @property
     def size(self) -> int:
         """Total bytes."""
-        return self.get_offset(self.count - 1) + PAGE_SIZE
+        return self.get_offset(self.num_slots - 1) + PAGE_SIZE
 
     def get_offset(self, index: int) -> int:
         """Return the byte offset of a slot."""
-        vector_bytes, state_bytes = _page_align(4 * self.dimension), _page_align(8 * self.dimension) * self.stateful
+        vector_bytes, state_bytes = _page_align(4 * self.num_params), _page_align(8 * self.num_params) * self.stateful
         return index * (PAGE_SIZE + vector_bytes) + -(-index // 2) * (vector_bytes + state_bytes)
 
     def map(self, fd: int) -> list[Slot]:
         """Map the slots of an open file or of the guest's /dev/mmapper."""
         memory = mmap.mmap(fd, self.size)
-        return [Slot(memory, index, self) for index in range(self.count)]
+        return [Slot(memory, index, self) for index in range(self.num_slots)]
 
 
 class Slot:
     """Array views of one slot. The class constants are indices into `header` (int64) and `floats` (float64)."""
 
-    KIND, RANK, OFFSET, STEPS, STATUS, VERSION, SAMPLES, BATCH, RESET, OPTIMISER_STEPS = range(10)
+    KIND, RANK, OFFSET, STEPS, STATUS, VERSION, SAMPLES, BATCH_SIZE, RESET, OPTIMISER_STEPS = range(10)
     LOSS, TIME, LR, CPU_TIME, BUSY_TIME = range(5)
     SEQUENCE = 12
     """Integer: sequence lock of the input vector, odd while a write is in progress."""
@@ -99,18 +99,18 @@ class Slot:
     """Integers for real-time runs: the number of timed jobs and of overruns."""
     MODELLED_TIME, OVERRUN, WAKE_LATENCY, MAX_WAKE_LATENCY = range(5, 9)
     """Floats for real-time runs, in seconds: modelled time, overrun time, and total and maximum wake-up latency."""
-    SUBMITTED = 13
+    NUM_SUBMITTED = 13
     """Integer: number of evaluations requested through this slot."""
-    EVALUATED, TARGET_REACHED = 14, 15
+    NUM_EVALUATED, TARGET_REACHED = 14, 15
     """Integers set by the main process in the observer slot: completed evaluations, and the target-reached flag."""
-    PROCESSED = 20
+    NUM_PROCESSED = 20
     """Integer: samples processed by all workers when the job was submitted."""
     PORTS, UTILISATION = slice(16, 19), slice(16, 19)
     """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 
     def __init__(self, memory: mmap.mmap, index: int, layout: SlotLayout) -> None:
-        base, num_params = layout.get_offset(index), layout.dimension
-        input_size = 0 if index == layout.count - 1 else num_params
+        base, num_params = layout.get_offset(index), layout.num_params
+        input_size = 0 if index == layout.num_slots - 1 else num_params
         output_size = num_params * (index % 2 == 0 and input_size > 0)
         self.index = index
         self.header = np.frombuffer(memory, np.int64, _NUM_FIELDS, base)

@@ -11,7 +11,7 @@ from pathlib import Path
 from testbed.compute.step_benchmark import StepTiming
 from testbed.compute.throughput_benchmark import Throughputs
 from testbed.record.provenance.environment import collect_environment
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.sections.profiles import StepModel, fit_step_model, format_step_time
 
 
@@ -55,7 +55,7 @@ class StepProfile:
 
     def _format_yaml(self, name: str) -> str:
         # Reuse the environment record of a run, with a placeholder algorithm.
-        env = collect_environment(None, AlgorithmChoice("", ""))
+        env = collect_environment(None, AlgorithmConfig("", ""))
         machine = env["machine"]
         rows = []
         for size, timing in self._timings.items():

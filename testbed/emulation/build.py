@@ -15,7 +15,7 @@ from types import MappingProxyType
 from typing import Any
 
 from testbed.emulation import netlink
-from testbed.emulation.links import LOOPBACK, NlLink, add_address, read_oper_states
+from testbed.emulation.links import LOOPBACK_IFINDEX, NlLink, add_address, read_oper_states
 from testbed.emulation.mininet_compat import Mininet
 from testbed.emulation.netlink import pack_attr
 from testbed.emulation.nodes import NlHost, NlNode, NlRouter
@@ -159,7 +159,7 @@ def _add_neighbours_and_routes(net: NlMininet, plan: Plan) -> None:
     addresses = {router.name: router.address for router in plan.routers}
     for router in plan.routers:
         if net.get(router.name).has_ip:
-            add_address(net.get(router.name), LOOPBACK, router.address, 32)
+            add_address(net.get(router.name), LOOPBACK_IFINDEX, router.address, 32)
     for route in plan.routes:
         _add_route(net.get(route.node), route.prefix, route.prefix_length, route.gateway, addresses[route.node])
     for host in plan.hosts:

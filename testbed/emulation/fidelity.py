@@ -13,7 +13,7 @@ from typing import Any
 from testbed.emulation import probe
 from testbed.emulation.probe import Mismatch
 from testbed.network.plan import Plan
-from testbed.spec.run import Fidelity
+from testbed.spec.run import FidelityConfig
 from testbed.spec.serialisation import serialise
 
 
@@ -25,7 +25,7 @@ class ProbeSettings:
     """Number of pings per host pair. The median RTT is used."""
     max_seconds: float = math.inf
     """Maximum measurement interval of a transfer."""
-    attempts: int = 1
+    max_attempts: int = 1
     """Maximum number of attempts to obtain a measurement within tolerance."""
 
 
@@ -35,7 +35,7 @@ DEFAULT_SETTINGS = ProbeSettings()
 def measure_fidelity(
     net: Any,
     plan: Plan,
-    tolerance: Fidelity,
+    tolerance: FidelityConfig,
     seed: int,
     on_probe: Callable[[], None] = lambda: None,
     settings: ProbeSettings = DEFAULT_SETTINGS,
@@ -50,13 +50,13 @@ def measure_fidelity(
     rtts = probe.measure_rtts(net, plan, min_samples=settings.num_pings)
     flows = []
     for pair in probe.select_bottleneck_pairs(plan, tolerance.flows, seed):
-        for _ in range(settings.attempts):
+        for _ in range(settings.max_attempts):
             on_probe()
             flow = probe.measure_goodput(net, plan, pair.source, pair.target, max_seconds=settings.max_seconds)
             if not probe.find_mismatches((), (flow,), tolerance):
                 break
         flows.append(flow)
-    for _ in range(settings.attempts - 1):  # retry last, after other processes have finished starting
+    for _ in range(settings.max_attempts - 1):  # retry last, after other processes have finished starting
         if not probe.find_mismatches(rtts, (), tolerance):
             break
         on_probe()

@@ -23,7 +23,7 @@ _IFLA_GSO_MAX_SEGS = 40
 _IFLA_INFO_KIND, _IFLA_INFO_DATA, _VETH_INFO_PEER = 1, 2, 1
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _IF_OPER_UP = 6
-LOOPBACK = 1
+LOOPBACK_IFINDEX = 1
 """The interface index of `lo` in every namespace."""
 _ifindex_counter = count(FIRST_IFINDEX + 10_000_000)
 """Interface index allocator for links added outside a plan."""
@@ -151,7 +151,7 @@ def read_oper_states(node: NlNode) -> dict[int, bool]:
     for body in node.netlink.dump(netlink.RTM_GETLINK, netlink.pack_ifinfomsg(0), f"{node.name}: interfaces"):
         (index,) = struct.unpack_from("=i", body, 4)
         state = parse_attrs(body[16:]).get(_IFLA_OPERSTATE, b"\0")[0]
-        states[index] = index == LOOPBACK or state == _IF_OPER_UP
+        states[index] = index == LOOPBACK_IFINDEX or state == _IF_OPER_UP
     return states
 
 

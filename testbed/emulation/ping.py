@@ -27,7 +27,7 @@ ECHO_SIZE = 14 + 20 + _HEADER.size
 class Probe:
     """RTT measurements for one host pair."""
 
-    expectation: ExpectedPath
+    path: ExpectedPath
     probe_id: int
     samples: list[float] = field(default_factory=list)
     """Measured RTTs in seconds."""
@@ -63,7 +63,7 @@ class Pinger:
         pending = {probe.probe_id: probe for probe in probes}
         max_rtt = 0.0
         for probe in probes:
-            expected = probe.expectation
+            expected = probe.path
             packet = _build_request(probe.probe_id)
             sent_at[probe.probe_id] = time.clock_gettime_ns(time.CLOCK_REALTIME)
             self._sockets[expected.source].sendto(packet, (self._addresses[expected.target], 0))

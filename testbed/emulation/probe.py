@@ -22,13 +22,13 @@ from testbed.emulation.namespaces import connect, use_netns
 from testbed.emulation.ping import ECHO_SIZE, Pinger, Probe
 from testbed.network.model import FRAME_SIZE, MSS, Channel
 from testbed.network.plan import ExpectedPath, Plan
-from testbed.spec.run import Fidelity
+from testbed.spec.run import FidelityConfig
 
 _MAX_PINGS = FRAME_SIZE // (2 * ECHO_SIZE)
 """Maximum pings in flight. Requests and replies total less than one full frame, which avoids queueing."""
 _JITTER_SAMPLES = 30
 _PORT = 50_001
-DEFAULT_TOLERANCE = Fidelity()
+DEFAULT_TOLERANCE = FidelityConfig()
 _CHUNK_SIZE = 256 * 1024
 _WARMUP_WINDOWS = 3
 """Windows sent before measuring. Slow start ends after two."""
@@ -44,7 +44,7 @@ _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_MAX_PACING_RATE, _TCP_WINDOW_CLAMP = 32, 3
 
 
 @dataclass(frozen=True)
-class RoundTrip:
+class RttResult:
     """Round-trip time from one host to another, in seconds."""
 
     source: str
@@ -58,7 +58,7 @@ class RoundTrip:
 
 
 @dataclass(frozen=True)
-class Goodput:
+class GoodputResult:
     """Steady-state goodput of one bulk transfer, in bit/s.
 
     The transfer saturates the link without overflowing its queue, so the result is independent of congestion control.
@@ -75,7 +75,7 @@ class Goodput:
     """Total transfer size, including the warm-up."""
 
 
-def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_samples: int = 1) -> tuple[RoundTrip, ...]:
+def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_samples: int = 1) -> tuple[RttResult, ...]:
     """Measure the RTT of every ordered host pair.
 
     Each result is the median of `min_samples` pings, or the mean of `samples` pings on paths with jitter.
@@ -86,7 +86,7 @@ def measure_rtts(net: Any, plan: Plan, samples: int = _JITTER_SAMPLES, min_sampl
     drain_time = FRAME_SIZE * 8 / min(rates) if rates else 0.0
     with Pinger(net, tuple(host.name for host in plan.hosts)) as pinger:
         for index in range(samples):
-            pending = [probe for probe in probes if probe.expectation.jitter > 0 or index < min_samples]
+            pending = [probe for probe in probes if probe.path.jitter > 0 or index < min_samples]
             for _ in range(20 if lossy else 2):
                 pending = _ping_all(pinger, pending, drain_time)
     return tuple(_summarise_rtt(probe) for probe in probes)
@@ -108,17 +108,17 @@ def _ping_all(pinger: Pinger, probes: list[Probe], drain_time: float) -> list[Pr
     return lost
 
 
-def _summarise_rtt(probe: Probe) -> RoundTrip:
-    expected, samples = probe.expectation, probe.samples
+def _summarise_rtt(probe: Probe) -> RttResult:
+    expected, samples = probe.path, probe.samples
     count = len(samples)
     measured = sum(samples) / count if expected.jitter and count else sorted(samples)[count // 2] if count else None
     error = expected.jitter / math.sqrt(max(1, count))
-    return RoundTrip(expected.source, expected.target, expected.round_trip, measured, error, count)
+    return RttResult(expected.source, expected.target, expected.round_trip, measured, error, count)
 
 
 def measure_goodput(
     net: Any, plan: Plan, source: str, target: str, size: int | None = None, max_seconds: float = math.inf
-) -> Goodput:
+) -> GoodputResult:
     """Run a TCP transfer of `size` bytes and measure the goodput of its second half.
 
     If `size` is None, warm up for three windows and then measure for 3 MB or `max_seconds`, whichever is shorter.
@@ -133,7 +133,7 @@ def measure_goodput(
     bdp = rate * expected.round_trip / 8
     ideal_goodput = None if expected.rate is None else expected.rate * MSS / FRAME_SIZE
     if bdp > _MAX_IN_FLIGHT:
-        return Goodput(source, target, expected.bottleneck, ideal_goodput, None, 0)
+        return GoodputResult(source, target, expected.bottleneck, ideal_goodput, None, 0)
     bottleneck = {port.name: port.channel for port in plan.ports}.get(expected.bottleneck or "", Channel())
     queue = bottleneck.queue or _CHUNK_SIZE
     window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK_SIZE)) * MSS / FRAME_SIZE)
@@ -155,7 +155,7 @@ def measure_goodput(
             if ideal_goodput is not None:
                 raise
             measured = None
-    return Goodput(source, target, expected.bottleneck, ideal_goodput, measured, size)
+    return GoodputResult(source, target, expected.bottleneck, ideal_goodput, measured, size)
 
 
 def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[ExpectedPath, ...]:
@@ -267,7 +267,7 @@ class Mismatch:
 
 
 def find_mismatches(
-    rtts: tuple[RoundTrip, ...], goodputs: tuple[Goodput, ...], tolerance: Fidelity = DEFAULT_TOLERANCE
+    rtts: tuple[RttResult, ...], goodputs: tuple[GoodputResult, ...], tolerance: FidelityConfig = DEFAULT_TOLERANCE
 ) -> list[Mismatch]:
     """Return the measurements that are out of tolerance. Jitter widens the RTT tolerance by four standard errors."""
     result = []

@@ -30,7 +30,7 @@ LIMIT_COUNTERS = {
 PRUNE_COUNTERS = {"tcp_prune_calls": "TCP receive queues pruned", "tcp_receive_drops": "segments dropped by receivers"}
 """Counters that also rise when a socket exceeds its own buffer, as on a real host. They indicate a shared limit only
 under TCP memory pressure."""
-LOW_MEMORY = 32 * 2**20
+LOW_MEMORY_THRESHOLD = 32 * 2**20
 """Available bytes below which packet allocations may fail, which the kernel does not log."""
 FULL_READ_INTERVAL = 10
 """Number of samples between reads of the cumulative counters."""
@@ -67,7 +67,7 @@ class ResourceMonitor:
         available = next(1024 * int(row[1]) for row in _read_rows("meminfo") if row[0] == "MemAvailable:")
         self._peak_pages = max(self._peak_pages, int(pages))
         self._pressure_samples += under_pressure == "yes"
-        self._low_memory_samples += available < LOW_MEMORY
+        self._low_memory_samples += available < LOW_MEMORY_THRESHOLD
         if final or self._num_samples % FULL_READ_INTERVAL == 0:
             self._counts = {name: count - self._baseline[name] for name, count in self._read_counters().items()}
 

@@ -44,14 +44,14 @@ def create_engine(
 
         kernel = kernel if info.needs_kernel else None
         return ProgramEngine(kernel, on_progress, jobs=jobs, timeout=timeout, keep_going=keep_going)
-    from testbed.engines.emulated.engine import Limits
+    from testbed.engines.emulated.engine import Timeouts
     from testbed.engines.live.engine import LiveEngine
     from testbed.engines.virtual.engine import VirtualEngine
 
     if info.real_time:
-        return LiveEngine(on_progress, limits=Limits(timeout), keep_going=keep_going)
+        return LiveEngine(on_progress, limits=Timeouts(timeout), keep_going=keep_going)
     assert kernel is not None
-    return VirtualEngine(kernel, on_progress, jobs=jobs, limits=Limits(timeout), keep_going=keep_going)
+    return VirtualEngine(kernel, on_progress, jobs=jobs, limits=Timeouts(timeout), keep_going=keep_going)
 
 
 def check_host(engine: str) -> list[Check]:

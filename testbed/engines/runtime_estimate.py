@@ -47,7 +47,7 @@ def estimate_runtime(run: RunSpec) -> float:
     return STARTUP_TIME + samples * size / 4 * TIME_PER_PARAM + sent * TIME_PER_BYTE * ENGINES[run.engine].emulated
 
 
-class Forecast:
+class RuntimePredictor:
     """Wall-clock time predictor, calibrated by finished runs."""
 
     def __init__(self) -> None:

@@ -17,7 +17,7 @@ from typing import Annotated, Any, Literal
 from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import format_unknown
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.sections.algorithms import suggest_algorithm
 from testbed.spec.serialisation import serialise
 
@@ -36,8 +36,8 @@ class HyperparameterInfo:
     default: Any
     """Default value in experiment-file notation, or None if `required`."""
     required: bool
-    limits: tuple[str, ...]
-    explanation: str
+    constraints: tuple[str, ...]
+    description: str
 
 
 @dataclass(frozen=True)
@@ -46,13 +46,13 @@ class AlgorithmDescription:
 
     name: str
     """Name used in experiment files."""
-    purpose: str
+    summary: str
     roles: tuple[str, ...]
     """All roles, `worker` last."""
     reference: str
     family: str
     status: str
-    settings: tuple[HyperparameterInfo, ...]
+    hparams: tuple[HyperparameterInfo, ...]
     text: str
     """Module docstring."""
 
@@ -75,21 +75,21 @@ def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
         if name not in available:
             hint = suggest_algorithm(name, Path(), available)
             raise AlgorithmLoadError(format_unknown(name, "an algorithm", available) + hint)
-    builtin = [_describe(name, AlgorithmChoice(name, name)) for name in names or available]
+    builtin = [_describe(name, AlgorithmConfig(name, name)) for name in names or available]
     return builtin + [_describe_file(name, available) for name in requested if is_path(name)]
 
 
 def _describe_file(name: str, available: Sequence[str]) -> AlgorithmDescription:
     path = Path(name)
     try:
-        return _describe(name, AlgorithmChoice(path.stem, path.stem, file=str(path.resolve())))
+        return _describe(name, AlgorithmConfig(path.stem, path.stem, file=str(path.resolve())))
     except AlgorithmLoadError as error:
         if hint := suggest_algorithm(name, Path(), available):
             raise AlgorithmLoadError(f"{error}.{hint}") from None
         raise
 
 
-def _describe(name: str, config: AlgorithmChoice) -> AlgorithmDescription:
+def _describe(name: str, config: AlgorithmConfig) -> AlgorithmDescription:
     cls = find_algorithm(config)
     module_doc = inspect.cleandoc(sys.modules[cls.__module__].__doc__ or "")
     summary = (inspect.cleandoc(cls.__doc__ or module_doc).splitlines() or [""])[0]

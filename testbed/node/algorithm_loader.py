@@ -21,7 +21,7 @@ from testbed.compat import CompatLoader
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.spec.catalogue import AlgorithmSchema, Catalogue
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.serialisation import deserialise
 from testbed.spec.user_code import UserCodeError, format_import_error, import_file
 
@@ -38,7 +38,7 @@ def list_algorithm_names() -> list[str]:
     return sorted(file.stem for file in ALGORITHMS.glob("*.py") if "." not in file.stem and file.stem != "__init__")
 
 
-def find_algorithm(choice: AlgorithmChoice) -> type[Algorithm[Any]]:
+def find_algorithm(choice: AlgorithmConfig) -> type[Algorithm[Any]]:
     """Load the selected algorithm class.
 
     Raises:
@@ -47,7 +47,7 @@ def find_algorithm(choice: AlgorithmChoice) -> type[Algorithm[Any]]:
     return load_algorithm_file(Path(choice.file)) if choice.file else _load_builtin(choice.name)
 
 
-def make_algorithm(choice: AlgorithmChoice) -> Algorithm[Any]:
+def make_algorithm(choice: AlgorithmConfig) -> Algorithm[Any]:
     """Instantiate an algorithm. Its hyperparameters must already be validated."""
     cls = find_algorithm(choice)
     return cls(deserialise(cls.Hyper, choice.hyper))

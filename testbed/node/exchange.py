@@ -24,7 +24,7 @@ import numpy as np
 from testbed.api import Message, PeerLostError, Vector
 
 # Tag values are stored in the `messages` table and must not change.
-REQUEST, REPLY, BUSY, FREE, WITHDRAWN = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
+REQUEST, REPLY, BUSY, FREE, CANCEL = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
 ANNOUNCE, SPECULATIVE_REPLY, CONFIRM = "\0coming", "\0early", "\0holds"
 """Full-duplex tags: request announcement, speculative reply, and confirmation that this reply is still valid."""
 PostFn = Callable[[str, str, Vector | None, int, dict[str, Any]], None]
@@ -100,7 +100,7 @@ class ExchangeProtocol:
                 await self._peer_free
             return message
         except asyncio.CancelledError:
-            self._post(peer, WITHDRAWN, None, self._seq, {})
+            self._post(peer, CANCEL, None, self._seq, {})
             raise
         finally:
             self._release()
@@ -128,8 +128,8 @@ class ExchangeProtocol:
                 if not self._peer_free.done():
                     self._peer_free.set_result(None)
             else:  # the request was cancelled, so the peer must not wait for a retry
-                self._post(message.sender, WITHDRAWN, None, 0, {})
-        elif message.tag == WITHDRAWN:
+                self._post(message.sender, CANCEL, None, 0, {})
+        elif message.tag == CANCEL:
             self._handle_cancel(message)
         else:
             return False

@@ -30,7 +30,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition.iid_sampling import make_node_rng
-from testbed.workload.step_time import StepTimes
+from testbed.workload.step_time import StepTimeSampler
 
 T = TypeVar("T")
 
@@ -59,12 +59,12 @@ class NodeImpl(PointToPointMixin):
         self._run, self._records, self._backend = run, writer, backend
         self._clock: Callable[[], float] = asyncio.get_running_loop().time
         self._compute_lock = asyncio.Lock()
-        self._step_times = StepTimes(run.compute, self.batch_size, placement.rank, run.seed)
+        self._step_times = StepTimeSampler(run.compute, self.batch_size, placement.rank, run.seed)
         self._offset = 0  # position in the sample stream
         self._last_batch: tuple[int, int] | None = None  # offset and size
         self._next_snapshot = 0.0
         self._pending_snapshot: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
-        self.num_samples = backend.samples
+        self.num_samples = backend.dataset_size
         self.samples, self.batch = self.num_samples, self.batch_size  # backward-compatible aliases
         self._init_point_to_point()
         self._payload = Payload(run.workload, self.tensors, len(backend.initial))
@@ -74,7 +74,7 @@ class NodeImpl(PointToPointMixin):
 
     @property
     def lr(self) -> float:
-        return self._run.workload.get_lr(self._backend.processed, self.batch_size * len(self.workers))
+        return self._run.workload.get_lr(self._backend.num_processed, self.batch_size * len(self.workers))
 
     def optimiser(self) -> Optimiser:
         return Optimiser(self._run.workload)
@@ -160,7 +160,7 @@ class NodeImpl(PointToPointMixin):
             finally:
                 result = result or self._backend.collect()  # free the slot even on cancellation
             self._backend.add_samples(0 if reuse_batch else steps * size)
-            if self._run.max_samples is not None and self._backend.processed >= self._run.max_samples:
+            if self._run.max_samples is not None and self._backend.num_processed >= self._run.max_samples:
                 self.on_end()
             return result
 
@@ -185,7 +185,7 @@ class NodeImpl(PointToPointMixin):
             return
         if now < self._next_snapshot:
             if version:
-                self._pending_snapshot = now, version, model.copy(), self._backend.processed
+                self._pending_snapshot = now, version, model.copy(), self._backend.num_processed
             return
         self._pending_snapshot = None
         interval = self._run.horizon.evaluate_every

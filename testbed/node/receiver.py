@@ -35,7 +35,7 @@ class SizePredictor:
     """Predictor of the next frame's size, computed identically at both ends of a connection."""
 
     def __init__(self) -> None:
-        self.count = 0
+        self.num_frames = 0
         """Number of frames seen."""
         self.length = 0
         """Minimum size of the next frame in bytes unless announced otherwise, or 0 if unknown."""
@@ -43,7 +43,7 @@ class SizePredictor:
 
     def record(self, length: int) -> None:
         """Update the prediction with a frame of `length` bytes."""
-        self.count += 1
+        self.num_frames += 1
         self.length = min(length, MAX_RCVLOWAT) if length == self._last_length and length > SCRATCH_BYTES // 4 else 0
         self._last_length = length
 
@@ -178,7 +178,7 @@ class FrameReceiver(asyncio.BufferedProtocol):
             return
         if not self.peer:
             raise FrameError("the first frame of a connection must be a hello")
-        self._short_frames.discard(self._predictor.count)
+        self._short_frames.discard(self._predictor.num_frames)
         self._predictor.record(header.size)
         self._on_frame(self, header, vector)
 
@@ -195,7 +195,7 @@ class FrameReceiver(asyncio.BufferedProtocol):
     def _wait_for_frame(self) -> None:
         """Prepare the buffer and low-water mark for the next frame, using its predicted size if available."""
         length = self._predictor.length
-        if length and not self._buffer_len and self._predictor.count not in self._short_frames:
+        if length and not self._buffer_len and self._predictor.num_frames not in self._short_frames:
             self._buffer = np.empty(length, np.uint8).data
         elif not self._buffer_len:
             self._buffer, length = self._scratch, 1

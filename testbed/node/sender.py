@@ -56,7 +56,7 @@ class FrameSender:
             try:
                 self._limit_unsent(length)
                 if control is not None and length < self._predictor.length:
-                    await control.send(pack(SHORT, self._predictor.count, 0.0, {"bulk": self.conn_id}))
+                    await control.send(pack(SHORT, self._predictor.num_frames, 0.0, {"bulk": self.conn_id}))
                 await self._write_all([memoryview(frame.header), body, *_make_padding(frame.padding)])
             except OSError as error:
                 self.close()

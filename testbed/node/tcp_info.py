@@ -16,20 +16,24 @@ class TcpStats:
 
     bytes: int = 0
     """TCP payload, including retransmissions."""
-    retrans: int = 0
+    bytes_retrans: int = 0
     """Retransmitted bytes."""
     segments: int = 0
     """Segments sent, including ACKs."""
 
     def __add__(self, other: TcpStats) -> TcpStats:
-        return TcpStats(self.bytes + other.bytes, self.retrans + other.retrans, self.segments + other.segments)
+        return TcpStats(
+            self.bytes + other.bytes, self.bytes_retrans + other.bytes_retrans, self.segments + other.segments
+        )
 
     def __sub__(self, other: TcpStats) -> TcpStats:
-        return TcpStats(self.bytes - other.bytes, self.retrans - other.retrans, self.segments - other.segments)
+        return TcpStats(
+            self.bytes - other.bytes, self.bytes_retrans - other.bytes_retrans, self.segments - other.segments
+        )
 
     def to_row(self) -> dict[str, int]:
         """Return the counters, keyed by their column names in the `connections` table."""
-        return {"bytes": self.bytes, "again": self.retrans, "segments": self.segments}
+        return {"bytes": self.bytes, "again": self.bytes_retrans, "segments": self.segments}
 
 
 def read_tcp_stats(sock: socket.socket) -> TcpStats:

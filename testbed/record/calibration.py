@@ -14,7 +14,7 @@ from pathlib import Path
 
 from testbed.record.legacy import omit_new_defaults, translate_digest
 from testbed.record.revisions import FLOW_MODEL
-from testbed.spec.run import AlgorithmChoice, RunSpec, Torch
+from testbed.spec.run import AlgorithmConfig, RunSpec, TorchConfig
 from testbed.spec.serialisation import deserialise, serialise
 
 FILE = "calibration.json"
@@ -30,7 +30,7 @@ class EventTiming:
     """Event type: "target", "worker" or "probe"."""
     label: str
     """Algorithm or probe label."""
-    who: str = field(metadata={"alias": "who"})
+    node: str = field(metadata={"alias": "who"})
     """Node name; empty for a time to target."""
     count: int
     """Number of steps or messages up to the event; 0 for a time to target."""
@@ -54,7 +54,7 @@ class Calibration:
     experiment: str
     """Name of the simulated experiment."""
     seed: int
-    goal: str = field(metadata={"alias": "goal"})
+    target_label: str = field(metadata={"alias": "goal"})
     """Formatted target."""
     settings: str
     """Space-separated `hash_settings` digests of the runs, one per distinct learning rate."""
@@ -86,7 +86,7 @@ class Calibration:
 
 def hash_settings(run: RunSpec) -> str:
     """Return a SHA-256 of the engine-independent settings shared by all runs of an experiment."""
-    shared = replace(run, experiment="", algorithm=AlgorithmChoice("", ""), seed=0, engine="", torch=Torch())
+    shared = replace(run, experiment="", algorithm=AlgorithmConfig("", ""), seed=0, engine="", torch=TorchConfig())
     shared = replace(shared, workload=replace(run.workload, payload_shapes=None))  # derived from the payload
     return hashlib.sha256(json.dumps(omit_new_defaults(shared), sort_keys=True).encode()).hexdigest()
 

@@ -39,13 +39,13 @@ Curve: TypeAlias = list[tuple[float, float]]
 class BatchProcess:
     """The process that executes a batch of runs. Aliases keep the file format backward compatible."""
 
-    process: int = field(metadata={"alias": "process"})
+    pid: int = field(metadata={"alias": "process"})
     """Process ID."""
-    born: int = field(metadata={"alias": "born"})
+    start_ticks: int = field(metadata={"alias": "born"})
     """Process start time in clock ticks since boot, used to detect PID reuse."""
-    began: float = field(metadata={"alias": "began"})
+    started_at: float = field(metadata={"alias": "began"})
     """Unix time at which the batch started."""
-    runs: int = field(metadata={"alias": "runs"})
+    num_runs: int = field(metadata={"alias": "runs"})
     """Number of runs in the batch."""
 
     @classmethod
@@ -55,7 +55,7 @@ class BatchProcess:
 
     @property
     def is_alive(self) -> bool:
-        return _read_start_ticks(self.process) == self.born
+        return _read_start_ticks(self.pid) == self.start_ticks
 
 
 def _read_start_ticks(pid: int) -> int:
@@ -78,10 +78,10 @@ class Report:
     """Maximum duration of the run in virtual seconds."""
     metric: str
     """Name of the target metric; see `testbed.spec.metric`."""
-    command: BatchProcess = field(metadata={"alias": "command"})
-    written: float = field(metadata={"alias": "written"})
+    owner: BatchProcess = field(metadata={"alias": "command"})
+    updated_at: float = field(metadata={"alias": "written"})
     """Unix time of this report."""
-    left: float | None = field(default=None, metadata={"alias": "left"})
+    eta: float | None = field(default=None, metadata={"alias": "left"})
     """Estimated wall-clock seconds until the batch finishes; None if unknown."""
 
 

@@ -31,7 +31,7 @@ __all__ = ["RUN_COLUMNS", "Results", "load", "load_results", "read_table"]
 SEED_PREFIX = "seed="
 RUN_COLUMNS = ("algorithm", "seed", "state", "reason", "degraded", "path")
 
-Rows: TypeAlias = tuple[str, int, pa.Table]
+RunTable: TypeAlias = tuple[str, int, pa.Table]
 """An (algorithm label, seed, table) tuple for one run."""
 
 
@@ -188,7 +188,7 @@ def load_results(
         raise FileNotFoundError(f"no results for {experiment!r} in {results}")
     stored_runs = [StoredRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected))]
     warnings = relabel_unpoolable(stored_runs)
-    chunks: dict[str, list[Rows]] = {table: [] for table in TABLES}
+    chunks: dict[str, list[RunTable]] = {table: [] for table in TABLES}
     for run in stored_runs:
         try:
             run_tables = {name: read_table(run.run_dir, name) for name in tables if run.done}
@@ -254,7 +254,7 @@ def _list_runs(root: Path, expected: list[tuple[str, int]]) -> list[tuple[str, i
     return [(label, seed, root / label / f"{SEED_PREFIX}{seed}") for label, seed in ordered]
 
 
-def _concat_runs(parts: list[Rows], table: str) -> pd.DataFrame:
+def _concat_runs(parts: list[RunTable], table: str) -> pd.DataFrame:
     """Return the rows of all runs, with columns for their algorithm and seed."""
     labels, seeds, tables = zip(*parts, strict=True) if parts else ((), (), ())
     lengths = [rows.num_rows for rows in tables]

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
-from testbed.spec.parsing.key_aliases import PREFERRED
-from testbed.spec.run import Fidelity, FlowModel, RunSpec
+from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
+from testbed.spec.run import FidelityConfig, FlowModel, RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.spec.throughput import COMPRESSION_METHODS
 
@@ -124,7 +124,7 @@ def _normalise(run: RunSpec) -> RunSpec:
         horizon=horizon,
         torch=replace(run.torch, processes=None),
         sim=run.sim if ENGINES[run.engine].simulated else FlowModel(),
-        fidelity=run.fidelity if ENGINES[run.engine].emulated else Fidelity(),
+        fidelity=run.fidelity if ENGINES[run.engine].emulated else FidelityConfig(),
     )
 
 
@@ -166,7 +166,7 @@ def _is_nested(value: Any) -> bool:
 
 def _format_key(path: tuple[str, ...]) -> str:
     """Return the dotted experiment file key, e.g. "network.links.bandwidth"."""
-    first, *rest = path if "hyper" in path else (PREFERRED.get(name, name) for name in path)
+    first, *rest = path if "hyper" in path else (PREFERRED_KEYS.get(name, name) for name in path)
     return ".".join([_SECTIONS.get(first, first), *(name for name in rest if name not in _HIDDEN_LEVELS)])
 
 

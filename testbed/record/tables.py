@@ -106,9 +106,9 @@ BATCH_SIZE = 100_000
 class ConversionStats:
     """Outcome of `jsonl_to_parquet`."""
 
-    rows: int
+    num_rows: int
     """Number of rows in the Parquet file."""
-    dropped: int
+    num_dropped: int
     """Number of truncated final lines left by a killed run, at most one per part."""
 
 
@@ -139,10 +139,10 @@ def jsonl_to_parquet(run_dir: Path, table: str) -> ConversionStats:
     if not sources and target.exists():
         import pyarrow.parquet as pq
 
-        return ConversionStats(rows=pq.read_metadata(target).num_rows, dropped=0)
+        return ConversionStats(num_rows=pq.read_metadata(target).num_rows, num_dropped=0)
     truncated_parts: list[Path] = []
     num_rows = write_rows(target, table, _read_parts(sources, truncated_parts))
-    return ConversionStats(rows=num_rows, dropped=len(truncated_parts))
+    return ConversionStats(num_rows=num_rows, num_dropped=len(truncated_parts))
 
 
 def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int:

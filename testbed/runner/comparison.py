@@ -339,7 +339,7 @@ def _collect_descriptions(records: Results) -> dict[str, str]:
             if choice.programs:
                 descriptions[choice.label] = "; ".join(program.run for program in choice.programs)
             elif not choice.file:
-                descriptions[choice.label] = describe_algorithms([choice.name])[0].purpose
+                descriptions[choice.label] = describe_algorithms([choice.name])[0].summary
     return descriptions
 
 

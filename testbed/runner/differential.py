@@ -14,7 +14,7 @@ from testbed.engines.virtual.capacity import require_memory
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
 from testbed.runner.executor import LocalExecutor
-from testbed.spec.run import RunSpec, Torch
+from testbed.spec.run import RunSpec, TorchConfig
 
 TOLERANCE = 2.0
 """Maximum allowed ratio between two timings."""
@@ -52,7 +52,7 @@ def run_in_temp_dir(run: RunSpec) -> Iterator[RunDir]:
     Raises:
         RuntimeError: If the run fails, which includes exhausting a shared resource.
     """
-    run = replace(run, torch=Torch(processes=1))
+    run = replace(run, torch=TorchConfig(processes=1))
     require_memory([run])
     with TemporaryDirectory() as results:
         run_dir = RunDir.for_run(Path(results), run)

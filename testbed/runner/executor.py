@@ -22,7 +22,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.engines.runtime_estimate import Forecast
+    from testbed.engines.runtime_estimate import RuntimePredictor
 
     WorkItems: TypeAlias = Sequence[tuple[RunSpec, RunDir]]
     """Runs to execute and their directories."""
@@ -102,7 +102,7 @@ def execute_batch(
     work: WorkItems,
     executor: Executor,
     listener: Listener,
-    forecast: Forecast | None = None,
+    forecast: RuntimePredictor | None = None,
     longest_first: bool = False,
     keep_going: bool = False,
     has_result: Callable[[RunDir], bool] = lambda run_dir: run_dir.done,
@@ -119,11 +119,11 @@ def execute_batch(
         keep_going: Whether to train even if the measured network is outside its tolerance.
         has_result: Tests whether a directory has a usable result, which a failed rerun must not replace.
     """
-    from testbed.engines.runtime_estimate import Forecast
+    from testbed.engines.runtime_estimate import RuntimePredictor
 
     if not work:
         return 0
-    forecast = forecast or Forecast()
+    forecast = forecast or RuntimePredictor()
     if longest_first or executor.longest_first:
         work = sorted(work, key=lambda item: forecast.predict(item[0]), reverse=True)
     runs = tuple(run for run, _ in work)

@@ -14,15 +14,15 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.engines.runtime_estimate import Forecast
+    from testbed.engines.runtime_estimate import RuntimePredictor
     from testbed.record.progress import Progress
 
 
-def build_forecast(runs: Sequence[RunSpec], results: Path) -> Forecast:
+def build_forecast(runs: Sequence[RunSpec], results: Path) -> RuntimePredictor:
     """Return a runtime estimator fitted to the finished runs among `runs`."""
-    from testbed.engines.runtime_estimate import Forecast
+    from testbed.engines.runtime_estimate import RuntimePredictor
 
-    forecast = Forecast()
+    forecast = RuntimePredictor()
     for run in runs:
         run_dir = RunDir.for_run(results, run)
         if run_dir.done and (report := read_report(run_dir.path / FILE)) is not None:
@@ -30,7 +30,7 @@ def build_forecast(runs: Sequence[RunSpec], results: Path) -> Forecast:
     return forecast
 
 
-def format_timeout_warning(runs: Sequence[RunSpec], forecast: Forecast, timeout: float) -> str:
+def format_timeout_warning(runs: Sequence[RunSpec], forecast: RuntimePredictor, timeout: float) -> str:
     """Return a warning if any run is expected to exceed the timeout, or an empty string.
 
     Real-time runs are exempt, because their timeout starts at the horizon.
@@ -53,7 +53,11 @@ class EtaEstimator:
     """
 
     def __init__(
-        self, runs: Sequence[RunSpec], forecast: Forecast, jobs: int, clock: Callable[[], float] = time.monotonic
+        self,
+        runs: Sequence[RunSpec],
+        forecast: RuntimePredictor,
+        jobs: int,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         from testbed.engines.runtime_estimate import estimate_runtime
 

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from testbed.spec.run import AlgorithmChoice, RunSpec
+    from testbed.spec.run import AlgorithmConfig, RunSpec
 
 PLACEHOLDER_SECTIONS = {"horizon": {"time": "1 min", "target": "80%"}, "programs": ["true"]}
 """Placeholders for required sections that do not affect the network."""
 
 
-def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmChoice]]:
+def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmConfig]]:
     """Return a run on the file's network, and the file's program groups. Only `network` is required."""
     from testbed.runner.loading import read_document, require_single, warn_about_ignored_settings
     from testbed.spec.parsing.yaml_loader import read_yaml

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from testbed.spec.run import AlgorithmChoice, Partition
+from testbed.spec.run import AlgorithmConfig, Partition
 
 if TYPE_CHECKING:  # guests import this module, and importing pydantic is slow in a guest
     from pydantic import ValidationInfo
@@ -60,7 +60,7 @@ class Catalogue:
     model_shapes: Callable[[str], tuple[tuple[int, ...], ...]] = lambda model: ()
     """Return the tensor shapes of a built-in model on its default dataset."""
 
-    def lookup(self, algorithm: AlgorithmChoice) -> AlgorithmSchema:
+    def lookup(self, algorithm: AlgorithmConfig) -> AlgorithmSchema:
         """Return the metadata of a built-in or custom algorithm."""
         return self.load(Path(algorithm.file)) if algorithm.file else self.algorithms[algorithm.name]
 

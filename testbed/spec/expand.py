@@ -7,7 +7,7 @@ from dataclasses import replace
 from testbed.network.scaling import scale_event, scale_network, scale_tcp, scale_traffic
 from testbed.spec.engines import ENGINES
 from testbed.spec.experiment import Experiment
-from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Torch
+from testbed.spec.run import AlgorithmConfig, Compute, Container, RunSpec, TorchConfig
 
 
 def with_engine(experiment: Experiment, engine: str | None) -> Experiment:
@@ -47,7 +47,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             events=events,
             sim=experiment.sim.to_flow_model(),
             fidelity=experiment.fidelity.to_fidelity(experiment.engine),
-            torch=Torch(**experiment.torch.model_dump()),
+            torch=TorchConfig(**experiment.torch.model_dump()),
             container=_select_container(experiment, algorithm),
         )
         for seed in experiment.seeds
@@ -55,7 +55,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
     ]
 
 
-def _select_container(experiment: Experiment, algorithm: AlgorithmChoice) -> Container | None:
+def _select_container(experiment: Experiment, algorithm: AlgorithmConfig) -> Container | None:
     """Return the workers' container, or None if they run as plain processes.
 
     The virtual engine ignores an image given by name rather than by path, unless it runs programs. This lets one file

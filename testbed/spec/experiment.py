@@ -27,7 +27,7 @@ from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.sections.algorithms import parse_algorithms
 from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.energy import Energy, parse_energy
@@ -102,7 +102,7 @@ def _parse_network(value: Any, info: ValidationInfo) -> Topology:
     return parse_topology(value, context.network_dirs, context.base_dir)
 
 
-def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
+def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
     return parse_algorithms(value, Context.get(info))
 
 
@@ -138,7 +138,7 @@ class Experiment(Section):
         Energy | None, PlainValidator(parse_energy), Field(examples=["{computing: 10 W, waiting: 3 W}"])
     ] = None
     algorithms: Annotated[
-        tuple[AlgorithmChoice, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
+        tuple[AlgorithmConfig, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
     ]
     """Algorithms to compare. The loader appends the entries of `programs`."""
     seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
@@ -195,7 +195,7 @@ class Experiment(Section):
 
     @field_validator("algorithms")
     @classmethod
-    def _check_server(cls, entries: tuple[AlgorithmChoice, ...], info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
+    def _check_server(cls, entries: tuple[AlgorithmConfig, ...], info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
         if "network" not in info.data or info.data["network"].network.server is not None:
             return entries
         raise_issues(

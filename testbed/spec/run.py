@@ -194,7 +194,7 @@ class Compute:
 
 
 @dataclass(frozen=True)
-class OwnProgram:
+class ProgramSpec:
     """External program with its placement and start time."""
 
     run: str
@@ -213,7 +213,7 @@ class OwnProgram:
 
 
 @dataclass(frozen=True)
-class AlgorithmChoice:
+class AlgorithmConfig:
     """Algorithm with its hyperparameter overrides, or a group of external programs."""
 
     name: str
@@ -225,7 +225,7 @@ class AlgorithmChoice:
     """Absolute path of a custom algorithm; empty for a built-in one."""
     lr: float | None = None
     """Learning rate override; defaults to `workload.lr`."""
-    programs: tuple[OwnProgram, ...] = ()
+    programs: tuple[ProgramSpec, ...] = ()
     """Programs to run instead of an algorithm, in start order."""
     folder: str = ""
     """Working directory of the programs, which is the directory of the experiment file."""
@@ -246,7 +246,7 @@ class Failure:
 
 
 @dataclass(frozen=True)
-class Fidelity:
+class FidelityConfig:
     """Tolerances that an emulated network must meet before training starts."""
 
     round_trip: float = 1e-4
@@ -259,12 +259,12 @@ class Fidelity:
     """Guest memory in bytes; if None, the size is estimated from the experiment."""
 
 
-REAL_TIME = Fidelity(round_trip=1e-3, goodput=0.05)
+REAL_TIME_TOLERANCES = FidelityConfig(round_trip=1e-3, goodput=0.05)
 """Looser tolerances for real-time runs, which compete with other processes for the CPU."""
 
 
 @dataclass(frozen=True)
-class Torch:
+class TorchConfig:
     """Gradient computation settings, which do not affect virtual time."""
 
     device: str = "cpu"
@@ -298,7 +298,7 @@ class RunSpec:
     """One algorithm on one network with one seed."""
 
     experiment: str
-    algorithm: AlgorithmChoice
+    algorithm: AlgorithmConfig
     seed: int
     network: Network
     tcp: Tcp
@@ -312,8 +312,8 @@ class RunSpec:
     traffic: tuple[Traffic, ...] = ()
     """Background traffic."""
     sim: FlowModel = FlowModel()
-    fidelity: Fidelity = Fidelity()
-    torch: Torch = Torch()
+    fidelity: FidelityConfig = FidelityConfig()
+    torch: TorchConfig = TorchConfig()
     container: Container | None = None
     """Container for each worker; None runs workers as plain processes."""
 

@@ -43,17 +43,17 @@ def _reflow(text: str) -> RenderableType:
 
 def _render_summary(info: AlgorithmDescription) -> RenderableType:
     settings = Table.grid(padding=(0, 2, 0, 0))
-    settings.add_column(overflow="fold", min_width=max((len(setting.name) for setting in info.settings), default=0))
+    settings.add_column(overflow="fold", min_width=max((len(setting.name) for setting in info.hparams), default=0))
     settings.add_column(overflow="fold")
     settings.add_column(ratio=1)
-    for setting in info.settings:
+    for setting in info.hparams:
         default = "" if setting.required else f" = {json.dumps(setting.default, ensure_ascii=False, default=str)}"
-        kind = ", ".join([setting.type, *setting.limits, *(["required"] if setting.required else [])])
-        settings.add_row(Text(f"{setting.name}{default}"), Text(kind, style="dim"), Text(setting.explanation))
-    lines: list[RenderableType] = [Text(info.purpose)] if info.purpose else []
+        kind = ", ".join([setting.type, *setting.constraints, *(["required"] if setting.required else [])])
+        settings.add_row(Text(f"{setting.name}{default}"), Text(kind, style="dim"), Text(setting.description))
+    lines: list[RenderableType] = [Text(info.summary)] if info.summary else []
     fields = {"roles": ", ".join(info.roles), "family": info.family, "status": info.status}
     lines.append(Text("; ".join(f"{key}: {value}" for key, value in fields.items() if value), style="dim"))
-    if info.settings:
+    if info.hparams:
         lines.append(Padding(settings, (0, 0, 0, 2)))
     if info.reference:
         lines.append(Text(info.reference, style="italic dim"))

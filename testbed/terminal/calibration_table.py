@@ -28,7 +28,7 @@ def build_calibration_table(calibration: Calibration) -> Table:
     for row in calibration.rows:
         if previous not in ("", row.label):
             table.add_section()
-        table.add_row(*_format_row(row, calibration.goal, first=row.label != previous))
+        table.add_row(*_format_row(row, calibration.target_label, first=row.label != previous))
         previous = row.label
     return table
 
@@ -38,7 +38,7 @@ def _format_row(row: EventTiming, goal: str, *, first: bool) -> list[Text]:
         description = f"time to {goal}"
     else:
         unit = "step" if row.kind == "worker" else "message"
-        description = f"{row.who}: {row.count} {unit}{'s' if row.count != 1 else ''}"
+        description = f"{row.node}: {row.count} {unit}{'s' if row.count != 1 else ''}"
     times = ["never" if time is None else f"{time:.2f} s" for time in (row.sim, row.virtual)]
     return [Text(row.label if first else "", style="bold"), Text(description), *map(Text, times), _format_error(row)]
 

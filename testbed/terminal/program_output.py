@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from testbed.analysis.text.formatting import format_count
 
 if TYPE_CHECKING:
-    from testbed.engines.programs.supervisor import Outcome, OutputLine
+    from testbed.engines.programs.supervisor import OutputLine, ProgramResult
 
 
 def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
@@ -24,7 +24,7 @@ def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
     return show
 
 
-def format_outcome(outcome: Outcome) -> str:
+def format_outcome(outcome: ProgramResult) -> str:
     """Summarise the exit status, virtual time and traffic of the programs."""
     failed = [f"{name} ({_format_exit_code(code)})" for name, code in outcome.exit_codes.items() if code]
     parts = [f"failed: {', '.join(failed)}"] if failed else []

@@ -52,13 +52,13 @@ class CommandStatus:
     @property
     def active(self) -> bool:
         """Whether the process is alive and has unfinished runs."""
-        return self.alive and sum(run.state in FINAL_STATES for run in self.progress) < self.command.runs
+        return self.alive and sum(run.state in FINAL_STATES for run in self.progress) < self.command.num_runs
 
     @property
     def remaining(self) -> float | None:
         """Remaining seconds as estimated by the command, or None if there is no estimate yet."""
-        latest = max(self.reports, key=lambda report: report.written)
-        return None if latest.left is None else max(0.0, latest.left - (time.time() - latest.written))
+        latest = max(self.reports, key=lambda report: report.updated_at)
+        return None if latest.eta is None else max(0.0, latest.eta - (time.time() - latest.updated_at))
 
     def format_headline(self) -> str:
         """Format the status, such as "quickstart: 3 of 6 runs ended after 41 s, about 40 s left"."""
@@ -67,8 +67,8 @@ class CommandStatus:
     def describe(self) -> str:
         """Format the status without the experiment name."""
         num_ended = sum(run.state in FINAL_STATES for run in self.progress)
-        text = f"{num_ended} of {self.command.runs} runs ended after {format_duration(self.elapsed)}"
-        if not self.alive and num_ended < self.command.runs:
+        text = f"{num_ended} of {self.command.num_runs} runs ended after {format_duration(self.elapsed)}"
+        if not self.alive and num_ended < self.command.num_runs:
             return f"{text}; the process has exited"
         remaining = self.remaining if self.active else None
         return text if remaining is None else f"{text}, about {format_duration(remaining)} left"
@@ -80,7 +80,7 @@ class CommandStatus:
         footer += self._render_activity(console.width, free_lines)
         metric = METRICS[self.reports[0].metric]
         viewport = Console(force_terminal=True, width=console.width, height=max(1, height - len(footer) - 1))
-        view = LiveView(self.reports[0].horizon, self.command.runs, viewport, metric=metric)
+        view = LiveView(self.reports[0].horizon, self.command.num_runs, viewport, metric=metric)
         for run in self.progress:
             view.update(run)
         table = view.render()
@@ -121,7 +121,7 @@ def scan_commands(root: Path) -> list[CommandStatus]:
     """Return the status of every command that has written progress files under `root`."""
     by_command = defaultdict(list)
     for path, report in find_reports(root.resolve()):
-        by_command[report.command].append((report, RunDir(path)))
+        by_command[report.owner].append((report, RunDir(path)))
     statuses = []
     for command, runs in by_command.items():
         # The configurations of a sweep are subdirectories of the experiment directory.
@@ -129,13 +129,13 @@ def scan_commands(root: Path) -> list[CommandStatus]:
         alive = command.is_alive
         orphaned = [not alive and report.progress.state not in FINAL_STATES and not run.done for report, run in runs]
         reports = [_mark_killed(report) if dead else report for (report, _), dead in zip(runs, orphaned, strict=True)]
-        all_ended = sum(report.progress.state in FINAL_STATES for report in reports) == command.runs
-        end = time.time() if alive and not all_ended else max(report.written for report in reports)
-        elapsed = end - command.began
+        all_ended = sum(report.progress.state in FINAL_STATES for report in reports) == command.num_runs
+        end = time.time() if alive and not all_ended else max(report.updated_at for report in reports)
+        elapsed = end - command.started_at
         statuses.append(CommandStatus(experiment.name, command, tuple(reports), alive, elapsed, any(orphaned)))
     return statuses
 
 
 def _mark_killed(report: Report) -> Report:
-    detail = f"killed: process {report.command.process} no longer exists"
+    detail = f"killed: process {report.owner.pid} no longer exists"
     return replace(report, progress=replace(report.progress, state="failed", detail=detail))

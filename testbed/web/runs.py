@@ -41,9 +41,9 @@ class Run:
 
         For a process in another container, the reports are the only sign of liveness.
         """
-        if self.ended or self.report is None or self.report.command.is_alive:
+        if self.ended or self.report is None or self.report.owner.is_alive:
             return 0.0
-        return time.time() - self.report.written
+        return time.time() - self.report.updated_at
 
     @property
     def active(self) -> bool:
@@ -133,10 +133,10 @@ def describe_active_commands(runs: Collection[Run]) -> Iterator[str]:
     reports: dict[BatchProcess, list[Report]] = defaultdict(list)
     for run in runs:
         if run.report is not None:
-            reports[run.report.command].append(run.report)
+            reports[run.report.owner].append(run.report)
     for command, group in reports.items():
-        report_age = time.time() - max(report.written for report in group)
+        report_age = time.time() - max(report.updated_at for report in group)
         alive = command.is_alive or report_age < DEAD_AFTER
-        status = CommandStatus("", command, tuple(group), alive, time.time() - command.began)
+        status = CommandStatus("", command, tuple(group), alive, time.time() - command.started_at)
         if status.active:
             yield status.describe()

@@ -13,7 +13,7 @@ from testbed.spec.run import Compute, Jitter, Stragglers
 from testbed.workload.partition.iid_sampling import make_jitter_rng
 
 
-class StepTimes:
+class StepTimeSampler:
     """Step time model of one worker.
 
     A step takes step * slowdown * jitter, scaled by the straggler phase and scheduled changes in effect at its start.

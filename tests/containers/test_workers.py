@@ -20,7 +20,7 @@ from testbed.paths import EXPERIMENTS
 from testbed.record import load
 from testbed.runner.loading import read_single
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, Container, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, Container, RunSpec, Workload
 from tests.containers.daemon import Daemon
 from tests.support.live_run import execute_run, make_run
 
@@ -71,7 +71,7 @@ def test_workers_train_in_isolated_containers(daemon: Daemon, image: str, tmp_pa
     source = tmp_path / "mine.py"  # below /tmp, which containers mount over
     source.write_text((Path(algorithms.__file__).parent / "ssgd.py").read_text())
     run = make_container_run(image, cpus=0.5, memory=1_000_000_000)
-    folder = execute_run(tmp_path, dataclasses.replace(run, algorithm=AlgorithmChoice("mine", "mine", {}, str(source))))
+    folder = execute_run(tmp_path, dataclasses.replace(run, algorithm=AlgorithmConfig("mine", "mine", {}, str(source))))
     watcher.join()
     assert folder.done, folder.failure
     assert inspect_workers(daemon) == []
@@ -92,7 +92,7 @@ def test_workers_train_in_isolated_containers(daemon: Daemon, image: str, tmp_pa
 def test_enforces_cpu_quota(image: str, tmp_path: Path) -> None:
     """A LeNet gradient takes at least 3 ms, so 20 take at least 600 ms with 0.1 CPUs."""
     run = dataclasses.replace(
-        make_container_run(image, cpus=0.1), algorithm=AlgorithmChoice("fedavg", "fedavg", {"local_steps": 20}),
+        make_container_run(image, cpus=0.1), algorithm=AlgorithmConfig("fedavg", "fedavg", {"local_steps": 20}),
         compute=Compute(0.010, (1.0,) * 4), workload=Workload("fashion-mnist", "lenet", batch=32, lr=0.05),
         horizon=Horizon(time=12, evaluate_every=1, target=0.8),
     )  # fmt: skip

@@ -21,7 +21,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 from tests.support.small_runs import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -67,7 +67,7 @@ def project(tmp_path: Path) -> Path:
 
 
 def make_blocking_run(project: Path, seed: int = 1) -> tuple[RunSpec, RunDir]:
-    choice = AlgorithmChoice("stuck", "stuck", {}, str(project / "stuck.py"))
+    choice = AlgorithmConfig("stuck", "stuck", {}, str(project / "stuck.py"))
     run = dataclasses.replace(make_small_run(seed=seed, engine="sim"), algorithm=choice)
     return run, RunDir.for_run(project / "results", run)
 

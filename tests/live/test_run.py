@@ -10,10 +10,10 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.live.engine import LiveEngine
 from testbed.record.run_dir import RunDir
-from testbed.spec.run import AlgorithmChoice, Compute
+from testbed.spec.run import AlgorithmConfig, Compute
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from tests.support.live_run import RATE, execute_run, make_run
@@ -101,12 +101,12 @@ def test_failed_run_does_not_affect_next(tmp_path: Path) -> None:
         "            if node.now() > 2:\n"
         "                raise RuntimeError('injected failure')\n"
     )
-    choice = AlgorithmChoice("failing", "failing", {}, str(failing))
+    choice = AlgorithmConfig("failing", "failing", {}, str(failing))
     horizon = dataclasses.replace(make_run().horizon, evaluate_every=0.02)
     workload = dataclasses.replace(make_run().workload, data="fashion-mnist", model="lenet")
     runs = [dataclasses.replace(make_run(horizon=horizon, workload=workload), algorithm=choice), make_run()]
     folders = [RunDir.for_run(tmp_path, run) for run in runs]
-    engine = LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True)
+    engine = LiveEngine(lambda progress: None, limits=Timeouts(total=120, idle=110), keep_going=True)
     failed = engine.run(list(zip(runs, folders, strict=True)))
     assert failed == 1
     assert "injected failure" in (folders[0].failure or "")

@@ -17,7 +17,7 @@ from testbed.record.calibration import hash_settings
 from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.run_dir import RunDir
 from testbed.runner.planning import find_pending_runs
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from tests.regression.cases import build_run
 from tests.regression.reference import run_case
 from tests.support.orphans import ROOT
@@ -101,7 +101,7 @@ def test_new_spec_fields_keep_stored_calibrations_valid() -> None:
 @pytest.mark.usefixtures("revision_one")
 def test_subclass_inherits_components_of_base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "mine.py").write_text("import algorithms.ssgd")
-    run = replace(build_run("algorithm.ssgd"), algorithm=AlgorithmChoice("mine", "mine", {}, str(tmp_path / "mine.py")))
+    run = replace(build_run("algorithm.ssgd"), algorithm=AlgorithmConfig("mine", "mine", {}, str(tmp_path / "mine.py")))
     run_dir = RunDir.for_run(tmp_path, run)
     run_dir.begin(run, {})
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.algorithm.name == "ssgd")

@@ -12,7 +12,7 @@ from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel, Network
 from testbed.network.presets import star
 from testbed.node.algorithm_loader import find_algorithm, list_algorithm_names
-from testbed.spec.run import AlgorithmChoice, Jitter
+from testbed.spec.run import AlgorithmConfig, Jitter
 from testbed.spec.serialisation import deserialise
 from tests.support.quadratic import WORKLOAD, Quadratic, solve
 
@@ -59,7 +59,7 @@ def build_random_star(workers: int, seed: int = 3) -> Network:
 
 def run(name: str, seconds: float, speeds: Sequence[float] = SPEEDS, **overrides: Any) -> Trial:
     name, settings = VARIANTS.get(name, (name, SETTINGS.get(name, {})))
-    cls = find_algorithm(AlgorithmChoice(name, name))
+    cls = find_algorithm(AlgorithmConfig(name, name))
     return solve(
         cls, deserialise(cls.Hyper, settings), workers=len(speeds), speeds=tuple(speeds),
         jitter=Jitter("lognormal", 0.5), network=build_random_star(len(speeds)), horizon=seconds, **overrides,

@@ -6,12 +6,12 @@ import dataclasses
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.live.engine import LiveEngine
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import REAL_TIME, AlgorithmChoice, Compute, RunSpec, Workload
+from testbed.spec.run import REAL_TIME_TOLERANCES, AlgorithmConfig, Compute, RunSpec, Workload
 
 RATE = 20e6
 """Bandwidth of each worker's link, in bit/s."""
@@ -22,9 +22,9 @@ def make_run(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
     sites = (Site("hub", ("server",)), Site("a", ("w1",)), Site("b", ("w2",)))
     links = tuple(Link("hub", name, Channel(RATE), Channel(RATE)) for name in ("a", "b"))
     run = RunSpec(
-        "small", AlgorithmChoice(algorithm, algorithm), 1, Network("star", sites, links, ("w1", "w2"), "server"), Tcp(),
+        "small", AlgorithmConfig(algorithm, algorithm), 1, Network("star", sites, links, ("w1", "w2"), "server"), Tcp(),
         Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.040, (1.0, 2.0)),
-        Horizon(time=3, evaluate_every=1, target=0.8), engine="live", fidelity=REAL_TIME,
+        Horizon(time=3, evaluate_every=1, target=0.8), engine="live", fidelity=REAL_TIME_TOLERANCES,
     )  # fmt: skip
     return dataclasses.replace(run, **changes)
 
@@ -32,5 +32,5 @@ def make_run(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
 def execute_run(results: Path, run: RunSpec) -> RunDir:
     """Execute a run, even if the measured network is out of tolerance."""
     run_dir = RunDir.for_run(results, run)
-    LiveEngine(lambda progress: None, limits=Limits(total=120, idle=110), keep_going=True).run([(run, run_dir)])
+    LiveEngine(lambda progress: None, limits=Timeouts(total=120, idle=110), keep_going=True).run([(run, run_dir)])
     return run_dir

@@ -11,7 +11,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.spec.horizon import Horizon
 from testbed.spec.network.topology import Topology
-from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, Workload
 
 HORIZON = 120.0
 TARGET = 0.8
@@ -33,7 +33,7 @@ def make_run_spec(label: str, seed: int, experiment: str = "demo", network: Netw
     """Build a run spec with a 120 s horizon, an 80% target and an evaluation every 2 s."""
     return RunSpec(
         experiment=experiment,
-        algorithm=AlgorithmChoice(label, label),
+        algorithm=AlgorithmConfig(label, label),
         seed=seed,
         network=network or build_star(),
         tcp=Tcp(),

@@ -12,7 +12,7 @@ from testbed.engines.sim.simulate import simulate
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, RunSpec
+from testbed.spec.run import AlgorithmConfig, Compute, RunSpec
 from testbed.workload.objective import Objective
 
 
@@ -33,7 +33,7 @@ def run_locally(
     channel = Channel(20e6, 0.010)
     slowdown = tuple(float(1 + position) for position in (order or [0] * workers))
     run = RunSpec(
-        "local", AlgorithmChoice("x", "x"), 5, star([(channel, channel)] * workers), Tcp(), objective.workload,
+        "local", AlgorithmConfig("x", "x"), 5, star([(channel, channel)] * workers), Tcp(), objective.workload,
         Compute(0.001, slowdown), Horizon(0.5 * versions, 1e-6, 0.8), engine="sim",
     )  # fmt: skip
     snapshots: list[Snapshot] = []

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, Jitter, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, Jitter, RunSpec, Workload
 
 
 def star(*channels: Channel) -> Network:
@@ -37,7 +37,7 @@ def make_small_run(
 ) -> RunSpec:
     """Build a short run; `overrides` replace fields of the `RunSpec`."""
     run = RunSpec(
-        "small", AlgorithmChoice(algorithm, algorithm, hyper or {}), seed, LOSSLESS_STAR, Tcp(),
+        "small", AlgorithmConfig(algorithm, algorithm, hyper or {}), seed, LOSSLESS_STAR, Tcp(),
         Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02, (1.0, 1.0, 2.0), Jitter("lognormal", 0.1)),
         Horizon(time=6, evaluate_every=1, target=0.8),
     )  # fmt: skip
@@ -46,7 +46,7 @@ def make_small_run(
 
 def make_scenario_run(file: str, seconds: float, hyper: dict[str, Any] | None = None, **overrides: Any) -> RunSpec:
     """Build a run of an algorithm in tests/virtual/scenarios."""
-    choice = AlgorithmChoice(
+    choice = AlgorithmConfig(
         file, file, hyper or {}, str(Path(__file__).parents[1] / "virtual" / "scenarios" / f"{file}.py")
     )
     overrides.setdefault("compute", Compute(0.02, (1.0, 1.0, 2.0)))
@@ -60,6 +60,6 @@ def run_virtual(
     """Execute runs on the virtual engine and return their directories and all progress updates."""
     updates: list[Progress] = []
     run_dirs = [RunDir.for_run(results, run) for run in runs]
-    settings.setdefault("limits", Limits(total=240, idle=120))
+    settings.setdefault("limits", Timeouts(total=240, idle=120))
     VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, run_dirs, strict=True)))
     return run_dirs, updates

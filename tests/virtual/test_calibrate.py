@@ -57,7 +57,7 @@ def read_table(workdir: Path, directory: str, label: str, table: str) -> pd.Data
 
 
 def test_runs_first_seed_on_both_engines(calibration: Calibration, workdir: Path) -> None:
-    assert (calibration.experiment, calibration.seed, calibration.goal) == ("x-sim", 3, "60%")
+    assert (calibration.experiment, calibration.seed, calibration.target_label) == ("x-sim", 3, "60%")
     for directory in ("x", "x-sim"):
         runs = {
             path.parent.relative_to(workdir / "results" / directory)
@@ -76,18 +76,18 @@ def test_rows_match_recorded_times(calibration: Calibration, workdir: Path) -> N
                 assert time == metrics[metrics["accuracy"] >= 0.6]["time"].iloc[0]
             elif row.kind == "worker":
                 spans = read_table(workdir, directory, row.label, "spans")
-                rows = spans[(spans["phase"] == "compute") & (spans["node"] == row.who)]
+                rows = spans[(spans["phase"] == "compute") & (spans["node"] == row.node)]
                 assert time == sorted(rows["end"])[row.count - 1]
             else:
                 notes = read_table(workdir, f"x-sim/calibration/{engine}", row.label, "notes")
-                rows = notes[(notes["name"] == "arrived") & (notes["peer"] == row.who)]
+                rows = notes[(notes["name"] == "arrived") & (notes["peer"] == row.node)]
                 assert time == sorted(rows["time"])[row.count - 1]
 
 
 def test_error_is_below_ten_percent(calibration: Calibration) -> None:
     """Probes have a wider tolerance: they send little data, so a single lost segment has a large effect."""
     rows = [row for row in calibration.rows if row.kind != "probe"]
-    assert {(row.label, row.who): row.error for row in rows if row.error is None or abs(row.error) > 0.1} == {}
+    assert {(row.label, row.node): row.error for row in rows if row.error is None or abs(row.error) > 0.1} == {}
     assert all(row.error is not None and abs(row.error) < 0.5 for row in calibration.rows)
 
 

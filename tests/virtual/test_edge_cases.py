@@ -8,7 +8,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.sim.engine import SimEngine
 from testbed.engines.virtual.engine import VirtualEngine
 from testbed.network.dynamics import Event
@@ -73,7 +73,7 @@ def finished_runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
         SimEngine(lambda progress: None).run(work)
     else:
         kernel = request.getfixturevalue("kernel")
-        VirtualEngine(kernel, lambda progress: None, limits=Limits(total=240, idle=120)).run(work)
+        VirtualEngine(kernel, lambda progress: None, limits=Timeouts(total=240, idle=120)).run(work)
     return {name: run_dir for name, (_, run_dir) in zip(build_runs(), work, strict=True)}
 
 

@@ -16,7 +16,7 @@ import pandas as pd
 import pytest
 
 from testbed.engines.emulated import run_process, supervisor
-from testbed.engines.emulated.engine import Limits
+from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.emulated.status import report_status
 from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.virtual.engine import VirtualEngine
@@ -89,13 +89,13 @@ def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callab
 @pytest.mark.parametrize("script", ["while True: pass", "import os\nos.read(os.pipe()[0], 1)"])
 def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None], script: str) -> None:
     guest_script(REPORT_BOOT + script)
-    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(total=60, idle=4))
+    reason, seconds = run_until_failure(kernel, tmp_path, limits=Timeouts(total=60, idle=4))
     assert reason.startswith("no output from the guest for 4 s; killed as hung")
     assert seconds < 30
 
 
 def test_enforces_wall_clock_timeout(kernel: Path, tmp_path: Path) -> None:
-    reason, seconds = run_until_failure(kernel, tmp_path, limits=Limits(total=8, idle=60))
+    reason, seconds = run_until_failure(kernel, tmp_path, limits=Timeouts(total=8, idle=60))
     assert reason.startswith("timed out after 8 s of wall-clock time")
     assert seconds < 30
     (metrics,) = tmp_path.rglob("metrics.parquet")  # partial results are kept
@@ -115,7 +115,7 @@ def test_suspension_does_not_count_towards_timeout(
             monkeypatch.setattr(time, "monotonic", lambda: clock() + 100_000)
 
     run = make_small_run()
-    limits = Limits(total=1000, idle=500)
+    limits = Timeouts(total=1000, idle=500)
     assert VirtualEngine(kernel, show, limits=limits).run([(run, RunDir.for_run(tmp_path / "results", run))]) == 0
     assert updates[-1].state == "done"
     assert updates[-1].machine_seconds < 1000

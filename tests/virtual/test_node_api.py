@@ -11,7 +11,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Tcp
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Failure, RunSpec
+from testbed.spec.run import AlgorithmConfig, Failure, RunSpec
 from tests.support.small_runs import make_small_run, run_virtual
 
 SCENARIOS = Path(__file__).parent / "scenarios"
@@ -21,7 +21,7 @@ def build_runs(engine: str) -> list[RunSpec]:
     run = make_small_run(engine=engine, horizon=Horizon(20, 5, 0.8))
     runs = run, dataclasses.replace(run, failures=(Failure("w3", 12.0),))
     choices = [
-        AlgorithmChoice(name, f"{name}-{engine}", {}, str(SCENARIOS / f"{name}.py"))
+        AlgorithmConfig(name, f"{name}-{engine}", {}, str(SCENARIOS / f"{name}.py"))
         for name in ("compressed_messages", "node_api")
     ]
     specs = [dataclasses.replace(spec, algorithm=choice) for spec, choice in zip(runs, choices, strict=True)]

@@ -17,7 +17,7 @@ from testbed.record.tables import read_rows
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, Fidelity, OwnProgram, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, ProgramSpec, RunSpec, Workload
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.small_runs import make_small_run, run_virtual, star
 
@@ -41,7 +41,7 @@ def read_run(directory: Path, network: str, algorithm: str) -> RunSpec:
 def make_broadcast(memory: int | None) -> RunSpec:
     """Return a run whose server queues 3 x 300 MB in its sockets, which slow links then hardly drain."""
     load = Workload("digits", "softmax", 8, 0.1, payload=300_000_000)
-    limits = Fidelity(flows=0, memory=memory)
+    limits = FidelityConfig(flows=0, memory=memory)
     return make_small_run(
         "fedavg", workload=load, tcp=Tcp(buffer=400_000_000), horizon=Horizon(1, 1, 0.9), fidelity=limits
     )
@@ -87,8 +87,8 @@ def test_keep_going_marks_the_run(kernel: Path, tmp_path: Path) -> None:
 
 def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) -> None:
     (tmp_path / "hog.sh").write_text(f"{sys.executable} -S -c 'x = [b\"x\" * 2**24 for _ in range(32)]'\nexit 0\n")
-    choice = AlgorithmChoice("hog", "hog", programs=(OwnProgram("sh hog.sh", ("w1",)),), folder=str(tmp_path))
-    run = replace(make_small_run(fidelity=Fidelity(flows=0, memory=2**28)), algorithm=choice)
+    choice = AlgorithmConfig("hog", "hog", programs=(ProgramSpec("sh hog.sh", ("w1",)),), folder=str(tmp_path))
+    run = replace(make_small_run(fidelity=FidelityConfig(flows=0, memory=2**28)), algorithm=choice)
     directory = RunDir.for_run(tmp_path, run)
     assert LocalExecutor(kernel, 1, 120).run([(run, directory)], lambda _: None, keep_going=False) == 1
     assert "processes killed for lack of memory: 1" in str(directory.failure)
@@ -99,7 +99,7 @@ def test_connecting_may_take_minutes(kernel: Path, tmp_path: Path) -> None:
     """Two handshakes with each of 10 workers at 7.5 s take 150 s, as with 250 workers at 300 ms."""
     network = star(*[Channel(1e6, 3.75)] * 10)
     (directory,), _ = run_virtual(
-        kernel, tmp_path, [make_small_run(network=network, compute=Compute(1), fidelity=Fidelity(flows=0))]
+        kernel, tmp_path, [make_small_run(network=network, compute=Compute(1), fidelity=FidelityConfig(flows=0))]
     )
     assert directory.done, directory.failure
 
@@ -108,7 +108,7 @@ def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     """Stock Linux advertises half of its 6 MiB receive buffer, and a window is sent once per round trip."""
     network = "{preset: star, workers: 1, links: {rate: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
     # The goodput probe needs a window of 25 MB, and must leave the limits as they were.
-    run = replace(read_run(tmp_path, network, "fedavg"), fidelity=Fidelity(flows=2))
+    run = replace(read_run(tmp_path, network, "fedavg"), fidelity=FidelityConfig(flows=2))
     (directory,), _ = run_virtual(kernel, tmp_path, [run])
     assert directory.done, directory.failure
     first = min(row["arrived"] for row in read_rows(directory.table_path("messages")))

@@ -12,7 +12,7 @@ from testbed.spec.network.events import KINDS, Event, TimedEvent
 from testbed.spec.network.links import ChannelSection, LanSection, SiteLink, UpDownLink
 from testbed.spec.network.metadata import NetworkMetadata
 from testbed.spec.network.presets import PRESETS
-from testbed.spec.network.sites import Sites, SiteSection
+from testbed.spec.network.sites import SiteSection, SitesSection
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.network.topology import SCHEMAS
 from testbed.spec.network.traffic import TrafficSection
@@ -105,7 +105,7 @@ matrix:
   network: {{{", ".join(f"{name}: ./{name}.yaml" for name in NETWORKS)}}}
 """
 SECTIONS = (
-    *PRESETS.values(), *SCHEMAS.values(), Sites, SiteSection, LanSection, UpDownLink, SiteLink, ChannelSection,
+    *PRESETS.values(), *SCHEMAS.values(), SitesSection, SiteSection, LanSection, UpDownLink, SiteLink, ChannelSection,
     TcpSection, TrafficSection, TimedEvent, *KINDS.values(),
 )  # fmt: skip
 

@@ -14,7 +14,7 @@ from testbed.analysis.figures.run_selection import select_run
 from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, get_styles
 from testbed.record.results import Results
 
-STEPS_NOTE = "steps"
+STEPS_METRIC = "steps"
 """Name of the per-round scalar that holds a worker's step count, recorded by the worker or the server."""
 STEPS_PARAM = "local_steps"
 """Hyperparameter of algorithms with a fixed number of local steps."""
@@ -28,7 +28,7 @@ def plot_local_steps(results: Results, width: float = PAGE_WIDTH) -> PaperFigure
 
     The caption lists the step counts configured in the experiment file.
     """
-    records = results.notes[results.notes["name"] == STEPS_NOTE]
+    records = results.notes[results.notes["name"] == STEPS_METRIC]
     tables, styles = {}, get_styles(results)
     for label in dict.fromkeys(results.done["algorithm"]):
         if label in set(records["algorithm"]):
@@ -66,7 +66,7 @@ def plot_local_steps(results: Results, width: float = PAGE_WIDTH) -> PaperFigure
 
 def tabulate_steps(run: Results) -> pd.DataFrame:
     """Return a run's local steps as a worker-by-round table. Rounds start at 1, and unfinished rounds are NaN."""
-    records = run.notes[run.notes["name"] == STEPS_NOTE].sort_values("time", kind="stable")
+    records = run.notes[run.notes["name"] == STEPS_METRIC].sort_values("time", kind="stable")
     records = records.assign(worker=records["peer"].where(records["peer"] != "", records["node"]))
     numbered = records.assign(round=records.groupby("worker").cumcount() + 1)
     steps = numbered.pivot(index="worker", columns="round", values="value")

@@ -21,7 +21,7 @@ from testbed.record.results import Results
 
 Matrix = npt.NDArray[np.float64]
 
-PULL_NOTE, POLICY_NOTE = "weight", "chance"
+PULL_METRIC, POLICY_METRIC = "weight", "chance"
 """Names of the scalars that NetMax logs for each pull and policy update. The `peer` column is the pull source."""
 COLUMNS, PAIRS, MAX_PANELS = 5, 3, 15
 """Page-width layout: periods per row without and with policy panels, and the maximum number of periods."""
@@ -43,7 +43,7 @@ def plot_peer_selection(
         return None
     spec = get_run_spec(run)
     workers, rates = list(spec.network.workers), get_port_rates(run, spec)
-    has_policy = (run.notes["name"] == POLICY_NOTE).any()
+    has_policy = (run.notes["name"] == POLICY_METRIC).any()
     columns, pairs, max_periods = COLUMNS, PAIRS, MAX_PANELS
     if width < PAGE_WIDTH:
         columns, pairs, max_periods = NARROW_COLUMNS, NARROW_PAIRS, NARROW_PANELS
@@ -79,7 +79,7 @@ def plot_peer_selection(
 
 def _select_pulls(notes: pd.DataFrame) -> pd.DataFrame:
     """Select the logged pulls between workers, excluding update weights that a server logs under the same name."""
-    pulls = notes[(notes["name"] == PULL_NOTE) & (notes["peer"] != "")]
+    pulls = notes[(notes["name"] == PULL_METRIC) & (notes["peer"] != "")]
     return pulls[pulls["node"].isin(pulls["peer"].unique())]
 
 
@@ -98,7 +98,7 @@ def compute_mean_policy(run: Results, workers: list[str], start: float, end: flo
 
     The diagonal is the probability of not pulling. Workers choose uniformly until their first policy update.
     """
-    size, policies = len(workers), run.notes[run.notes["name"] == POLICY_NOTE]
+    size, policies = len(workers), run.notes[run.notes["name"] == POLICY_METRIC]
     mean_policy = np.empty((size, size))
     for row, (peers, worker) in enumerate(zip(1 - np.eye(size), workers, strict=True)):
         # Simultaneous policy updates have no defined order, so average them.

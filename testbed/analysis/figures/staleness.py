@@ -10,7 +10,7 @@ from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperF
 from testbed.analysis.figures.styles import BLACK, get_styles
 from testbed.record.results import Results
 
-STALENESS_NOTE = "staleness"
+STALENESS_METRIC = "staleness"
 """Name of the logged scalar that counts the model versions published since the worker fetched its copy."""
 MAX_BINS = 40
 CLIP_QUANTILE = 0.99
@@ -19,7 +19,7 @@ CLIP_QUANTILE = 0.99
 
 def plot_staleness(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot a staleness histogram for each algorithm that records staleness, or return None if none does."""
-    records = results.notes[results.notes["name"] == STALENESS_NOTE]
+    records = results.notes[results.notes["name"] == STALENESS_METRIC]
     groups = dict(iter(records.groupby("algorithm")))
     samples = {label: groups[label]["value"].to_numpy(float) for label in results.algorithms if label in groups}
     if not samples:

@@ -21,7 +21,7 @@ from testbed.spec.metric import METRICS
 from testbed.spec.sweep import Sweep
 
 TITLE = "# Algorithm rankings by network\n"
-LIMITS = (
+LIMITATIONS = (
     "The rankings hold for these tasks, targets and hyperparameters only. They do not extend to longer training or "
     "larger models, and tasks that the `local` baseline solves are unsuitable for ranking communication methods."
 )
@@ -47,7 +47,7 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
     axis, *others = sweep.axes
     values = sweep.axes[axis]
     yield f"{fill(_describe_method(sweep, suite.first), WIDTH)}\n\nTo reproduce: `{command}`\n"
-    yield f"## Limitations\n\n{fill(LIMITS, WIDTH)}\n"
+    yield f"## Limitations\n\n{fill(LIMITATIONS, WIDTH)}\n"
     if limits.strip():
         yield f"{limits.strip()}\n"
     yield "## Overview\n"

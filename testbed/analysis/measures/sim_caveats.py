@@ -58,7 +58,7 @@ def _describe_calibration(results: Results) -> str:
     if calibration is None:
         return "Not calibrated against emulation; run testbed calibrate"
     parts = []
-    kinds = {"target": f"time to {calibration.goal}", "worker": "worker times", "probe": "bulk probes"}
+    kinds = {"target": f"time to {calibration.target_label}", "worker": "worker times", "probe": "bulk probes"}
     for kind, quantity in kinds.items():
         worst = calibration.find_max_error(kind, results.algorithms)
         if worst is None:

@@ -12,7 +12,7 @@ from testbed.analysis.text.formatting import format_count
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
-from testbed.spec.run import Fidelity
+from testbed.spec.run import FidelityConfig
 
 SKIP_REASON = (
     "as a single flow cannot saturate a link with packet loss, jitter or a queue discipline, or a path whose "
@@ -87,7 +87,7 @@ def describe_fidelity(results: Results, errors: list[FidelityStats]) -> str:
     return f"{intro} {_describe_rtt_errors(errors, tolerance)} {_describe_goodput_errors(errors, tolerance)}".strip()
 
 
-def _describe_rtt_errors(errors: list[FidelityStats], tolerance: Fidelity) -> str:
+def _describe_rtt_errors(errors: list[FidelityStats], tolerance: FidelityConfig) -> str:
     worst = _max_or_nan(entry.rtt_error for entry in errors if not math.isnan(entry.rtt_error))
     num_lost = sum(entry.num_lost for entry in errors)
     loss_note = f" {format_count(num_lost, 'probe')} got no reply." if num_lost else ""
@@ -98,7 +98,7 @@ def _describe_rtt_errors(errors: list[FidelityStats], tolerance: Fidelity) -> st
     return f"The maximum RTT error was {error}.{loss_note}"
 
 
-def _describe_goodput_errors(errors: list[FidelityStats], tolerance: Fidelity) -> str:
+def _describe_goodput_errors(errors: list[FidelityStats], tolerance: FidelityConfig) -> str:
     worst = _max_or_nan(entry.goodput_error for entry in errors if not math.isnan(entry.goodput_error))
     num_skipped = sum(entry.num_skipped for entry in errors)
     if math.isnan(worst):

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.emulation import namespaces, netlink
-from testbed.emulation.links import LOOPBACK
+from testbed.emulation.links import LOOPBACK_IFINDEX
 from testbed.emulation.netlink import Netlink
 from testbed.emulation.nodes import NlNode
 from testbed.emulation.sdn.vswitch import OpenVSwitch
@@ -48,7 +48,9 @@ class Fabric:
         self._plan = plan
         self.namespace = namespaces.create_netns()
         self.netlink = Netlink(self.namespace)
-        self.netlink.post(netlink.RTM_NEWLINK, 0, netlink.pack_ifinfomsg(LOOPBACK, _IFF_UP, _IFF_UP), "switches: lo up")
+        self.netlink.post(
+            netlink.RTM_NEWLINK, 0, netlink.pack_ifinfomsg(LOOPBACK_IFINDEX, _IFF_UP, _IFF_UP), "switches: lo up"
+        )
         self.netlink.flush()
         self._ovs = OpenVSwitch(self.namespace)
         log = (self._ovs.rundir / "controller.log").open("wb")

@@ -17,7 +17,7 @@ from testbed.spec.run import RunSpec
 
 
 @dataclass(frozen=True)
-class Limits:
+class Timeouts:
     """Wall-clock timeouts of a run, in seconds."""
 
     total: float = 3600.0
@@ -25,14 +25,14 @@ class Limits:
     """Maximum time without output. A guest prints nothing during local steps, which can take minutes."""
 
 
-DEFAULT_LIMITS = Limits()
+DEFAULT_TIMEOUTS = Timeouts()
 
 
 class EmulationEngine(ABC):
     """Engine that executes runs on an emulated network, with a shared compute service."""
 
     def __init__(
-        self, on_progress: ProgressCallback, *, limits: Limits = DEFAULT_LIMITS, keep_going: bool = False
+        self, on_progress: ProgressCallback, *, limits: Timeouts = DEFAULT_TIMEOUTS, keep_going: bool = False
     ) -> None:
         self._on_progress, self._limits, self._keep_going = on_progress, limits, keep_going
 

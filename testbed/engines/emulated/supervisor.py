@@ -145,7 +145,7 @@ class SupervisedRun(RunHandle):
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
         for name, rows in {**self._evaluations.tables, "classes": count_classes(self.run)}.items():
             write_rows(self.run_dir.table_path(name), name, rows)
-        return [table for table in TABLES if jsonl_to_parquet(self.run_dir.path, table).dropped]
+        return [table for table in TABLES if jsonl_to_parquet(self.run_dir.path, table).num_dropped]
 
     def _write_results(self) -> None:
         """Write the results of a completed run."""

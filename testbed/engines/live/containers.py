@@ -28,7 +28,7 @@ LABEL = "wan-testbed.folder"
 """Container label that holds the run's working directory."""
 PROJECT_DIR, CACHE_DIR = "/run/testbed/project", "/run/testbed/cache"
 """Mount points of the project and the dataset cache."""
-WORKDIR, RECORDS = "/run/testbed/session", "/run/testbed/records"
+WORKDIR, RECORDS_DIR = "/run/testbed/session", "/run/testbed/records"
 """Mount points of the working directory and the run's records."""
 TIMEOUT = 30
 """Timeout of Docker API calls, in seconds."""
@@ -145,7 +145,7 @@ class Containers:
         assert spec is not None
         try:
             container = self._docker.containers.run(
-                self._image, ["-m", "testbed.engines.live.container_main", name, WORKDIR, RECORDS],
+                self._image, ["-m", "testbed.engines.live.container_main", name, WORKDIR, RECORDS_DIR],
                 entrypoint=["python"], detach=True, auto_remove=True, labels={LABEL: str(self._workdir)},
                 network_mode="none", user=f"{os.getuid()}:{os.getgid()}", read_only=True, cap_drop=["ALL"],
                 cap_add=self._get_capabilities(), security_opt=["no-new-privileges"], mounts=self._build_mounts(),
@@ -165,7 +165,7 @@ class Containers:
         readonly = {f"{PROJECT_DIR}/{path.relative_to(IMPORT_ROOT)}": path for path in (PACKAGE, ALGORITHMS)}
         readonly |= {f"{CACHE_DIR}/{get_cache_dir().name}": get_cache_dir()}
         readonly |= {str(file): file for file in find_user_files(self._run).values()}
-        writable = {WORKDIR: self._workdir, RECORDS: self._run_dir / "records"}
+        writable = {WORKDIR: self._workdir, RECORDS_DIR: self._run_dir / "records"}
         mounts = [docker.types.Mount("/tmp", None, type="tmpfs")]  # listed here so that it hides no mounts below /tmp
         for target, source in (readonly | writable).items():
             mounts.append(docker.types.Mount(target, str(source), type="bind", read_only=target in readonly))

@@ -44,7 +44,7 @@ class HostPlatform(Platform):
     """The host kernel platform. `workdir` holds the shared memory and the spool."""
 
     loop = RealTimeLoop
-    probe_settings = ProbeSettings(num_pings=9, max_seconds=1.0, attempts=3)
+    probe_settings = ProbeSettings(num_pings=9, max_seconds=1.0, max_attempts=3)
 
     def __init__(self, workdir: Path, config: dict[str, Any], notify_fd: int = -1) -> None:
         """Initialise the platform. Only the session passes `notify_fd`, which wakes the evaluator."""

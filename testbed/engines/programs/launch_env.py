@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from testbed.spec.run import RunSpec
-from testbed.workload.step_time import StepTimes
+from testbed.workload.step_time import StepTimeSampler
 
 METRIC_PREFIX = "metric: "
 """Prefix of output lines that report training metrics."""
@@ -108,7 +108,7 @@ def build_schedule(host: str, run: RunSpec) -> StepSchedule | None:
     compute = run.compute
     if host not in run.network.workers or compute.measured or not compute.step:
         return None
-    times = StepTimes(compute, run.workload.batch_size, run.network.workers.index(host), run.seed)
+    times = StepTimeSampler(compute, run.workload.batch_size, run.network.workers.index(host), run.seed)
     steps, slowdowns = times.sample_schedule(1 if compute.jitter.kind == "none" else NUM_STEP_SAMPLES, run.horizon.time)
     return StepSchedule(tuple(steps), tuple(slowdowns))
 

@@ -16,7 +16,7 @@ from testbed.emulation.namespaces import bind, mount
 from testbed.engines.emulated.status import RESULTS_DIR, report_failure
 from testbed.engines.live.run_process import Session, build_isolated_command
 
-PROBE_SETTINGS = ProbeSettings(num_pings=9, max_seconds=1.0, attempts=3)
+PROBE_SETTINGS = ProbeSettings(num_pings=9, max_seconds=1.0, max_attempts=3)
 
 
 class ProgramSession(Session):

@@ -12,11 +12,11 @@ from testbed.engines.programs.launch_env import INHERITED_VARS, MPI_LAUNCHERS, P
 from testbed.errors import UserError
 from testbed.images.image import Image, prepare_image
 from testbed.network.model import Network
-from testbed.spec.run import OwnProgram, RunSpec
+from testbed.spec.run import ProgramSpec, RunSpec
 
 
 def prepare_programs(
-    programs: Sequence[OwnProgram], run: RunSpec, cwd: str, extra_env: Iterable[str] = (), file: str = ""
+    programs: Sequence[ProgramSpec], run: RunSpec, cwd: str, extra_env: Iterable[str] = (), file: str = ""
 ) -> list[Program]:
     """Validate programs and expand each into its processes.
 

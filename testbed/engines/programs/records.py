@@ -10,7 +10,7 @@ import json
 from typing import Any
 
 from testbed.engines.programs.launch_env import METRIC_PREFIX
-from testbed.engines.programs.supervisor import Outcome, OutputLine
+from testbed.engines.programs.supervisor import OutputLine, ProgramResult
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
 from testbed.spec.metric import METRICS
@@ -80,7 +80,7 @@ class ProgramRecords:
     def _make_scalar_row(time: float, node: str, name: str, value: float) -> dict[str, Any]:
         return {"time": time, "node": node, "name": name, "peer": "", "value": float(value)}
 
-    def describe_failure(self, outcome: Outcome) -> str:
+    def describe_failure(self, outcome: ProgramResult) -> str:
         """Return the failure reason, or an empty string. Reaching the virtual time limit is not a failure."""
         exit_errors = [f"{name} exited with code {code}" for name, code in outcome.exit_codes.items() if code]
         session_errors = [outcome.error] if outcome.error and outcome.total_bytes is None else []
@@ -90,7 +90,7 @@ class ProgramRecords:
         """Return the last lines of output."""
         return "\n".join(self._lines[-NUM_TAIL_LINES:])
 
-    def finish(self, outcome: Outcome) -> None:
+    def finish(self, outcome: ProgramResult) -> None:
         """Write the output file and all tables."""
         (self._run_dir.path / OUTPUT_FILE).write_text("".join(f"{line}\n" for line in self._lines))
         codes = outcome.exit_codes

@@ -48,7 +48,7 @@ LineCallback = Callable[[OutputLine], None]
 
 
 @dataclass
-class Outcome:
+class ProgramResult:
     """Exit status and traffic totals of a set of programs."""
 
     exit_codes: dict[str, int] = field(default_factory=dict)
@@ -74,7 +74,7 @@ class ProgramSupervisor:
         self, kernel: Path | None, timeout: float, on_line: LineCallback, busy_cores: Sequence[int] = ()
     ) -> None:
         """Create a guest that avoids `busy_cores`, or a session on the host kernel if `kernel` is None."""
-        self.outcome = Outcome()
+        self.outcome = ProgramResult()
         self.guest = ProgramGuest("programs", kernel, busy_cores) if kernel else ProgramSession("programs")
         self._on_line, self._timeout = on_line, timeout
         self._foreground: list[str] = []
@@ -128,7 +128,7 @@ class ProgramSupervisor:
 
 def run_programs(
     kernel: Path, run: RunSpec, programs: Sequence[Program], cwd: str, *, timeout: float, on_line: LineCallback
-) -> Outcome:
+) -> ProgramResult:
     """Run programs to completion without recording results, for at most `timeout` wall-clock seconds."""
     validate_guest_paths(kernel)
     compile_project()
@@ -144,7 +144,7 @@ def run_programs(
     return supervisor.outcome
 
 
-def _handle_report(report: dict[str, Any], outcome: Outcome, on_line: LineCallback) -> None:
+def _handle_report(report: dict[str, Any], outcome: ProgramResult, on_line: LineCallback) -> None:
     state = report["state"]
     if state == "output":
         for line in report["text"].split("\n"):

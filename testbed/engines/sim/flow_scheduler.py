@@ -119,7 +119,7 @@ class FlowScheduler:
 
     def _get_port_backlog(self, port: int, exclude: Sender, bursts: bool) -> float:
         """Return the wire bytes that other connections have queued at a port, capped at the queue size."""
-        now, total, limit = self._loop.time(), 0.0, self.paths.queues[port]
+        now, total, limit = self._loop.time(), 0.0, self.paths.queue_sizes[port]
         for flow, sender in self._port_flows[port].items():
             if sender is exclude or (sender.is_bursty and not bursts):
                 continue

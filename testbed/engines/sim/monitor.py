@@ -43,7 +43,7 @@ class MonitoredFlowScheduler(FlowScheduler):
     def __init__(self, network: Network) -> None:
         super().__init__(network)
         capacities = self.paths.capacities
-        self._budget = {port: 0.0 for port in self.paths.monitored if capacities[port] < math.inf}
+        self._budget = {port: 0.0 for port in self.paths.monitored_ports if capacities[port] < math.inf}
         """Capacity of each port in bytes, accumulated since the last sample."""
         self._last_time = 0.0
         self._last_sent = list(self.port_bytes)

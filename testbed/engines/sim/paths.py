@@ -35,9 +35,9 @@ class PathTable:
         """Port names of the form `source>target`, as in the virtual engine."""
         self.capacities: list[float] = []
         """Port capacities in wire bytes/s; infinite if unshaped."""
-        self.queues: list[float] = []
+        self.queue_sizes: list[float] = []
         """Queue sizes in wire bytes."""
-        self.monitored: dict[int, None] = {}
+        self.monitored_ports: dict[int, None] = {}
         """Ordered set of ports whose traffic is recorded: WAN ports and shaped LAN ports."""
         self._delays: list[float] = []
         self._losses: list[float] = []
@@ -59,10 +59,10 @@ class PathTable:
     def _add_port(self, source: str, target: str, name: str, channel: Channel, monitored: bool) -> None:
         self._indices[source, target] = len(self.names)
         if monitored:
-            self.monitored[len(self.names)] = None
+            self.monitored_ports[len(self.names)] = None
         self.names.append(name)
         self.capacities.append(math.inf if channel.rate is None else channel.rate / 8)
-        self.queues.append(math.inf if channel.queue is None else channel.queue)
+        self.queue_sizes.append(math.inf if channel.queue is None else channel.queue)
         self._delays.append(channel.delay)
         self._losses.append(channel.loss)
 
@@ -72,7 +72,7 @@ class PathTable:
         for source, target in ((link.a, link.b), (link.b, link.a)):
             port, channel = self._indices[source, target], link.channel(source)
             assert channel.rate is not None and channel.queue is not None
-            self.capacities[port], self.queues[port] = channel.rate / 8, channel.queue
+            self.capacities[port], self.queue_sizes[port] = channel.rate / 8, channel.queue
             self._delays[port], self._losses[port] = channel.delay, channel.loss
             ports.append((port, channel))
         self._paths.clear()
@@ -92,8 +92,8 @@ class PathTable:
     def _build_path(self, ports: tuple[int, ...]) -> Path:
         delay = math.fsum(self._delays[port] for port in ports)
         loss = 1 - math.prod(1 - self._losses[port] for port in ports if self._losses[port] < 1)
-        monitored = tuple(port for port in ports if port in self.monitored)
+        monitored = tuple(port for port in ports if port in self.monitored_ports)
         bottleneck = min(monitored, key=self.capacities.__getitem__, default=None)
         if bottleneck is None or self.capacities[bottleneck] == math.inf:
             return Path(monitored, delay, None, math.inf, math.inf, loss)
-        return Path(monitored, delay, bottleneck, self.capacities[bottleneck], self.queues[bottleneck], loss)
+        return Path(monitored, delay, bottleneck, self.capacities[bottleneck], self.queue_sizes[bottleneck], loss)

@@ -60,7 +60,7 @@ class SimulationResult:
         self.rows.setdefault(table, []).append(row)
 
 
-OnProgress = Callable[[float, SimulationResult], None]
+ProgressCallback = Callable[[float, SimulationResult], None]
 EvaluateFn = Callable[[float, int], None]
 Action = tuple[float, Callable[[float], None]]
 """A scheduled action: (time, callback)."""
@@ -71,7 +71,7 @@ def simulate(
     make_algorithm: Callable[[], Algorithm[Any]],
     objective: Objective,
     on_snapshot: Callable[[Snapshot], None],
-    on_progress: OnProgress = lambda time, result: None,
+    on_progress: ProgressCallback = lambda time, result: None,
     evaluate: EvaluateFn | None = None,
     finished: Callable[[], bool] = lambda: False,
 ) -> SimulationResult:
@@ -96,7 +96,7 @@ def simulate(
 class _Simulation:
     def __init__(
         self, run: RunSpec, make_algorithm: Callable[[], Algorithm[Any]], objective: Objective,
-        on_snapshot: Callable[[Snapshot], None], on_progress: OnProgress, evaluate: EvaluateFn | None,
+        on_snapshot: Callable[[Snapshot], None], on_progress: ProgressCallback, evaluate: EvaluateFn | None,
         should_stop: Callable[[], bool],
     ) -> None:  # fmt: skip
         self._run, self._make_algorithm, self._objective = run, make_algorithm, objective
@@ -231,7 +231,7 @@ class _Simulation:
 
     def _sample(self, now: float) -> None:
         paths, sent = self._scheduler.paths, self._scheduler.get_sent_bytes(now)
-        for port in paths.monitored:
+        for port in paths.monitored_ports:
             size, packets = round(sent[port]), math.ceil(sent[port] / FRAME_SIZE)
             self._results.write("links", time=now, port=paths.names[port], bytes=size, packets=packets, drops=0)
         self._results.sent_bytes = round(sum(sent[port] for port in range(2 * len(self._run.network.links))))

@@ -13,7 +13,7 @@ from testbed.engines.sim.simulate import simulate
 from testbed.network.model import Channel, Tcp
 from testbed.network.presets import star
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, Workload
 from testbed.workload.objective import Objective
 
 
@@ -61,7 +61,7 @@ def trial(
     """
     channel = Channel(20e6, 0.010)
     run = RunSpec(
-        "trial", AlgorithmChoice(kind.__name__.lower(), kind.__name__), seed, star([(channel, channel)] * workers),
+        "trial", AlgorithmConfig(kind.__name__.lower(), kind.__name__), seed, star([(channel, channel)] * workers),
         Tcp(), Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02), Horizon(horizon, 1e-6, 0.8), engine="sim",
     )  # fmt: skip
     run = dataclasses.replace(run, **changes)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from testbed.compute.service import ComputeService
-from testbed.engines.emulated.engine import DEFAULT_LIMITS, EmulationEngine, Limits
+from testbed.engines.emulated.engine import DEFAULT_TIMEOUTS, EmulationEngine, Timeouts
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.workdirs import validate_guest_paths
@@ -14,7 +14,7 @@ from testbed.engines.scheduler import ProgressCallback, WorkItem
 from testbed.engines.virtual.capacity import get_max_guests, get_max_jobs, get_memory_budget
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
-from testbed.spec.run import RunSpec, Torch
+from testbed.spec.run import RunSpec, TorchConfig
 from testbed.workload.backends.base import list_slow_imports
 from testbed.workload.layout import get_model_bytes
 
@@ -25,7 +25,7 @@ def choose_num_jobs(runs: Sequence[RunSpec]) -> int:
     return min(get_max_guests(get_memory_budget(), max(sizes)), get_max_jobs(runs), len(runs))
 
 
-def count_compute_processes(torch: Torch) -> int:
+def get_num_compute_processes(torch: TorchConfig) -> int:
     """Return the number of compute processes. The default is one per core, or a single one for a GPU."""
     return torch.processes or (count_cpus() if torch.device == "cpu" else 1)
 
@@ -56,7 +56,7 @@ class VirtualEngine(EmulationEngine):
         on_progress: ProgressCallback,
         *,
         jobs: int | None = None,
-        limits: Limits = DEFAULT_LIMITS,
+        limits: Timeouts = DEFAULT_TIMEOUTS,
         keep_going: bool = False,
     ) -> None:
         super().__init__(on_progress, limits=limits, keep_going=keep_going)
@@ -71,7 +71,7 @@ class VirtualEngine(EmulationEngine):
         return self._jobs or choose_num_jobs(runs)
 
     def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
-        return ComputeService(count_compute_processes(runs[0].torch), list_slow_imports(runs))
+        return ComputeService(get_num_compute_processes(runs[0].torch), list_slow_imports(runs))
 
     def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
         return PinnedGuest(name, self._kernel, [other.core for other in running if isinstance(other, PinnedGuest)])

@@ -42,8 +42,8 @@ GUEST_ENV = {
 
 def compute_node_memory(slots: SlotLayout) -> int:
     """Return the MiB that a guest needs for its participants and their model copies."""
-    per_node = PARTICIPANT_MEMORY + MAX_MODEL_COPIES * 4 * slots.dimension / 2**20
-    return max(MIN_MEMORY, MIN_MEMORY // 2 + round(per_node * slots.nodes))
+    per_node = PARTICIPANT_MEMORY + MAX_MODEL_COPIES * 4 * slots.num_params / 2**20
+    return max(MIN_MEMORY, MIN_MEMORY // 2 + round(per_node * slots.num_nodes))
 
 
 def build_python_path() -> str:

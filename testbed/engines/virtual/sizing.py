@@ -24,7 +24,7 @@ MIN_PROGRAM_MEMORY, PROGRAM_MEMORY_PER_HOST = 4 * GIB, 512 * MIB
 """Memory allowance in bytes for user programs, whose usage is unknown."""
 MAX_SPARE_TCP_MEMORY = 16 * GIB
 """Cap on the allowance for all-to-all traffic. Page descriptors cost 1.6% of a guest's size even if it is unused."""
-EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODELS = 256 * MIB, 28 * MIB, 3
+EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODEL_COPIES = 256 * MIB, 28 * MIB, 3
 """Typical use: bytes for the kernel and the session, bytes per node, and model copies per node."""
 
 
@@ -54,7 +54,7 @@ def estimate_memory(run: RunSpec) -> int:
     """Return the bytes of host memory that the run's guest needs with one message in flight for every worker."""
     if run.fidelity.memory is not None:
         return run.fidelity.memory
-    model_bytes = 0 if run.algorithm.programs else EXPECTED_MODELS * _get_model_size(run)
+    model_bytes = 0 if run.algorithm.programs else EXPECTED_MODEL_COPIES * _get_model_size(run)
     return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + model_bytes) + _estimate_socket_memory(run)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from testbed.paths import ALGORITHMS, PACKAGE
 from testbed.record.revisions import FLOW_MODEL, PARSER, get_revision, list_components
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.version import version as project_version
 
 _PACKAGES = ("torch", "numpy", "scipy", "mininet", "scikit-learn", "pandas", "pyarrow", "os-ken")
@@ -32,7 +32,7 @@ def _read_cpu_model() -> str:
     return platform.processor()
 
 
-def hash_algorithm(choice: AlgorithmChoice) -> str:
+def hash_algorithm(choice: AlgorithmConfig) -> str:
     """Return the SHA-256 of an algorithm's source file, or an empty string if the file does not exist."""
     path = Path(choice.file) if choice.file else ALGORITHMS / f"{choice.name}.py"
     return hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""
@@ -62,7 +62,7 @@ def hash_package() -> str:
     return digest.hexdigest()
 
 
-def collect_environment(kernel: Path | None, choice: AlgorithmChoice) -> dict[str, Any]:
+def collect_environment(kernel: Path | None, choice: AlgorithmConfig) -> dict[str, Any]:
     """Return the content of `env.json`. `kernel` is the guest kernel binary, or None if the engine has no guest."""
     model = {} if kernel else {"flow_model": get_flow_model_revision()}
     return {"algorithm": hash_algorithm(choice), **model, **_describe_host(kernel)}

@@ -13,7 +13,7 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 
 from testbed.paths import ALGORITHMS, IMPORT_ROOT
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.user_code import USER_FILE_SUFFIXES, find_source_files, is_user_code
 
 BUILT_IN_PACKAGES = ("testbed", ALGORITHMS.name) if ALGORITHMS.parent == IMPORT_ROOT else ("testbed",)
@@ -33,7 +33,7 @@ def find_user_files(run: RunSpec) -> dict[str, Path]:
     return copies
 
 
-def find_program_files(choice: AlgorithmChoice) -> list[Path]:
+def find_program_files(choice: AlgorithmConfig) -> list[Path]:
     """Return the files referenced by program commands, in order. Directories expand to their Python files."""
     paths = dict.fromkeys(Path(choice.folder, arg) for program in choice.programs for arg in program.argv)
     files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]

@@ -29,7 +29,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.units import DURATION, SIZE, Quantity, parse_quantity
 from testbed.spec.parsing.yaml_loader import Document, read_yaml
-from testbed.spec.run import CONTROL, AlgorithmChoice
+from testbed.spec.run import CONTROL, AlgorithmConfig
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
@@ -266,7 +266,7 @@ def _is_custom(entry: Any) -> bool:
     return is_path(str(entry if isinstance(entry, str) else entry.get("use") or next(iter(entry))))
 
 
-def _build_entry(choice: AlgorithmChoice) -> Entry:
+def _build_entry(choice: AlgorithmConfig) -> Entry:
     return {"use": choice.file or choice.name, "label": choice.label, **choice.hyper}
 
 
@@ -275,7 +275,7 @@ def _list_variants(entry: Entry) -> list[Entry]:
     from testbed.node.algorithm_loader import find_algorithm
 
     name = str(entry["use"])
-    cls = find_algorithm(AlgorithmChoice(name, name, file=name if is_path(name) else ""))
+    cls = find_algorithm(AlgorithmConfig(name, name, file=name if is_path(name) else ""))
     fields = {field.name: field.default for field in dataclasses.fields(cls.Hyper)}
     if "local_steps" not in fields:
         return [entry]

@@ -33,7 +33,7 @@ class SiteSection(Section):
     lan: LanSection = LanSection()
 
 
-class Sites(NetworkMetadata):
+class SitesSection(NetworkMetadata):
     """Explicit sites and links. By default, all hosts except servers are workers, ranked in file order.
 
     `server: s1` is shorthand for `roles: {server: s1}`. With `routes: fewest-links`, adjacent sites use their direct

@@ -16,7 +16,7 @@ from testbed.spec.importers.graph_file import SUFFIXES as GRAPHS
 from testbed.spec.importers.topohub import looks_like_topohub
 from testbed.spec.network.backbone import BackboneSection, GraphSection, MatrixSection, TopohubSection
 from testbed.spec.network.presets import PRESETS, Preset
-from testbed.spec.network.sites import Sites
+from testbed.spec.network.sites import SitesSection
 from testbed.spec.parsing.diagnostics import (
     SpecError,
     field_error,
@@ -62,9 +62,9 @@ class Topology:
         return sum(link.is_unshaped for link in self.network.links)
 
 
-SCHEMAS: dict[str, type[Preset] | type[Sites]] = {
+SCHEMAS: dict[str, type[Preset] | type[SitesSection]] = {
     "preset": Preset,
-    "sites": Sites,
+    "sites": SitesSection,
     "matrix": MatrixSection,
     "topohub": TopohubSection,
     "graph": GraphSection,
@@ -189,7 +189,7 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
     return Topology(network, section.tcp.to_tcp(), events, traffic, source, coords, legacy)
 
 
-def _select_schema(value: dict[str, Any]) -> type[Preset] | type[Sites]:
+def _select_schema(value: dict[str, Any]) -> type[Preset] | type[SitesSection]:
     """Select the section class for a network definition."""
     if "preset" in value:
         preset = value["preset"]

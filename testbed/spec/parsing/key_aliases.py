@@ -17,7 +17,7 @@ ALIASES = {
     "slowdown": "slow",
 }
 """Canonical key for each alias."""
-PREFERRED = {key: alias for alias, key in ALIASES.items()} | {"last": "duration"}
+PREFERRED_KEYS = {key: alias for alias, key in ALIASES.items()} | {"last": "duration"}
 """Alias for each canonical key. Loss bursts store their duration as `last`."""
 
 
@@ -32,5 +32,5 @@ def merge_keys(base: dict[str, Any], overrides: dict[str, Any]) -> dict[str, Any
 
     If `base` contains both spellings, both are kept so that validation reports the duplicate.
     """
-    replaced = {PREFERRED.get(key, key) for key in overrides if key not in base}
-    return {key: value for key, value in base.items() if PREFERRED.get(key, key) not in replaced} | overrides
+    replaced = {PREFERRED_KEYS.get(key, key) for key in overrides if key not in base}
+    return {key: value for key, value in base.items() if PREFERRED_KEYS.get(key, key) not in replaced} | overrides

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Self
 from pydantic import BaseModel, ConfigDict, ModelWrapValidatorHandler, ValidationError, model_validator
 
 from testbed.spec.parsing.diagnostics import convert_error, find_closest, format_unknown, make_details, value_error
-from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED
+from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED_KEYS
 
 
 class Section(BaseModel):
@@ -73,7 +73,9 @@ class Section(BaseModel):
     def format_example(cls) -> str:
         """Return an example mapping with the required keys, or with the first two keys if none is required."""
         keys = [key for key, field in cls.model_fields.items() if field.is_required()] or list(cls.model_fields)[:2]
-        return "{" + ", ".join(f"{PREFERRED.get(key, key)}: {cls._get_example(key) or '...'}" for key in keys) + "}"
+        return (
+            "{" + ", ".join(f"{PREFERRED_KEYS.get(key, key)}: {cls._get_example(key) or '...'}" for key in keys) + "}"
+        )
 
     @classmethod
     def _map_keys(cls) -> dict[str, str]:

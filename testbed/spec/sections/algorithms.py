@@ -31,7 +31,7 @@ from testbed.spec.parsing.diagnostics import (
     value_error,
 )
 from testbed.spec.parsing.section import Section
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.serialisation import serialise
 
 LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -42,13 +42,13 @@ _COLLECTIONS = (tuple, set, frozenset)
 _SYNTAX_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
 
 
-def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmChoice, ...]:
+def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmConfig, ...]:
     """Parse the algorithm entries in file order, collecting all errors in one `ValidationError`."""
     if isinstance(value, str):
         value = [value]
     if not isinstance(value, list) or not value:
         raise value_error("a list of algorithms such as [ssgd, fedavg]", value)
-    configs: list[AlgorithmChoice] = []
+    configs: list[AlgorithmConfig] = []
     errors: list[InitErrorDetails] = []
     for index, entry in enumerate(value):
         try:
@@ -64,7 +64,7 @@ def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmChoice, ...
     return tuple(configs)
 
 
-def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
+def _parse_entry(entry: Any, context: Context) -> AlgorithmConfig:
     loc: KeyPath
     if isinstance(entry, str):
         name, settings, loc = entry, {}, ()
@@ -94,7 +94,7 @@ def _parse_entry(entry: Any, context: Context) -> AlgorithmChoice:
         raise prefix_errors(error, *loc) from None
 
 
-def _find_algorithm(name: str, context: Context) -> tuple[AlgorithmChoice, AlgorithmSchema]:
+def _find_algorithm(name: str, context: Context) -> tuple[AlgorithmConfig, AlgorithmSchema]:
     """Look up an algorithm by name or path, and return its default configuration and schema."""
     algorithms = context.catalogue.algorithms
     if not is_path(name):
@@ -102,13 +102,13 @@ def _find_algorithm(name: str, context: Context) -> tuple[AlgorithmChoice, Algor
             hint = suggest_algorithm(name, context.base_dir, algorithms)
             raise field_error(format_unknown(name, "an algorithm", algorithms) + hint)
         try:
-            return AlgorithmChoice(name, name), algorithms[name]
+            return AlgorithmConfig(name, name), algorithms[name]
         except ValueError as error:
             raise field_error(f"{error}.") from None
     stem = Path(name).stem
     try:
         file = (context.base_dir / name).resolve()
-        return AlgorithmChoice(stem, stem, file=str(file)), context.catalogue.load(file)
+        return AlgorithmConfig(stem, stem, file=str(file)), context.catalogue.load(file)
     except (ValueError, OSError, RuntimeError) as error:  # includes invalid paths and symlink loops
         raise field_error(f"{error}.{suggest_algorithm(name, context.base_dir, algorithms)}") from None
 
@@ -132,7 +132,7 @@ def suggest_algorithm(name: str, base_dir: Path, algorithms: Collection[str]) ->
     return ""
 
 
-def _apply_settings(base: AlgorithmChoice, settings: dict[str, Any], schema: AlgorithmSchema) -> AlgorithmChoice:
+def _apply_settings(base: AlgorithmConfig, settings: dict[str, Any], schema: AlgorithmSchema) -> AlgorithmConfig:
     errors: list[InitErrorDetails] = []
     has_label = "label" in settings
     label = settings.pop("label", base.name)

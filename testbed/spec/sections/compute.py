@@ -31,7 +31,7 @@ from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
-from testbed.spec.run import AlgorithmChoice, Compute, Jitter, SpeedChange, Stragglers
+from testbed.spec.run import AlgorithmConfig, Compute, Jitter, SpeedChange, Stragglers
 from testbed.spec.sections.profiles import Profile, StepModel, load_builtin_profiles, read_profile
 from testbed.spec.sections.throughput import CompressionKey, ThroughputKey
 from testbed.spec.throughput import Compression
@@ -190,7 +190,7 @@ class ComputeSection(Section):
         )
 
     def check_horizon(
-        self, workers: Sequence[str], batch_size: int, end: float, algorithms: Iterable[AlgorithmChoice]
+        self, workers: Sequence[str], batch_size: int, end: float, algorithms: Iterable[AlgorithmConfig]
     ) -> None:
         """Reject a horizon of `end` seconds that is shorter than a step or far shorter than a round."""
         compute = self.to_compute(workers, batch_size)

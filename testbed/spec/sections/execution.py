@@ -14,7 +14,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Size
-from testbed.spec.run import REAL_TIME, Fidelity, FlowModel
+from testbed.spec.run import REAL_TIME_TOLERANCES, FidelityConfig, FlowModel
 from testbed.spec.sections.algorithms import MAX_LR
 from testbed.spec.sections.seeds import parse_seeds
 
@@ -84,9 +84,12 @@ class FidelitySection(Section):
     memory: Annotated[Annotated[Size, AfterValidator(_check_guest_memory)] | None, Field(examples=["8 GB"])] = None
     """Guest memory on the virtual engine, overriding the amount derived from the experiment."""
 
-    def to_fidelity(self, engine: str) -> Fidelity:
+    def to_fidelity(self, engine: str) -> FidelityConfig:
         """Return the tolerances for `engine`. Real-time engines share the CPU and have looser defaults."""
-        return replace(REAL_TIME if ENGINES[engine].real_time else Fidelity(), **self.model_dump(exclude_none=True))
+        return replace(
+            REAL_TIME_TOLERANCES if ENGINES[engine].real_time else FidelityConfig(),
+            **self.model_dump(exclude_none=True),
+        )
 
 
 class TuneSection(Section):

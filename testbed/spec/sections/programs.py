@@ -15,7 +15,7 @@ from testbed.spec.directory_names import is_valid_name
 from testbed.spec.parsing.diagnostics import field_error, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
-from testbed.spec.run import AlgorithmChoice, OwnProgram
+from testbed.spec.run import AlgorithmConfig, ProgramSpec
 from testbed.spec.sections.algorithms import LABEL, LABEL_RULE
 
 
@@ -54,7 +54,7 @@ _PROGRAM = TypeAdapter(Annotated[ProgramSection, BeforeValidator(_expand_shortha
 _PROGRAMS = TypeAdapter(list[Annotated[ProgramSection, BeforeValidator(_expand_shorthand)]])
 
 
-def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, ...]:
+def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
     """Parse a group of programs that run together, or a mapping from labels to groups to compare."""
     cwd = str(Context.get(info).base_dir.resolve())
     if isinstance(value, dict) and value and "run" not in value:
@@ -64,23 +64,23 @@ def _parse_programs(value: Any, info: ValidationInfo) -> tuple[AlgorithmChoice, 
     else:
         group = _parse_group(value)
         groups = {_derive_label(group): group}
-    return tuple(AlgorithmChoice(name, name, programs=group, folder=cwd) for name, group in groups.items())
+    return tuple(AlgorithmConfig(name, name, programs=group, folder=cwd) for name, group in groups.items())
 
 
-def _parse_group(value: Any) -> tuple[OwnProgram, ...]:
+def _parse_group(value: Any) -> tuple[ProgramSpec, ...]:
     if isinstance(value, (str, dict)):
         sections = [_PROGRAM.validate_python(value)]
     elif isinstance(value, list) and value:
         sections = _PROGRAMS.validate_python(value)
     else:
         raise value_error(f"a list of programs such as {EXAMPLE}", value)
-    return tuple(OwnProgram(program.run, program.on, program.after, program.service) for program in sections)
+    return tuple(ProgramSpec(program.run, program.on, program.after, program.service) for program in sections)
 
 
 _GROUPS = TypeAdapter(dict[str, Annotated[Any, PlainValidator(_parse_group)]])
 
 
-def _derive_label(programs: Sequence[OwnProgram]) -> str:
+def _derive_label(programs: Sequence[ProgramSpec]) -> str:
     """Derive a label from the first non-service program, such as "train" for `torchrun train.py`."""
     argv = next((program for program in programs if not program.service), programs[0]).argv
     script = next((arg for arg in argv if arg.endswith(".py")), argv[0])
@@ -88,5 +88,5 @@ def _derive_label(programs: Sequence[OwnProgram]) -> str:
 
 
 EXAMPLE = "[python train.py]"
-Programs: TypeAlias = Annotated[tuple[AlgorithmChoice, ...], PlainValidator(_parse_programs), Field(examples=[EXAMPLE])]
+Programs: TypeAlias = Annotated[tuple[AlgorithmConfig, ...], PlainValidator(_parse_programs), Field(examples=[EXAMPLE])]
 """Program groups, each of which is run like an algorithm."""

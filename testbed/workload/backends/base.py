@@ -36,9 +36,9 @@ def make_model_backend(model: str, data: DatasetInfo, seed: int, device: str) ->
     """Build and initialise a model, using the NumPy backend where supported."""
     if _uses_numpy(model, data, device):
         return LeNet(data, seed) if model == "lenet" else NumpyMLP(model, data, seed)
-    from testbed.workload.backends.pytorch import TorchNet
+    from testbed.workload.backends.pytorch import TorchBackend
 
-    return TorchNet(model, data, seed, device)
+    return TorchBackend(model, data, seed, device)
 
 
 def list_slow_imports(runs: Iterable[RunSpec]) -> list[str]:

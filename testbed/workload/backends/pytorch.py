@@ -22,7 +22,7 @@ TEXT_EVAL_BATCH_SIZE = 64
 """Evaluation batch size for text, chosen to fit in the CPU cache."""
 
 
-class TorchNet:
+class TorchBackend:
     """`ModelBackend` for a PyTorch module.
 
     Parameters and gradients are views of two flat tensors, so loading or reading a vector takes a single copy.

@@ -12,7 +12,7 @@ import pytest
 
 from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.spec.run import AlgorithmChoice, Workload
+from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.workload.objective import Objective
 from testbed.workload.partition.iid_sampling import BatchSampler
 from tests.support.pytorch_reference import PERIOD, RANK, SETTINGS, STEPS, WARM_UP, WORKERS
@@ -37,7 +37,7 @@ def pytorch(tmp_path_factory: pytest.TempPathFactory) -> Trajectories:
 
 def assert_matches(expected: np.ndarray, name: str, settings: str, **hyper: Any) -> None:
     """Assert that each version differs from the expected one by less than 0.1% of its distance from the start."""
-    kind = find_algorithm(AlgorithmChoice(name, name))
+    kind = find_algorithm(AlgorithmConfig(name, name))
     workload = Workload("digits", "mlp", BATCH, **SETTINGS[settings])
     result = trial(kind, kind.Hyper(**hyper), workers=WORKERS, seed=SEED, horizon=2.5, workload=workload)
     models = {snapshot.version: snapshot.model for snapshot in result.snapshots}

@@ -9,7 +9,7 @@ import pytest
 
 from testbed.api import Node
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.serialisation import deserialise
 from tests.support.heterogeneous import SPEEDS, build_random_star
 from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
@@ -20,7 +20,7 @@ from tests.support.quadratic import WORKLOAD, Quadratic, get_models, solve
 ])  # fmt: skip
 def test_replicas_agree_under_learning_rate_schedule(name: str, settings: dict[str, Any]) -> None:
     """The learning rate changes at every step, and slow links let fast workers run a step ahead of the others."""
-    cls = find_algorithm(AlgorithmChoice(name, name))
+    cls = find_algorithm(AlgorithmConfig(name, name))
 
     class EveryReplica(cls):  # type: ignore[misc, valid-type]
         async def worker(self, node: Node) -> None:

@@ -10,7 +10,7 @@ import pytest
 from testbed.api import Vector
 from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.spec.run import AlgorithmChoice, Workload
+from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.workload.objective import Objective
 from tests.support.heterogeneous import NAMES, SETTINGS, VARIANTS
 
@@ -27,7 +27,7 @@ def build_flat_objective(optimiser: str) -> Objective:
 
 
 def train(name: str, objective: Objective, **hyper: Any) -> dict[int, Vector]:
-    cls = find_algorithm(AlgorithmChoice(name, name))
+    cls = find_algorithm(AlgorithmConfig(name, name))
     result = trial(cls, cls.Hyper(**hyper), horizon=3.0, objective=objective, workload=objective.workload)
     return {snapshot.version: snapshot.model for snapshot in result.snapshots}
 

@@ -26,7 +26,7 @@ from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document
-from testbed.spec.run import AlgorithmChoice, Compute, Failure, RunSpec
+from testbed.spec.run import AlgorithmConfig, Compute, Failure, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.support.heterogeneous import NAMES, SETTINGS
 
@@ -54,7 +54,7 @@ def build_run(compute: dict[str, Any] | None = None, **workload: Any) -> RunSpec
 
 
 def simulate(name: str, run: RunSpec, horizon: float = 0.3, **hyper: Any) -> Trial:
-    algorithm = find_algorithm(AlgorithmChoice(name, name))
+    algorithm = find_algorithm(AlgorithmConfig(name, name))
     sections = {key: getattr(run, key) for key in ("network", "tcp", "workload", "compute", "sim")}
     return trial(algorithm, algorithm.Hyper(**hyper), horizon=horizon, **sections)
 

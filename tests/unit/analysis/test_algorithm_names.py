@@ -11,11 +11,11 @@ from testbed.analysis.exports import comparison_frame
 from testbed.analysis.measures.summary import summarise
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.record.results import Results, load_results
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from tests.support.result_factory import FakeRun
 
 
-def make_results(path: Path, *choices: AlgorithmChoice) -> Results:
+def make_results(path: Path, *choices: AlgorithmConfig) -> Results:
     for choice in choices:
         FakeRun(choice.label, 1, [(10.0, 0.9)]).write(path)
     results = load_results(path, "demo")
@@ -30,14 +30,14 @@ def test_every_builtin_has_published_name() -> None:
 @pytest.mark.parametrize(
     ("choice", "expected"),
     [
-        (AlgorithmChoice("adpsgd", "adpsgd"), "AD-PSGD"),
-        (AlgorithmChoice("lb_bsp", "lb_bsp"), "LB-BSP"),
-        (AlgorithmChoice("fedavg", "fedavg-10"), "fedavg-10"),
-        (AlgorithmChoice("fedavg", "ssgd"), "ssgd"),
-        (AlgorithmChoice("fedavg", "fedavg", file="/custom/fedavg.py"), "fedavg"),
+        (AlgorithmConfig("adpsgd", "adpsgd"), "AD-PSGD"),
+        (AlgorithmConfig("lb_bsp", "lb_bsp"), "LB-BSP"),
+        (AlgorithmConfig("fedavg", "fedavg-10"), "fedavg-10"),
+        (AlgorithmConfig("fedavg", "ssgd"), "ssgd"),
+        (AlgorithmConfig("fedavg", "fedavg", file="/custom/fedavg.py"), "fedavg"),
     ],
 )
-def test_respells_only_default_labels_of_builtins(tmp_path: Path, choice: AlgorithmChoice, expected: str) -> None:
+def test_respells_only_default_labels_of_builtins(tmp_path: Path, choice: AlgorithmConfig, expected: str) -> None:
     results = make_results(tmp_path, choice)
     assert get_display_names(results) == {choice.label: expected}
     assert summarise(results).with_display_names().algorithms[0].algorithm == expected
@@ -45,11 +45,11 @@ def test_respells_only_default_labels_of_builtins(tmp_path: Path, choice: Algori
 
 
 def test_display_names_are_unique(tmp_path: Path) -> None:
-    results = make_results(tmp_path, AlgorithmChoice("dpsgd", "dpsgd"), AlgorithmChoice("dpsgd", "D-PSGD"))
+    results = make_results(tmp_path, AlgorithmConfig("dpsgd", "dpsgd"), AlgorithmConfig("dpsgd", "D-PSGD"))
     assert get_display_names(results) == {"dpsgd": "dpsgd", "D-PSGD": "D-PSGD"}
 
 
 def test_sweep_frame_keeps_labels(tmp_path: Path) -> None:
-    sweep = summarise_sweep("demo", [({"size": "1"}, make_results(tmp_path, AlgorithmChoice("nbsync", "nbsync")))])
+    sweep = summarise_sweep("demo", [({"size": "1"}, make_results(tmp_path, AlgorithmConfig("nbsync", "nbsync")))])
     assert sweep.with_display_names().algorithms == ["NBSync"]
     assert list(sweep.to_frame()["algorithm"]) == ["nbsync"]

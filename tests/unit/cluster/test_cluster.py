@@ -15,7 +15,7 @@ from testbed.cluster.fingerprint import find_mismatch
 from testbed.cluster.result_transfer import store_results
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.record.run_dir import RunDir
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.user_code import load_function
 from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
@@ -32,7 +32,7 @@ def make_custom_run(folder: Path) -> RunSpec:
     """Return a run with a custom algorithm, dataset and model."""
     run = make_run_spec("idea", 1)
     workload = replace(run.workload, data=f"{folder}/mine.py:load", model=f"{folder}/mine.py:net")
-    return replace(run, workload=workload, algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py"))
+    return replace(run, workload=workload, algorithm=AlgorithmConfig("idea", "idea", {}, f"{folder}/idea.py"))
 
 
 def test_bundle_includes_imported_sibling_modules(tmp_path: Path) -> None:

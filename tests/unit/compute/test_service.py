@@ -19,13 +19,13 @@ from testbed.compute.service import ComputeService, ComputeServiceError, Service
 from testbed.compute.shared_memory import PAGE_SIZE, Job, Slot, SlotLayout, Status
 from testbed.network.model import Network, Tcp
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import AlgorithmChoice, Compute, RunSpec, Workload
+from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, Workload
 from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
 
 WORKLOAD = Workload("digits", "softmax", batch=8, lr=0.1)
 RUN = RunSpec(
-    "test", AlgorithmChoice("ssgd", "ssgd"), 3, Network("none", (), (), ("w1", "w2")), Tcp(), WORKLOAD,
+    "test", AlgorithmConfig("ssgd", "ssgd"), 3, Network("none", (), (), ("w1", "w2")), Tcp(), WORKLOAD,
     Compute(0.01), Horizon(1, 1, 0.5),
 )  # fmt: skip
 SLOTS = SlotLayout(2, count_parameters("softmax", "digits"), stateful=False)

@@ -8,13 +8,19 @@ import pytest
 
 from testbed.emulation import probe
 from testbed.emulation.fidelity import ProbeSettings, measure_fidelity
-from testbed.emulation.probe import Goodput, RoundTrip, find_mismatches, format_mismatches, select_bottleneck_pairs
+from testbed.emulation.probe import (
+    GoodputResult,
+    RttResult,
+    find_mismatches,
+    format_mismatches,
+    select_bottleneck_pairs,
+)
 from testbed.engines.emulated.byte_accounting import reconcile
 from testbed.engines.emulated.port_monitor import UtilisationMeter
 from testbed.network.model import Change, Channel, Link, Network, Site, Tcp
 from testbed.network.planner import plan_network
 from testbed.network.presets import UNSHAPED, mesh
-from testbed.spec.run import Fidelity
+from testbed.spec.run import FidelityConfig
 from tests.support.result_factory import make_run_spec
 
 
@@ -29,8 +35,8 @@ def test_bottleneck_sampling_is_seeded() -> None:
 
 
 def test_formats_mismatches_as_table() -> None:
-    rtts = (RoundTrip("w1", "w2", 0.040, 0.0402, 0.0, 1), RoundTrip("w1", "server", 0.040, None, 0.0, 1))
-    flows = (Goodput("w2", "w1", "b>a", 10e6, 9.5e6, 1),)
+    rtts = (RttResult("w1", "w2", 0.040, 0.0402, 0.0, 1), RttResult("w1", "server", 0.040, None, 0.0, 1))
+    flows = (GoodputResult("w2", "w1", "b>a", 10e6, 9.5e6, 1),)
     mismatches = find_mismatches(rtts, flows)
     assert format_mismatches(mismatches).splitlines() == [
         "from  to      metric            measured      expected",
@@ -39,19 +45,19 @@ def test_formats_mismatches_as_table() -> None:
         "w2    w1      goodput over b>a  9.500 Mbit/s  10.000 Mbit/s",
     ]
     assert str(mismatches[0]) == "w1 to w2: RTT 40.200 ms, expected 40.000 ms"
-    assert len(find_mismatches(rtts, flows, Fidelity(round_trip=1e-3, goodput=0.1))) == 1
+    assert len(find_mismatches(rtts, flows, FidelityConfig(round_trip=1e-3, goodput=0.1))) == 1
 
 
 def test_retries_rtt_outside_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
     rtts = iter((0.0415, 0.0402, 1.0))
     monkeypatch.setattr(
-        probe, probe.measure_rtts.__name__, lambda *_, **__: (RoundTrip("w1", "w2", 0.040, next(rtts), 0.0, 9),)
+        probe, probe.measure_rtts.__name__, lambda *_, **__: (RttResult("w1", "w2", 0.040, next(rtts), 0.0, 9),)
     )
     network, tolerance = (
         plan_network(mesh(2, UNSHAPED, (Channel(), Channel())), Tcp()),
-        Fidelity(round_trip=1e-3, flows=0),
+        FidelityConfig(round_trip=1e-3, flows=0),
     )
-    record, mismatches = measure_fidelity(None, network, tolerance, 1, settings=ProbeSettings(attempts=3))
+    record, mismatches = measure_fidelity(None, network, tolerance, 1, settings=ProbeSettings(max_attempts=3))
     assert record["round_trips"][0]["measured"] == 0.0402 and mismatches == []
 
 

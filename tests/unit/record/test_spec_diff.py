@@ -10,7 +10,7 @@ import pytest
 from testbed.network.model import Tcp
 from testbed.network.traffic import Traffic
 from testbed.record.spec_diff import diff_specs, summarise_changes
-from testbed.spec.run import Fidelity, FlowModel, RunSpec, Torch
+from testbed.spec.run import FidelityConfig, FlowModel, RunSpec, TorchConfig
 from tests.support.result_factory import build_star, make_run_spec
 
 RUN = make_run_spec("fedavg", 1)
@@ -50,9 +50,9 @@ def test_formats_changes_in_file_notation(run: RunSpec, expected: str) -> None:
         make_variant("algorithm", lr=0.1),  # same as workload.lr
         make_variant("network", name="my-star"),
         make_variant("compute", profile="a device"),
-        make_variant(torch=Torch(processes=1)),
+        make_variant(torch=TorchConfig(processes=1)),
         make_variant(sim=FlowModel(slow_start=False)),  # unused by the virtual engine
-        make_variant(fidelity=Fidelity(round_trip=1e-3, goodput=0.05, flows=4)),  # looser tolerances
+        make_variant(fidelity=FidelityConfig(round_trip=1e-3, goodput=0.05, flows=4)),  # looser tolerances
     ],
 )
 def test_ignores_settings_that_do_not_affect_results(run: RunSpec) -> None:
@@ -65,7 +65,9 @@ def test_target_matters_with_until_target() -> None:
 
 
 def test_stricter_fidelity_limit_is_a_change() -> None:
-    assert diff_specs(RUN, make_variant(fidelity=Fidelity(round_trip=5e-5))) == ["fidelity.round_trip: 100 us -> 50 us"]
+    assert diff_specs(RUN, make_variant(fidelity=FidelityConfig(round_trip=5e-5))) == [
+        "fidelity.round_trip: 100 us -> 50 us"
+    ]
 
 
 def test_summary_lists_first_three_changes() -> None:

@@ -33,7 +33,7 @@ def test_sorts_rows_by_time_and_node(tmp_path: Path) -> None:
     write_part(tmp_path, "w1-metrics.jsonl", make_row(2.0, "w1"), make_row(1.0, "w1"))
     write_part(tmp_path, "w0-metrics.jsonl", make_row(2.0, "w0"))
     write_part(tmp_path, "w-x-spans.jsonl", {"node": "w-x", "phase": "compute", "start": 1.0, "end": 2.0})
-    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(rows=3, dropped=0)
+    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(num_rows=3, num_dropped=0)
     assert [(row["time"], row["node"]) for row in read(tmp_path, "metrics")] == [
         (1.0, "w1"),
         (2.0, "w0"),
@@ -55,12 +55,12 @@ def test_drops_and_counts_truncated_last_line(tmp_path: Path, tail: str) -> None
     write_part(tmp_path, "w1-metrics.jsonl", make_row(2.0))
     with (tmp_path / "records/w1-metrics.jsonl").open("ab") as part:
         part.write(tail.encode(errors="surrogateescape"))
-    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(rows=2, dropped=1)
+    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(num_rows=2, num_dropped=1)
 
 
 def test_accepts_last_line_without_newline(tmp_path: Path) -> None:
     write_part(tmp_path, "w0-metrics.jsonl", make_row(1.0), tail=json.dumps(make_row(2.0)))
-    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(rows=2, dropped=0)
+    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(num_rows=2, num_dropped=0)
 
 
 def test_invalid_line_reports_location(tmp_path: Path) -> None:
@@ -105,10 +105,10 @@ def test_rejects_rows_that_violate_schema(tmp_path: Path, row: dict[str, Any], p
 
 
 def test_no_parts_writes_empty_table_or_keeps_existing(tmp_path: Path) -> None:
-    assert jsonl_to_parquet(tmp_path, "links") == ConversionStats(rows=0, dropped=0)
+    assert jsonl_to_parquet(tmp_path, "links") == ConversionStats(num_rows=0, num_dropped=0)
     assert pq.read_schema(tmp_path / "links.parquet").equals(get_schema("links"))
     write_rows(tmp_path / "metrics.parquet", "metrics", [make_row(1.0)])
-    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(rows=1, dropped=0)
+    assert jsonl_to_parquet(tmp_path, "metrics") == ConversionStats(num_rows=1, num_dropped=0)
 
 
 @pytest.mark.parametrize("table", TABLES)

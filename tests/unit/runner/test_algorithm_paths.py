@@ -18,7 +18,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.run import AlgorithmChoice
+from testbed.spec.run import AlgorithmConfig
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 
 EXPERIMENT = """\
@@ -86,8 +86,8 @@ def get_error(folder: Path, entries: str) -> str:
     return str(diagnostic)
 
 
-def make_choice(path: Path, **hyper: Any) -> AlgorithmChoice:
-    return AlgorithmChoice(path.stem, path.stem, hyper, str(path))
+def make_choice(path: Path, **hyper: Any) -> AlgorithmConfig:
+    return AlgorithmConfig(path.stem, path.stem, hyper, str(path))
 
 
 def test_algorithms_are_imported_lazily() -> None:
@@ -109,12 +109,12 @@ def test_path_is_relative_to_experiment_file(tmp_path: Path) -> None:
     entries = "- ./my_idea.py\n- {use: ../ideas/my_idea.py, label: mine, beta: 0.5}\n- ssgd\n"
     choices = load(tmp_path / "here", entries).algorithms
     assert choices == (
-        AlgorithmChoice("my_idea", "my_idea", {}, str(tmp_path / "here" / "my_idea.py")),
-        AlgorithmChoice("my_idea", "mine", {"beta": 0.5}, str(idea)),
-        AlgorithmChoice("ssgd", "ssgd"),
+        AlgorithmConfig("my_idea", "my_idea", {}, str(tmp_path / "here" / "my_idea.py")),
+        AlgorithmConfig("my_idea", "mine", {"beta": 0.5}, str(idea)),
+        AlgorithmConfig("ssgd", "ssgd"),
     )
     bare = load(tmp_path / "here", "- my_idea.py: {beta: 0}\n").algorithms
-    assert bare == (AlgorithmChoice("my_idea", "my_idea", {"beta": 0.0}, str(tmp_path / "here" / "my_idea.py")),)
+    assert bare == (AlgorithmConfig("my_idea", "my_idea", {"beta": 0.0}, str(tmp_path / "here" / "my_idea.py")),)
 
 
 def test_custom_algorithm_spec_round_trips(tmp_path: Path) -> None:
@@ -284,10 +284,10 @@ def test_results_record_custom_algorithm_source(tmp_path: Path) -> None:
     assert read_digest(folder) == hashlib.sha256(SOURCE.encode()).hexdigest() == hash_algorithm(run.algorithm)
     path.write_text(SOURCE + "\n")
     assert read_digest(folder) != hash_algorithm(run.algorithm)
-    built_in = replace(run, algorithm=AlgorithmChoice("ssgd", "ssgd"))
+    built_in = replace(run, algorithm=AlgorithmConfig("ssgd", "ssgd"))
     folder.begin(built_in, collect_environment(None, built_in.algorithm))
     assert not (folder.path / "algorithm.py").exists()
     root = Path(__file__).parents[3]
     assert read_digest(folder) == hashlib.sha256((root / "algorithms" / "ssgd.py").read_bytes()).hexdigest()
     assert collect_environment(None, built_in.algorithm)["kernel"] is None
-    assert hash_algorithm(AlgorithmChoice("nothing", "nothing")) == ""
+    assert hash_algorithm(AlgorithmConfig("nothing", "nothing")) == ""

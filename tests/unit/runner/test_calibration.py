@@ -193,7 +193,7 @@ def test_ignores_failed_probes_and_other_seeds(tmp_path: Path) -> None:
 def test_requires_simulated_run_with_seed(tmp_path: Path) -> None:
     pair = write_example(tmp_path)
     calibration = compare_engines(pair, [], 1)
-    assert (calibration.experiment, calibration.goal, calibration.flow_model) == ("demo", "80%", "today")
+    assert (calibration.experiment, calibration.target_label, calibration.flow_model) == ("demo", "80%", "today")
     assert calibration.settings == hash_settings(make_run_spec("ssgd", 9))
     with pytest.raises(ValueError, match="cannot calibrate demo: no finished run with seed 2"):
         compare_engines(pair, [], 2)

@@ -17,7 +17,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.loading import read_single
 from testbed.runner.planning import find_pending_runs
-from testbed.spec.run import AlgorithmChoice, Container, OwnProgram, RunSpec
+from testbed.spec.run import AlgorithmConfig, Container, ProgramSpec, RunSpec
 from testbed.workload.datasets.registry import INSTALLERS, load_dataset
 from tests.support.image_archive import build_layer, write_archive, write_oci
 from tests.support.result_factory import make_run_spec
@@ -97,7 +97,7 @@ def test_reinstalled_dataset() -> None:
 
 @pytest.mark.parametrize("command", ["cat data/big.bin", "job --in=data/big.bin", "job data", "python job.py"])
 def test_program_input(command: str, tmp_path: Path) -> None:
-    choice = AlgorithmChoice("job", "job", programs=(OwnProgram(command),), folder=str(tmp_path))
+    choice = AlgorithmConfig("job", "job", programs=(ProgramSpec(command),), folder=str(tmp_path))
     run = replace(make_run_spec("job", 1), algorithm=choice)
     Path("job.py").write_text("open('data/big.bin')")
     Path("data/big.bin").write_bytes(bytes(2_000_000))

@@ -13,7 +13,7 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.expand import expand
 from testbed.spec.experiment import load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.run import AlgorithmChoice, Compute, Failure, FlowModel, Jitter, RunSpec, SpeedChange, Stragglers
+from testbed.spec.run import AlgorithmConfig, Compute, Failure, FlowModel, Jitter, RunSpec, SpeedChange, Stragglers
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.support.small_experiment import CATALOGUE, FILE, ROOT, collect_diagnostics, load
 
@@ -120,10 +120,10 @@ def test_algorithm_entry_syntax(tmp_path: Path) -> None:
         "\n- {use: fedavg, label: fedavg-50, local_steps: 50}\n- gossip:"
     )
     assert load(tmp_path, FILE.replace("[ssgd]", entries)).algorithms == (
-        AlgorithmChoice("ssgd", "ssgd"),
-        AlgorithmChoice("fedavg", "fedavg", {"local_steps": 5, "fraction": 1.0, "groups": [1, 2], "patience": None}),
-        AlgorithmChoice("fedavg", "fedavg-50", {"local_steps": 50}),
-        AlgorithmChoice("gossip", "gossip"),
+        AlgorithmConfig("ssgd", "ssgd"),
+        AlgorithmConfig("fedavg", "fedavg", {"local_steps": 5, "fraction": 1.0, "groups": [1, 2], "patience": None}),
+        AlgorithmConfig("fedavg", "fedavg-50", {"local_steps": 50}),
+        AlgorithmConfig("gossip", "gossip"),
     )
 
 
@@ -174,7 +174,7 @@ def test_arbitrary_scalars_round_trip(
     tmp_path_factory: pytest.TempPathFactory, number: float, seed: int, string: str
 ) -> None:
     run = make_run(tmp_path_factory.getbasetemp())
-    choice = AlgorithmChoice(string, string, {"x": number, "y": [seed, string], "z": {"k": number}})
+    choice = AlgorithmConfig(string, string, {"x": number, "y": [seed, string], "z": {"k": number}})
     run = replace(run, algorithm=choice, seed=seed, compute=replace(run.compute, step=number))
     assert read_spec_yaml(write_spec_yaml(run)) == run
 

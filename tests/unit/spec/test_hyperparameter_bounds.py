@@ -28,7 +28,7 @@ engine: sim
 def find_unbounded(algorithm: AlgorithmDescription, root: Path) -> list[str]:
     """Return the size-like hyperparameters for which an experiment file may ask for 100 million."""
     unbounded, file = [], root / "huge.yaml"
-    for setting in algorithm.settings:
+    for setting in algorithm.hparams:
         types = set(re.findall(r"\w+", setting.type))
         if "int" not in types and ("float" not in types or setting.name in COEFFICIENTS):
             continue

@@ -72,10 +72,10 @@ def test_port_utilisation_tracks_bandwidth_change() -> None:
 
 
 def test_activity_round_trips_and_is_shown_if_it_fits(tmp_path: Path) -> None:
-    report = Report(RUN, [(30.0, 0.5)], 120.0, "accuracy", BatchProcess(1, 1, 0.0, runs=2), 0.0)
+    report = Report(RUN, [(30.0, 0.5)], 120.0, "accuracy", BatchProcess(1, 1, 0.0, num_runs=2), 0.0)
     (tmp_path / "progress.json").write_text(json.dumps(serialise(report)))
     assert read_report(tmp_path / "progress.json") == report
-    status = CommandStatus("demo", report.command, (report,), True, 50.0)
+    status = CommandStatus("demo", report.owner, (report,), True, 50.0)
 
     def render_screen(height: int) -> list[str]:
         console = Console(file=StringIO(), width=80, height=height)

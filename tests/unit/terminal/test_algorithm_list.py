@@ -84,9 +84,9 @@ def render_lines(listing: RenderableType, width: int) -> list[str]:
 
 def test_description_is_extracted_from_source(custom_file: str) -> None:
     info = describe_algorithms([custom_file])[-1]
-    assert (info.name, info.purpose, info.roles) == (custom_file, "Adds what is odd.", ("monitor", "worker"))
+    assert (info.name, info.summary, info.roles) == (custom_file, "Adds what is odd.", ("monitor", "worker"))
     assert (info.reference, info.family, info.status) == ("Author, A paper, 2020", "", "")
-    assert info.settings == (
+    assert info.hparams == (
         HyperparameterInfo("must", "int", None, True, (), "has no default, so it has to be given."),
         HyperparameterInfo("share", "float", 0.5, False, ("> 0", "<= 1"), "a share."),
         HyperparameterInfo("groups", "tuple[int, ...]", [1, 2], False, ("length >= 1",), ""),
@@ -104,9 +104,9 @@ def test_lists_builtin_algorithms_before_files(custom_file: str) -> None:
 
 def test_builtin_algorithms_are_fully_documented() -> None:
     for info in describe_algorithms([]):
-        assert info.purpose and info.reference and info.text and "worker" in info.roles
+        assert info.summary and info.reference and info.text and "worker" in info.roles
         assert info.status in ("faithful", "reconstructed"), info.name
-        assert all(setting.explanation and not setting.required for setting in info.settings), info.name
+        assert all(setting.description and not setting.required for setting in info.hparams), info.name
 
 
 def test_json_output(custom_file: str) -> None:
@@ -124,7 +124,7 @@ def test_output_is_complete_at_any_width(custom_file: str, width: int) -> None:
     assert max(map(len, lines)) <= width
     text = " ".join(" ".join(lines).split())
     for info in describe_algorithms([custom_file]):
-        for field in (info.name, info.purpose, info.reference, *(s.name for s in info.settings)):
+        for field in (info.name, info.summary, info.reference, *(s.name for s in info.hparams)):
             assert field in text
     assert "    share = 0.5" in text or any(line.startswith("    share = 0.5 ") for line in lines)
     assert any(line.lstrip().startswith("must ") and "int, required" in line for line in lines)

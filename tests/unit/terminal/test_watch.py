@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
-from testbed.engines.runtime_estimate import Forecast
+from testbed.engines.runtime_estimate import RuntimePredictor
 from testbed.errors import UserError
 from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, BatchProcess, Report, Reporter, read_report
@@ -57,7 +57,7 @@ def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -
         assert read_latest().progress.time == step // 100 * 100
     update(Progress("ssgd", 1, "done", time=1000.0, score=1.0, scored=1000.0))
     last = read_latest()
-    assert (last.progress.state, last.horizon, last.metric, last.command.process) == (
+    assert (last.progress.state, last.horizon, last.metric, last.owner.pid) == (
         "done",
         120,
         "accuracy",
@@ -69,7 +69,7 @@ def test_reports_are_throttled_bounded_and_include_final_state(tmp_path: Path) -
 
 
 def test_remaining_time_uses_latest_report() -> None:
-    command = BatchProcess(1, 1, 0.0, runs=4)
+    command = BatchProcess(1, 1, 0.0, num_runs=4)
     states = (
         Progress("a", 1, "done", time=100),
         Progress("a", 2, "failed", time=3),
@@ -90,7 +90,9 @@ def test_remaining_time_uses_latest_report() -> None:
 def test_countdown_extrapolates_before_first_run_finishes() -> None:
     """Completing 0.75 of 3 runs took 12 s, so the remaining 2.25 take 36 s."""
     now = [5.0]
-    countdown = EtaEstimator([make_run_spec("a", seed) for seed in (1, 2, 3)], Forecast(), jobs=2, clock=lambda: now[0])
+    countdown = EtaEstimator(
+        [make_run_spec("a", seed) for seed in (1, 2, 3)], RuntimePredictor(), jobs=2, clock=lambda: now[0]
+    )
     update = countdown.wrap(lambda progress: None)
     assert countdown.estimate_remaining() is None
     update(Progress("a", 1, "training", time=60.0))
@@ -155,7 +157,9 @@ def test_rejects_invalid_directory(tmp_path: Path) -> None:
 def test_follows_next_batch_of_same_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The main runs start shortly after the tuning trials finish."""
     with subprocess.Popen(["sleep", "60"]) as process:
-        trials, results = (replace(BatchProcess.from_pid(process.pid, runs=1), began=start) for start in (1.0, 2.0))
+        trials, results = (
+            replace(BatchProcess.from_pid(process.pid, runs=1), started_at=start) for start in (1.0, 2.0)
+        )
 
         def write(seed: int, state: str, command: BatchProcess) -> None:
             progress = Progress("ssgd", seed, state)  # type: ignore[arg-type]

@@ -8,22 +8,22 @@ import numpy as np
 import pytest
 
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
-from testbed.workload.step_time import StepTimes
+from testbed.workload.step_time import StepTimeSampler
 
 BATCH = 32
 
 
 def sample_steps(compute: Compute, count: int, rank: int = 0, seed: int = 1, interval: float = 0.0) -> list[float]:
     """Sample the durations of steps that start every `interval` seconds."""
-    times = StepTimes(compute, BATCH, rank, seed)
+    times = StepTimeSampler(compute, BATCH, rank, seed)
     return [times.sample_duration(1, BATCH, index * interval) for index in range(count)]
 
 
 def test_constant_step_time() -> None:
     compute = Compute(0.04, (1.0, 3.0))
     assert sample_steps(compute, 3, rank=1) == [0.04 * 3.0] * 3
-    assert StepTimes(compute, BATCH, 0, 1).sample_duration(5, 8, 0.0) == pytest.approx(5 * 0.01)
-    assert StepTimes(compute, BATCH, 0, 1).sample_duration(0, 8, 0.0) == 0
+    assert StepTimeSampler(compute, BATCH, 0, 1).sample_duration(5, 8, 0.0) == pytest.approx(5 * 0.01)
+    assert StepTimeSampler(compute, BATCH, 0, 1).sample_duration(0, 8, 0.0) == 0
 
 
 def test_lognormal_jitter() -> None:
@@ -36,7 +36,7 @@ def test_lognormal_jitter() -> None:
 def test_lognormal_jitter_is_stable_across_versions() -> None:
     compute = Compute(0.04, (1.0, 3.0), Jitter("lognormal", 0.1))
     assert sample_steps(compute, 2, rank=1) == [0.12676772201225478, 0.12139808524589338]
-    assert StepTimes(compute, BATCH, 1, 1).sample_duration(3, 20, 7.0) == 0.2317965546438227
+    assert StepTimeSampler(compute, BATCH, 1, 1).sample_duration(3, 20, 7.0) == 0.2317965546438227
 
 
 def test_pareto_jitter() -> None:
@@ -74,7 +74,7 @@ def test_straggler_phase_durations() -> None:
 
 def test_slowdown_is_sampled_at_step_start() -> None:
     changes = (SpeedChange(5.0, 1, 4.0, lasts=2.0), SpeedChange(6.0, 1, 2.0))
-    times = StepTimes(Compute(1.0, changes=changes), BATCH, 1, 1)
+    times = StepTimeSampler(Compute(1.0, changes=changes), BATCH, 1, 1)
     starts = (4.99, 5.0, 5.99, 6.0, 6.99, 7.0, 100.0, 0.0)  # not monotonic, since steps can be cancelled
     assert [times.sample_duration(1, BATCH, start) for start in starts] == [1, 4, 4, 8, 8, 2, 2, 1]
     # Consecutive steps start at 3.5, 4.5, 5.5 (4x slowdown) and 9.5 (2x).
@@ -86,14 +86,14 @@ def test_slowdown_is_sampled_at_step_start() -> None:
 
 def test_straggler_phases_are_independent_of_query_order() -> None:
     compute = Compute(1.0, stragglers=Stragglers(5.0, on=1.0, off=1.0))
-    forward, backward = StepTimes(compute, BATCH, 0, 1), StepTimes(compute, BATCH, 0, 1)
+    forward, backward = StepTimeSampler(compute, BATCH, 0, 1), StepTimeSampler(compute, BATCH, 0, 1)
     times = [0.3 * index for index in range(200)]
     assert [forward.get_slowdown(t) for t in times] == [backward.get_slowdown(t) for t in reversed(times)][::-1]
 
 
 def test_fixed_and_per_sample_cost() -> None:
     """10 ms + 1 ms per sample, specified at batch size 32."""
-    times = StepTimes(Compute(0.042, (2.0,), base=0.010), BATCH, 0, 1)
+    times = StepTimeSampler(Compute(0.042, (2.0,), base=0.010), BATCH, 0, 1)
     for size in (1, 8, 32, 100):
         assert times.sample_duration(3, size, 0.0) == pytest.approx(3 * 2 * (0.010 + 0.001 * size), rel=1e-12)
 
@@ -104,7 +104,7 @@ def test_slowdowns_multiply() -> None:
         0.042, (1.0, 2.0), Jitter("trace", trace=(0.5, 0.5)), base=0.010,
         stragglers=Stragglers(5.0, on=1e9, off=1e-9), changes=(SpeedChange(5.0, 1, 3.0),),
     )  # fmt: skip
-    times = StepTimes(compute, BATCH, 1, 1)
+    times = StepTimeSampler(compute, BATCH, 1, 1)
     assert times.sample_duration(1, 8, 0.0) == pytest.approx(0.018 * 2 * 0.5 * 5)
     assert times.sample_duration(1, 8, 5.0) == pytest.approx(0.018 * 2 * 0.5 * 5 * 3)
 
@@ -112,7 +112,7 @@ def test_slowdowns_multiply() -> None:
 def test_measured_time_overrides_model() -> None:
     """Four steps were measured at 2 s in total. A 3x slowdown starts at 5 s."""
     compute = Compute(0.0, (1.0, 2.0), changes=(SpeedChange(5.0, 1, 3.0),), measured=True)
-    times = StepTimes(compute, BATCH, 1, 1)
+    times = StepTimeSampler(compute, BATCH, 1, 1)
     assert times.sample_duration(4, 8, 0.0, measured=2.0) == 2 * 2.0
     assert times.sample_duration(4, 8, 3.0, measured=2.0) == 1 + 1 + 3 + 3  # steps start at 3, 4, 5 and 8 s
 

@@ -12,10 +12,10 @@ from testbed.engines.virtual.platform import GuestPlatform
 from testbed.node.participant import run_participant
 
 
-def run_or_crash(context, placement, pipes, enter):
+def run_or_crash(context, placement, pipes, setns):
     if placement.name == "w2":
         os.kill(os.getpid(), signal.SIGSEGV)
-    run_participant(context, placement, pipes, enter)
+    run_participant(context, placement, pipes, setns)
 
 
 setattr(platform, run_participant.__name__, run_or_crash)

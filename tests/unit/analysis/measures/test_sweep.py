@@ -21,7 +21,7 @@ from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summar
 from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline
 from testbed.engines import runtime_estimate
-from testbed.engines.runtime_estimate import Forecast, estimate_runtime
+from testbed.engines.runtime_estimate import RuntimePredictor, estimate_runtime
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.progress import Progress
 from testbed.runner.comparison import _log_progress
@@ -62,7 +62,7 @@ def test_validates_all_combinations_before_running(tmp_path: Path) -> None:
 
 def test_forecast_adapts_to_finished_runs(sweep: Sweep) -> None:
     ssgd, fedavg = (next(run for run in sweep.runs if run.algorithm.name == name) for name in ("ssgd", "fedavg"))
-    forecast = Forecast()
+    forecast = RuntimePredictor()
     assert forecast.predict(ssgd) == estimate_runtime(ssgd)
     forecast.update(ssgd, 3 * estimate_runtime(ssgd))
     assert forecast.predict(ssgd) == pytest.approx(3 * estimate_runtime(ssgd))
@@ -75,7 +75,7 @@ def test_forecast_adapts_to_finished_runs(sweep: Sweep) -> None:
 
 def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
     runs = sweep.runs[:3]
-    forecast = Forecast()
+    forecast = RuntimePredictor()
     countdown = EtaEstimator(runs, forecast, jobs=1)
     report = countdown.wrap(lambda progress: None)
     assert countdown.estimate_remaining() is None
@@ -89,7 +89,7 @@ def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
 def test_remaining_time_needs_two_estimates_per_run(sweep: Sweep, monkeypatch: pytest.MonkeyPatch) -> None:
     estimated: list[RunSpec] = []
     monkeypatch.setattr(runtime_estimate, "estimate_runtime", lambda run: estimated.append(run) or 1.0)
-    countdown = EtaEstimator(sweep.runs, Forecast(), jobs=1)
+    countdown = EtaEstimator(sweep.runs, RuntimePredictor(), jobs=1)
     report = countdown.wrap(lambda progress: None)
     for run in sweep.runs:
         report(Progress(run.title, run.seed, "done", machine_seconds=10.0))
@@ -202,7 +202,7 @@ def test_axis_names_may_collide_with_columns(tmp_path: Path) -> None:
 
 
 def test_warns_about_likely_timeout(sweep: Sweep) -> None:
-    forecast = Forecast()
+    forecast = RuntimePredictor()
     for run in sweep.runs:
         forecast.update(run, 7000)
     assert format_timeout_warning(sweep.runs[:1], forecast, 7001) == ""

@@ -11,7 +11,7 @@ from testbed.engines.virtual.capacity import get_max_jobs, get_memory_budget, re
 from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
 from testbed.errors import UserError
 from testbed.network.model import Channel, Tcp
-from testbed.spec.run import Fidelity, Workload
+from testbed.spec.run import FidelityConfig, Workload
 from tests.support.cli import run_cli
 from tests.support.small_runs import make_small_run, star
 
@@ -33,7 +33,7 @@ def test_sockets_hold_a_message_or_a_full_buffer(tcp: Tcp, queued: float) -> Non
 
 
 def test_parallel_runs_must_fit_together() -> None:
-    runs = [make_small_run(fidelity=Fidelity(memory=get_memory_budget() * 2 // 3))] * 4
+    runs = [make_small_run(fidelity=FidelityConfig(memory=get_memory_budget() * 2 // 3))] * 4
     require_memory(runs)
     assert get_max_jobs(runs) == 1
     with pytest.raises(UserError, match=r"4 parallel runs need about .* lower --jobs"):

@@ -21,7 +21,7 @@ from testbed.record.provenance.collect import (
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.revisions import CORE
 from testbed.record.run_dir import RunDir
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 from tests.support.result_factory import make_run_spec
 
 PACKAGE = Path(testbed.__file__).parent
@@ -30,7 +30,7 @@ PACKAGE = Path(testbed.__file__).parent
 def make_custom_run(folder: Path) -> RunSpec:
     """Return a simulated run with a custom algorithm and model."""
     run = replace(
-        make_run_spec("idea", 1), engine="sim", algorithm=AlgorithmChoice("idea", "idea", {}, f"{folder}/idea.py")
+        make_run_spec("idea", 1), engine="sim", algorithm=AlgorithmConfig("idea", "idea", {}, f"{folder}/idea.py")
     )
     return replace(run, workload=replace(run.workload, model=f"{folder}/net.py:net"))
 
@@ -87,7 +87,7 @@ def test_records_guest_kernel_digest(tmp_path: Path) -> None:
     digests = []
     for text in (b"one build", b"another"):
         (tmp_path / text.decode()).write_bytes(text)
-        metadata = collect_environment(tmp_path / text.decode(), AlgorithmChoice("ssgd", "ssgd"))
+        metadata = collect_environment(tmp_path / text.decode(), AlgorithmConfig("ssgd", "ssgd"))
         digests.append(compute_provenance(make_run_spec("ssgd", 1), metadata)[KERNEL])
     assert digests == [hashlib.sha256(text).hexdigest()[:12] for text in (b"one build", b"another")]
 

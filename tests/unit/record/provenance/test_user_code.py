@@ -12,7 +12,7 @@ import pytest
 from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.provenance.environment import collect_environment, hash_algorithm
 from testbed.record.run_dir import RunDir
-from testbed.spec.run import AlgorithmChoice, RunSpec
+from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml
 from tests.support.result_factory import make_run_spec
 
@@ -22,7 +22,7 @@ def make_project(folder: Path) -> RunSpec:
     folder.mkdir(exist_ok=True)
     (folder / "idea.py").write_text("an idea")
     return replace(
-        make_run_spec("idea", 1), algorithm=AlgorithmChoice("idea", "idea", {"beta": 0.5}, f"{folder}/idea.py")
+        make_run_spec("idea", 1), algorithm=AlgorithmConfig("idea", "idea", {"beta": 0.5}, f"{folder}/idea.py")
     )
 
 

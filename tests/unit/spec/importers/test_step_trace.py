@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.run import Compute
-from testbed.workload.step_time import StepTimes
+from testbed.workload.step_time import StepTimeSampler
 from tests.support.small_experiment import FILE, collect_diagnostics, load
 
 
@@ -48,7 +48,7 @@ def test_workers_loop_from_random_offsets(tmp_path: Path) -> None:
     compute = Compute(3.0, jitter=jitter)
     starts = set()
     for rank in range(20):
-        times = StepTimes(compute, 32, rank, seed=1)
+        times = StepTimeSampler(compute, 32, rank, seed=1)
         steps = [times.sample_duration(1, 32, 0.0) for _ in range(9)]
         first = [1, 2, 3, 6].index(round(steps[0]))
         assert steps == pytest.approx([[1, 2, 3, 6][(first + index) % 4] for index in range(9)])

@@ -6,14 +6,14 @@ import numpy as np
 import pytest
 
 from testbed.workload.backends.numpy_lenet import LeNet, supports_dataset
-from testbed.workload.backends.pytorch import TorchNet
+from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.datasets.registry import get_dataset_info
 
 
 @pytest.mark.parametrize("name", ["fashion-mnist", "cifar10"])
 def test_matches_torch(name):
     data = get_dataset_info(name)
-    net, reference = LeNet(data, 7), TorchNet("lenet", data, 7)
+    net, reference = LeNet(data, 7), TorchBackend("lenet", data, 7)
     assert net.initial.tobytes() == reference.initial.tobytes()
     rng = np.random.default_rng(3)
     inputs = rng.normal(size=(20, *data.shape)).astype(np.float32)
