@@ -96,7 +96,7 @@ class ESync(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         base, start = node.initial_model(), node.now()
         await node.gradient(base)  # measure the step time
-        self.seconds, self.query_delay = node.now() - start, 0.0
+        self.step_time, self.query_delay = node.now() - start, 0.0
         for round in count():
             run_round = self.waiting if self.hyper.query == "waiting" else self.pipelined
             model, num_steps = await run_round(node, base, round)
@@ -112,7 +112,7 @@ class ESync(Algorithm[Hyper]):
                 break
             start = node.now()
             model = await node.train(model, 1, reset=num_steps == 0)
-            self.seconds = node.now() - start
+            self.step_time = node.now() - start
         return model, num_steps
 
     async def pipelined(self, node: Node, model: Vector, round: int) -> tuple[Vector, int]:
@@ -130,7 +130,7 @@ class ESync(Algorithm[Hyper]):
                         step.cancel()
                         return model, num_steps
             model = await step
-            self.seconds = node.now() - start + self.query_delay
+            self.step_time = node.now() - start + self.query_delay
             query_times[num_steps + 1] = node.now()
             await self.ask(node, round, num_steps + 1)
         raise AssertionError("unreachable")
@@ -143,5 +143,5 @@ class ESync(Algorithm[Hyper]):
 
     async def ask(self, node: Node, round: int, steps: int) -> None:
         """Send a progress report and query to the state server."""
-        meta = {"steps": steps, "seconds": self.seconds}
+        meta = {"steps": steps, "seconds": self.step_time}
         await node.send(node.members("state_server")[0], "state", version=round, meta=meta)

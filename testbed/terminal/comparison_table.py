@@ -55,7 +55,7 @@ def build_comparison_table(summary: Summary) -> Table:
 
 
 def build_score_table(summary: Summary) -> Table | None:
-    """Build the table of consensus and per-worker scores, or return None without decentralised methods."""
+    """Build the table of consensus and per-worker scores. Return None if no algorithm is decentralised."""
     if not (rows := format_score_table(summary)):
         return None
     scores = Table(caption=Text(format_score_note(summary)), caption_justify="left", box=SIMPLE_HEAD, pad_edge=False)

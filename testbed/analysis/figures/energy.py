@@ -40,7 +40,7 @@ def save_energy_figure(results: Results, out_dir: Path, summary: Summary | None 
 def plot_energy_to_accuracy(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot the mean and range of the score against energy, marking the median energy to target.
 
-    Curves are truncated to the shortest run. Return None without a power model.
+    Curves are truncated to the shortest run. Return None if no power model is configured.
     """
     if not results.power or results.metrics.empty:
         return None

@@ -22,7 +22,7 @@ from testbed.record.results import Results
 
 
 def plot_epochs(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
-    """Plot time per epoch and epochs to target, fastest algorithm first. Return None without a dataset size."""
+    """Plot time per epoch and epochs to target, fastest first. Return None if the dataset size is unknown."""
     if results.done.empty:
         return None
     summary = summarise(results)
@@ -53,11 +53,11 @@ def _format_title(summary: Summary, ranked: list[AlgorithmSummary], num_epochs: 
     times = {row.algorithm: compute_estimate([*row.epoch_times.values()]).value for row in ranked}
     counts = {label: compute_estimate([*runs.values()]).value for label, runs in zip(times, num_epochs, strict=True)}
     fastest, fewest = min(times, key=times.__getitem__), min(counts, key=counts.__getitem__)
-    prefix = f"{summary.display_names[fastest]} has the shortest epochs ({format_number(times[fastest])} s)"
+    prefix = f"{summary.display_names[fastest]} has the lowest epoch time ({format_number(times[fastest])} s)"
     if math.isinf(counts[fewest]):
         return f"{prefix}, and no algorithm reaches {summary.goal}"
     subject = "it" if fewest == fastest else summary.display_names[fewest]
-    return f"{prefix}, and {subject} needs the fewest to reach {summary.goal} ({format_number(counts[fewest])})"
+    return f"{prefix}, and {subject} needs the fewest epochs to reach {summary.goal} ({format_number(counts[fewest])})"
 
 
 def _draw_rows(

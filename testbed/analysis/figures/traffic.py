@@ -32,7 +32,7 @@ MAX_COLUMNS = 400
 def plot_traffic(
     results: Results, algorithm: str | None = None, seed: int | None = None, width: float = PAGE_WIDTH
 ) -> PaperFigure | None:
-    """Plot the traffic matrix and port utilisation of the first matching run. Return None without messages.
+    """Plot the traffic matrix and port utilisation of the first matching run, or return None if it sent nothing.
 
     Raises:
         ValueError: If no finished run matches `algorithm` and `seed`.

@@ -87,7 +87,7 @@ class AlgorithmSummary:
     phase_fractions: dict[str, float] | None
     """Mean fraction of worker time in each phase (see `testbed.analysis.measures.phases`). Sums to 1."""
     energy: EnergyUsage | None = None
-    """Energy usage. None without a power model."""
+    """Energy usage. None if no power model is configured."""
     epoch: Estimate | None = None
     """Median seconds per epoch, with its interval. None if the dataset size was not recorded."""
     epoch_times: Mapping[int, float] = field(default_factory=dict)
@@ -388,7 +388,7 @@ def _finite_median(values: pd.Series[float]) -> float | None:
 
 
 def _summarise_energy(results: Results, label: str, per_run: pd.DataFrame, horizon: float) -> EnergyUsage | None:
-    """Summarise an algorithm's energy usage, or return None without a power model."""
+    """Summarise an algorithm's energy usage, or return None if no power model is configured."""
     if ENERGY not in per_run:
         return None
     by_seed = dict(zip(per_run["seed"], per_run[ENERGY], strict=True))
