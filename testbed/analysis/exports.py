@@ -11,7 +11,7 @@ import pandas as pd
 
 from testbed.analysis.measures import confidence_intervals
 from testbed.analysis.measures.confidence_intervals import RATIO_INTERVAL_NAME, describe_interval, sample_median
-from testbed.analysis.measures.milestones import EPOCH, list_quantities, milestones
+from testbed.analysis.measures.milestones import EPOCH_TIME, list_quantities, milestones
 from testbed.analysis.measures.run_status import describe_degraded_runs
 from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures.speedup import compare_times, compute_ratio, find_slowest, scale_resolution
@@ -103,7 +103,7 @@ def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quant
         return get_censoring_time(results, runs, horizon) if quantity == "time" else 0.0
 
     def get_resolution(runs: pd.DataFrame) -> float:
-        step = 0.0 if quantity == EPOCH else get_time_resolution(results, runs["algorithm"].iloc[0])
+        step = 0.0 if quantity == EPOCH_TIME else get_time_resolution(results, runs["algorithm"].iloc[0])
         if quantity == "time":
             return step
         return scale_resolution(step, sample_median(list(runs["time"])), sample_median(list(runs[quantity])))

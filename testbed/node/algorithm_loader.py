@@ -38,19 +38,19 @@ def list_algorithm_names() -> list[str]:
     return sorted(file.stem for file in ALGORITHMS.glob("*.py") if "." not in file.stem and file.stem != "__init__")
 
 
-def find_algorithm(choice: AlgorithmConfig) -> type[Algorithm[Any]]:
+def find_algorithm(config: AlgorithmConfig) -> type[Algorithm[Any]]:
     """Load the selected algorithm class.
 
     Raises:
         AlgorithmLoadError: If its file does not define exactly one valid algorithm.
     """
-    return load_algorithm_file(Path(choice.file)) if choice.file else _load_builtin(choice.name)
+    return load_algorithm_file(Path(config.file)) if config.file else _load_builtin(config.name)
 
 
-def make_algorithm(choice: AlgorithmConfig) -> Algorithm[Any]:
+def make_algorithm(config: AlgorithmConfig) -> Algorithm[Any]:
     """Instantiate an algorithm. Its hyperparameters must already be validated."""
-    cls = find_algorithm(choice)
-    return cls(deserialise(cls.Hyper, choice.hyper))
+    cls = find_algorithm(config)
+    return cls(deserialise(cls.Hyper, config.hyper))
 
 
 def build_catalogue() -> Catalogue:

@@ -2,7 +2,7 @@
 
 Every run records the revision of each component that it uses, and only runs with equal revisions are pooled. All
 components start at revision 1, the behaviour of version 0.2.637. If a change alters results, append a line to
-`INCREMENTS` and run `python -m tests.regression.update`. Refactoring needs neither.
+`REVISION_LOG` and run `python -m tests.regression.update`. Refactoring needs neither.
 
 Components:
     core: every run.
@@ -22,13 +22,13 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 
-INCREMENTS: list[tuple[str, str]] = [
+REVISION_LOG: list[tuple[str, str]] = [
     ("workload.clip.synchronous", "synchronous algorithms clip the mean gradient, and DGC clips at clip / sqrt(N)"),
     ("workload.weight_decay.synchronous", "the L2 penalty is added after averaging and decompression"),
     ("workload.weight_decay.decoupled", "update rules that bypass the optimiser apply decoupled weight decay"),
     ("algorithm.diloco.warm_up", "synchronous steps average gradients instead of models"),
     ("algorithm.dse_sgd.variance_reduction", "the first batch of a round has distinct samples; AdamW's decay applies"),
-    ("workload.payload.shapes", "compressed messages and fragments have the sizes of the named payload model's"),
+    ("workload.payload.shapes", "compressed messages and fragments are sized from the payload model's tensors"),
     ("engine.virtual.large_payload", "guests are sized for their socket buffers, which used to exhaust TCP memory"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
@@ -104,7 +104,7 @@ CORE, FLOW_MODEL, PARSER = "core", "flow_model", "parser"
 
 def get_revision(component: str) -> int:
     """Return the current revision of a component."""
-    return 1 + sum(name == component for name, _ in INCREMENTS)
+    return 1 + sum(name == component for name, _ in REVISION_LOG)
 
 
 def list_components(run: RunSpec) -> list[str]:

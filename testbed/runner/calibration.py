@@ -82,7 +82,7 @@ def _compare(results: Path, experiment: Experiment, virtual_name: str, num_faile
     from testbed.record import load_results
 
     root = results / experiment.name
-    runs = [(choice.label, experiment.seeds[0]) for choice in experiment.algorithms]
+    runs = [(config.label, experiment.seeds[0]) for config in experiment.algorithms]
     run_results = [load_results(results, name, runs) for name in (experiment.name, virtual_name)]
     probe_dir = root / PROBES_DIR
     probe_results = [load_results(probe_dir, engine) for engine in ("sim", "virtual") if (probe_dir / engine).is_dir()]

@@ -98,7 +98,7 @@ def build_no_results_error(sweep: Sweep, file: Path, engine: str | None, results
 def _check_engine_limits(experiment: Experiment, file: str) -> None:
     """Reject programs on the sim engine, too many emulated sites, and models that exceed guest memory."""
     engine = ENGINES[experiment.engine]
-    if engine.simulated and any(choice.programs for choice in experiment.algorithms):
+    if engine.simulated and any(config.programs for config in experiment.algorithms):
         raise UserError(f"{file}: programs need an emulated network; use the virtual or live engine")
     num_sites = len(experiment.network.network.sites)
     if engine.emulated and num_sites > MAX_SITES:

@@ -122,10 +122,10 @@ class _StalenessChecker:
         """Return the provenance that a run would have if it were executed now."""
         from testbed.engines.inputs import describe_inputs
 
-        workload, choice = run.workload, run.algorithm
-        key = *list_components(run), repr(replace(workload, lr=0.0)), repr(replace(choice, lr=None)), run.container
+        workload, config = run.workload, run.algorithm
+        key = *list_components(run), repr(replace(workload, lr=0.0)), repr(replace(config, lr=None)), run.container
         if key not in self._current:
-            metadata = collect_environment(_find_kernel() if ENGINES[run.engine].needs_kernel else None, choice)
+            metadata = collect_environment(_find_kernel() if ENGINES[run.engine].needs_kernel else None, config)
             self._current[key] = compute_provenance(run, metadata | describe_inputs(run))
         return self._current[key]
 
@@ -154,8 +154,8 @@ class _StalenessChecker:
         """Return the digests of a run's custom code, data and image."""
         from testbed.engines.inputs import collect_user_inputs
 
-        workload, choice = run.workload, run.algorithm
-        key = choice.name, choice.file, choice.programs, workload.model, workload.data, run.engine, run.container
+        workload, config = run.workload, run.algorithm
+        key = config.name, config.file, config.programs, workload.model, workload.data, run.engine, run.container
         if key not in self._user_inputs:
             self._user_inputs[key] = collect_user_inputs(run)
         return self._user_inputs[key]

@@ -11,7 +11,7 @@ from typing import Any
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY, add_bytes_sent, add_progress, compute_scores
-from testbed.analysis.measures.milestones import EPOCH, QUANTITIES, milestones
+from testbed.analysis.measures.milestones import EPOCH_TIME, QUANTITIES, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
@@ -69,7 +69,7 @@ def build_tracked_runs(
         curve = rows.drop(columns=["algorithm", "seed"]).dropna(axis="columns", how="all").reset_index(drop=True)
         costs = target_costs.loc[(label, seed)]
         results = {f"{quantity}_to_target": float(costs[quantity]) for quantity in QUANTITIES}
-        results |= {"time_per_epoch": float(costs[EPOCH])} if EPOCH in costs else {}
+        results |= {"time_per_epoch": float(costs[EPOCH_TIME])} if EPOCH_TIME in costs else {}
         results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in CURVES if name in curve}
         tags = {"degraded": run["degraded"]} if run["degraded"] else {}
         tags |= {f"matrix.{axis}": value for axis, value in values.items()}

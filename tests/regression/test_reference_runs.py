@@ -32,7 +32,7 @@ def test_output_matches_the_reference(name: str, tmp_path: Path) -> None:
 
 def test_every_feature_and_incremented_component_has_a_case() -> None:
     covered = {component for name in CASES for component in reference.list_case_components(name)}
-    assert {*revisions.FEATURES, *dict(revisions.INCREMENTS)} - covered - UNGUARDED == set()
+    assert {*revisions.FEATURES, *dict(revisions.REVISION_LOG)} - covered - UNGUARDED == set()
 
 
 @pytest.mark.parametrize(("key", "error"), [("bytes", 1), ("arrival_times", 1e-5), ("losses", 1e-3)])
@@ -41,10 +41,10 @@ def test_update_needs_an_increment(key: str, error: float, tmp_path: Path, monke
     correct = stored[name]["output"][key][0]
     stored[name]["output"][key][0] += error
     file.write_text(json.dumps(stored))
-    monkeypatch.setattr(revisions, "INCREMENTS", [*revisions.INCREMENTS, ("algorithm.ssgd", "unrelated")])
+    monkeypatch.setattr(revisions, "REVISION_LOG", [*revisions.REVISION_LOG, ("algorithm.ssgd", "unrelated")])
     (message,) = update_references([name], file)
     assert f"{key}: " in message and "engine.sim, algorithm.fedavg, model.mlp" in message
     assert reference.load_references(file) == stored
-    revisions.INCREMENTS.append((name, "a fix"))
+    revisions.REVISION_LOG.append((name, "a fix"))
     assert update_references([name], file) == []
     assert reference.load_references(file)[name]["output"][key][0] == pytest.approx(correct, rel=1e-5)

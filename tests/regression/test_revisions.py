@@ -34,7 +34,7 @@ LEGACY_CODE = {
 
 @pytest.fixture
 def revision_one(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(revisions, "INCREMENTS", [])
+    monkeypatch.setattr(revisions, "REVISION_LOG", [])
 
 
 @pytest.mark.usefixtures("revision_one")
@@ -59,7 +59,7 @@ def test_new_component_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest
     runs = [build_run(name) for name in names]
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.workload.clip)
     assert find_pending_runs(runs, tmp_path, rerun_stale=True) == []
-    revisions.INCREMENTS.append(("workload.new", "a fix"))
+    revisions.REVISION_LOG.append(("workload.new", "a fix"))
     assert [run for run, _ in find_pending_runs(runs, tmp_path, rerun_stale=True)] == runs[:1]
 
 
@@ -105,5 +105,5 @@ def test_subclass_inherits_components_of_base(tmp_path: Path, monkeypatch: pytes
     run_dir = RunDir.for_run(tmp_path, run)
     run_dir.begin(run, {})
     monkeypatch.setitem(revisions.FEATURES, "workload.new", lambda run: run.algorithm.name == "ssgd")
-    revisions.INCREMENTS.append(("workload.new", "a fix"))
+    revisions.REVISION_LOG.append(("workload.new", "a fix"))
     assert diff_provenance(run_dir.read_provenance(run), compute_provenance(run, {})) == ["workload.new 1 -> 2"]

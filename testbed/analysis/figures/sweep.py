@@ -33,14 +33,14 @@ MAX_HEIGHT = 8.5
 
 
 @escape_text
-def plot_sweep_screen(summary: SweepSummary, example: Results) -> Figure:
+def plot_sweep_screen(summary: SweepSummary, reference: Results) -> Figure:
     """Plot the screen figure of a sweep. The matrix axis with the most values becomes the x-axis.
 
     `example` holds the results of one configuration and supplies the setup for the caption.
     """
     if summary.bandwidth_curves:
-        return plot_bandwidth_screen(summary, example)
-    setup, title, notes = _describe_sweep(summary, example)
+        return plot_bandwidth_screen(summary, reference)
+    setup, title, notes = _describe_sweep(summary, reference)
     height = get_grid_height(summary) if summary.winners_only else 0.3 + 2.1 * -(-_count_panels(summary) // COLUMNS)
     fig = create_screen_figure(setup, title, height, notes)
     _draw_panels(fig, summary, COLUMNS)
@@ -48,11 +48,11 @@ def plot_sweep_screen(summary: SweepSummary, example: Results) -> Figure:
 
 
 @escape_text
-def plot_sweep(summary: SweepSummary, example: Results, width: float = PAGE_WIDTH) -> PaperFigure:
+def plot_sweep(summary: SweepSummary, reference: Results, width: float = PAGE_WIDTH) -> PaperFigure:
     """Plot the publication figure of a sweep. See `plot_sweep_screen`."""
     if summary.bandwidth_curves:
-        return plot_bandwidth(summary, example, width)
-    setup, title, notes = _describe_sweep(summary, example)
+        return plot_bandwidth(summary, reference, width)
+    setup, title, notes = _describe_sweep(summary, reference)
     columns = COLUMNS if width == PAGE_WIDTH else 1
     rows = -(-_count_panels(summary) // columns)
     height = get_grid_height(summary) if summary.winners_only else min(0.3 + 1.8 * rows, MAX_HEIGHT)
@@ -67,7 +67,7 @@ def _count_panels(summary: SweepSummary) -> int:
     return math.prod(sizes[:-1])
 
 
-def _describe_sweep(summary: SweepSummary, example: Results) -> tuple[Results, str, list[str]]:
+def _describe_sweep(summary: SweepSummary, reference: Results) -> tuple[Results, str, list[str]]:
     """Return the results that the caption describes, the title and the caption notes."""
     num_seeds = max(result.num_seeds for _, config in summary.configs for result in config.algorithms)
     notes = [f"Whiskers show {describe_interval(num_seeds)}. Hollow markers at the top: target not reached."]
@@ -79,7 +79,7 @@ def _describe_sweep(summary: SweepSummary, example: Results) -> tuple[Results, s
         notes.append("Learning rates refer to the first configuration; see sweep.csv for the others.")
     if any(config.ignored_settings != summary.configs[0][1].ignored_settings for _, config in summary.configs):
         notes.append(f"{summary.sim_caveat}, though not in every configuration.")
-    setup = replace(example, experiment=f"{summary.name}, first configuration")
+    setup = replace(reference, experiment=f"{summary.name}, first configuration")
     return setup, format_sweep_headline(summary.with_display_names()), notes
 
 

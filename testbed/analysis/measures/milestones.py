@@ -22,7 +22,7 @@ from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 
 QUANTITIES = ("time", "bytes", "rounds", "samples")
-EPOCH = "epoch"
+EPOCH_TIME = "epoch"
 """Column for seconds per epoch, present if the dataset size was recorded. Independent of the target."""
 ENERGY = "energy"
 """Column for energy to target, present if the experiment has a power model."""
@@ -30,7 +30,7 @@ ENERGY = "energy"
 
 def list_quantities(results: Results) -> tuple[str, ...]:
     """Return the names of the quantities available in `results`."""
-    return (*QUANTITIES, *[EPOCH] * (not results.classes.empty), *[ENERGY] * bool(results.power))
+    return (*QUANTITIES, *[EPOCH_TIME] * (not results.classes.empty), *[ENERGY] * bool(results.power))
 
 
 def milestones(results: Results, targets: Sequence[float] = (), steps: pd.DataFrame | None = None) -> pd.DataFrame:
@@ -68,7 +68,7 @@ def milestones(results: Results, targets: Sequence[float] = (), steps: pd.DataFr
             costs = _compute_costs(evaluations[run], sent.get(run), time) if reached else {}
             if reached and results.power:
                 costs[ENERGY] = float(compute_energy(results, label, seed, [time])[0])
-            costs[EPOCH] = epoch_times.get(run, math.inf)
+            costs[EPOCH_TIME] = epoch_times.get(run, math.inf)
             rows.append([*run, target, *(costs.get(quantity, math.inf) for quantity in list_quantities(results))])
     return pd.DataFrame(rows, columns=columns)
 

@@ -17,7 +17,7 @@ from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.curves import RUN_KEY, compute_target_scores, reject_harder_targets
 from testbed.analysis.measures.energy import compute_energy
-from testbed.analysis.measures.milestones import ENERGY, EPOCH, milestones
+from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.phases import compute_mean_phases
@@ -354,7 +354,7 @@ def _summarise_algorithm(
     metrics = results.metrics[(results.metrics["algorithm"] == label) & (results.metrics["time"] <= horizon)]
     spans, messages = (frame[frame["algorithm"] == label] for frame in (results.spans, results.messages))
     total = sent[sent["algorithm"] == label].groupby("seed")["bytes"].sum().reindex(per_run["seed"], fill_value=0)
-    epochs = per_run.set_index("seed")[EPOCH] if EPOCH in per_run else pd.Series(dtype=np.float64)
+    epochs = per_run.set_index("seed")[EPOCH_TIME] if EPOCH_TIME in per_run else pd.Series(dtype=np.float64)
     epochs = epochs[np.isfinite(epochs)]
     return AlgorithmSummary(
         algorithm=label,

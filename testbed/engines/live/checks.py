@@ -23,8 +23,8 @@ KERNEL_FEATURES = {
     "netem": ("netem, for latency and packet loss", "sch_netem"),
     "htb": ("htb, for bandwidth limits", "sch_htb"),
     "bfifo": ("bfifo, for drop-tail queues", None),
-    "red": ('red, for "discipline: red"', "sch_red"),
-    "fq_codel": ('fq_codel, for "discipline: fq_codel"', "sch_fq_codel"),
+    "red": ('red, for "qdisc: red"', "sch_red"),
+    "fq_codel": ('fq_codel, for "qdisc: fq_codel"', "sch_fq_codel"),
     "openvswitch": ('openvswitch, for "forwarding: sdn"', "openvswitch"),
     **{name: (f'{name}, for "congestion: {name}"', f"tcp_{name}") for name in CC_ALGORITHMS},
 }

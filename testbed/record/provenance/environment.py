@@ -32,9 +32,9 @@ def _read_cpu_model() -> str:
     return platform.processor()
 
 
-def hash_algorithm(choice: AlgorithmConfig) -> str:
+def hash_algorithm(config: AlgorithmConfig) -> str:
     """Return the SHA-256 of an algorithm's source file, or an empty string if the file does not exist."""
-    path = Path(choice.file) if choice.file else ALGORITHMS / f"{choice.name}.py"
+    path = Path(config.file) if config.file else ALGORITHMS / f"{config.name}.py"
     return hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""
 
 
@@ -62,10 +62,10 @@ def hash_package() -> str:
     return digest.hexdigest()
 
 
-def collect_environment(kernel: Path | None, choice: AlgorithmConfig) -> dict[str, Any]:
+def collect_environment(kernel: Path | None, config: AlgorithmConfig) -> dict[str, Any]:
     """Return the content of `env.json`. `kernel` is the guest kernel binary, or None if the engine has no guest."""
     model = {} if kernel else {"flow_model": get_flow_model_revision()}
-    return {"algorithm": hash_algorithm(choice), **model, **_describe_host(kernel)}
+    return {"algorithm": hash_algorithm(config), **model, **_describe_host(kernel)}
 
 
 @cache

@@ -33,18 +33,18 @@ def find_user_files(run: RunSpec) -> dict[str, Path]:
     return copies
 
 
-def find_program_files(choice: AlgorithmConfig) -> list[Path]:
+def find_program_files(config: AlgorithmConfig) -> list[Path]:
     """Return the files referenced by program commands, in order. Directories expand to their Python files."""
-    paths = dict.fromkeys(Path(choice.folder, arg) for program in choice.programs for arg in program.argv)
+    paths = dict.fromkeys(Path(config.folder, arg) for program in config.programs for arg in program.argv)
     files = [file for path in paths for file in (sorted(path.rglob("*.py")) if path.is_dir() else [path])]
     return [file for file in files if file.is_file() and file.stat().st_size <= MAX_SOURCE_BYTES]
 
 
 def align_paths(run: RunSpec, reference: RunSpec) -> RunSpec:
     """Return `run` with its user file paths replaced by the corresponding paths of `reference`."""
-    choice, original = run.algorithm, reference.algorithm
-    if choice.file or choice.folder:
-        moved = replace(choice, file=original.file or choice.file, folder=original.folder or choice.folder)
+    config, original = run.algorithm, reference.algorithm
+    if config.file or config.folder:
+        moved = replace(config, file=original.file or config.file, folder=original.folder or config.folder)
         run = replace(run, algorithm=moved)
     if run.container and reference.container and run.container.image.startswith("/"):  # a path rather than a tag
         image = _relocate(run.container.image, reference.container.image)

@@ -72,18 +72,18 @@ SCHEMAS: dict[str, type[Preset] | type[SitesSection]] = {
 """Section class for each identifying key. The key `use` refers to a file instead."""
 
 
-def parse_topology(value: Any, folders: Iterable[Path], base_dir: Path = Path()) -> Topology:
+def parse_topology(value: Any, folders: Iterable[Path], here: Path = Path()) -> Topology:
     """Parse a `network` section.
 
     Args:
         value: Section content: a mapping, a network name or a path.
         folders: Directories to search for named networks.
-        base_dir: Base directory for relative paths.
+        here: Base directory for relative paths.
 
     Raises:
         ValidationError: If the section is invalid or a link has no bandwidth.
     """
-    result = parse_partial_topology(value, folders, base_dir)
+    result = parse_partial_topology(value, folders, here)
     if result.has_missing_rates:
         count = f"{result.num_missing_rates} of the {len(result.network.links)} links"
         example = f"{{use: {value}, bandwidth: 100 Mbit/s}}" if isinstance(value, str) else "bandwidth: 100 Mbit/s"

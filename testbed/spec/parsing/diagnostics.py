@@ -163,12 +163,12 @@ def make_details(loc: KeyPath, message: str, nested: tuple[Diagnostic, ...] = ()
     return InitErrorDetails(type=kind, loc=loc, input=None)
 
 
-def to_diagnostics(error: ValidationError, file: str, get_line: Callable[[KeyPath], int]) -> list[Diagnostic]:
-    """Convert a `ValidationError` to diagnostics for `file`, using `get_line` to look up line numbers."""
+def to_diagnostics(error: ValidationError, file: str, line_of: Callable[[KeyPath], int]) -> list[Diagnostic]:
+    """Convert a `ValidationError` to diagnostics for `file`, using `line_of` to look up line numbers."""
     diagnostics: list[Diagnostic] = []
     for details in error.errors(include_url=False):
         loc, nested = tuple(details["loc"]), details.get("ctx", {}).get("nested")
-        diagnostics += nested or [Diagnostic(file, get_line(loc), loc, describe_error(details))]
+        diagnostics += nested or [Diagnostic(file, line_of(loc), loc, describe_error(details))]
     return diagnostics
 
 
