@@ -29,6 +29,7 @@ model.eval()
 start = time.monotonic()
 model(torch.ones(1, 4))
 print("took", round(time.monotonic() - start, 3))
+time.sleep(1)  # interpreter shutdown takes virtual time on the shared CPU, which would delay the other hosts
 """
 
 
