@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import logging
 import sys
+from enum import StrEnum
 from io import StringIO
-from typing import Literal
 
 from rich.console import Console, RenderableType
 
 CONSOLE = Console()
-LogLevel = Literal["debug", "info", "warning", "error"]
+LogLevel = StrEnum("LogLevel", ["debug", "info", "warning", "error"])
 
 
 def echo(text: str) -> None:
