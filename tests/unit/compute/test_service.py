@@ -89,12 +89,12 @@ def test_job_results_match_objective(kernel: FakeKernel) -> None:
     assert first.header[Slot.SAMPLES] == 719
     kernel.slots[0].input[:] = objective.initial
     kernel.slots[0].header[Slot.OFFSET] = 32
-    gradient = kernel.run_job(0, Job.GRADIENT, RANK=1, BATCH=8)
+    gradient = kernel.run_job(0, Job.GRADIENT, RANK=1, BATCH_SIZE=8)
     expected, loss = objective.gradient(objective.initial, 1, 32)
     assert gradient.output.tobytes() == expected.tobytes()
     assert gradient.floats[Slot.LOSS] == loss
     kernel.slots[2].input[:] = objective.initial
-    trained = kernel.run_job(2, Job.TRAIN, RANK=0, STEPS=3, BATCH=8, RESET=1)
+    trained = kernel.run_job(2, Job.TRAIN, RANK=0, STEPS=3, BATCH_SIZE=8, RESET=1)
     assert trained.output.tobytes() == objective.train(objective.initial, 0, 0, 3)[0].tobytes()
 
 
