@@ -123,7 +123,7 @@ def _check_live_updates(page: Page, results: Path) -> None:
     reporter = Reporter([(spec, directory)], clock=iter(range(0, 1000, 10)).__next__)
     card = page.locator("article", has_text="active")
     for time, accuracy in ((12.0, "50.0%"), (24.0, "75.0%")):
-        score = float(accuracy.split()[0]) / 100
+        score = float(accuracy.removesuffix("%")) / 100
         reporter.update(Progress("ssgd", 1, "training", time=time, score=score, scored=time))
         expect(card).to_contain_text(f"accuracy {accuracy}", timeout=TIMEOUT_MS)
     expect(card).to_contain_text("0 of 1 runs ended")

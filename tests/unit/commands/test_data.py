@@ -21,7 +21,7 @@ from testbed.workload.datasets.idx import IDX_NAMES
 from testbed.workload.datasets.mnist import read_mnist
 from testbed.workload.datasets.registry import DATASETS, INSTALLERS, install_dataset, load_dataset
 from tests.support.cli import run_cli
-from tests.unit.test_setup import SETUP, Machine
+from tests.unit.test_setup import SETUP, FakeMachine
 
 
 def test_list_shows_all_datasets_and_install_hints(tmp_path: Path) -> None:
@@ -127,7 +127,7 @@ def test_download_error_quotes_client_output(tmp_path: Path) -> None:
 
 
 def test_setup_skips_unavailable_datasets(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+    machine = FakeMachine(tmp_path)
     script = tmp_path / "project" / "testbed" / "setup" / "data.sh"
     shutil.copytree(SETUP, script.parent)
     stub = tmp_path / "project" / ".venv" / "bin" / "testbed"

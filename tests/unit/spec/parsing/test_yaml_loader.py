@@ -162,10 +162,10 @@ def test_parses_large_file_within_limits(tmp_path: Path) -> None:
     script = """
 import resource, sys
 from pathlib import Path
-from testbed.spec.parsing.yaml_loader import read
+from testbed.spec.parsing.yaml_loader import read_yaml
 resource.setrlimit(resource.RLIMIT_AS, (2 << 30, 2 << 30))
 resource.setrlimit(resource.RLIMIT_CPU, (30, 30))
-document = read(Path(sys.argv[1]))
+document = read_yaml(Path(sys.argv[1]))
 print(len(document.value["sites"]), document.line(("sites", "s39999", "hosts", 0)))
 """
     process = subprocess.run(
