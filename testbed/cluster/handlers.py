@@ -19,7 +19,7 @@ from testbed.engines.preflight import require_kernel, require_workload
 from testbed.engines.registry import create_engine
 from testbed.engines.virtual.capacity import require_memory
 from testbed.engines.virtual.engine import choose_num_jobs
-from testbed.engines.virtual.kernel.build import find_kernel
+from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES

@@ -70,7 +70,7 @@ def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
     from testbed.engines.virtual.benchmark import BenchmarkError, measure_throughput
     from testbed.engines.virtual.capacity import get_max_guests, get_max_workers, get_memory_budget
     from testbed.engines.virtual.checks import suggest_kernel_fix
-    from testbed.engines.virtual.kernel.build import find_kernel
+    from testbed.engines.virtual.kernel.lookup import find_kernel
 
     kernel = find_kernel()
     assert kernel is not None

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import subprocess
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated
 
 import typer
 
@@ -13,24 +16,33 @@ kernel = typer.Typer(no_args_is_help=True, help="Build the guest kernel or print
 
 
 @kernel.command("build")
-def build_kernel() -> None:
+def build_kernel(
+    source: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Linux 6.1 tarball or Debian source package to try first.")
+    ] = None,
+) -> None:
     """Build the guest kernel if necessary.
 
-    Installs missing system packages first. The build takes several minutes, and resumes if it was interrupted.
+    Installs missing system packages first, if apt and root are available. The build takes several minutes, and resumes
+    if it was interrupted.
     """
     from testbed.engines.virtual.kernel.__main__ import main
-    from testbed.engines.virtual.kernel.build import find_kernel
+    from testbed.engines.virtual.kernel.lookup import find_kernel
+    from testbed.engines.virtual.kernel.recipe import require_platform
 
-    groups = ["network"] if find_kernel() else ["network", "kernel"]
-    if code := subprocess.run(["sh", str(PACKAGE / "setup" / "packages.sh"), *groups], check=False).returncode:
-        raise typer.Exit(code)
-    raise typer.Exit(main())
+    if source is not None and not source.is_file():
+        raise UserError(f"--source: {source} is not a file; pass a Linux 6.1 tarball or Debian package")
+    require_platform()
+    groups = ["network"] if source is None and find_kernel() else ["network", "kernel"]
+    with suppress(FileNotFoundError):  # no shell; the build names any missing tool
+        subprocess.run(["sh", str(PACKAGE / "setup" / "packages.sh"), "--optional", *groups], check=False)
+    raise typer.Exit(main(f"--source={source}") if source else main())
 
 
 @kernel.command("path")
 def print_kernel_path() -> None:
     """Print the path of the guest kernel."""
-    from testbed.engines.virtual.kernel.build import find_kernel
+    from testbed.engines.virtual.kernel.lookup import find_kernel
 
     path = find_kernel()
     if path is None:

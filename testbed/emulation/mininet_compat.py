@@ -7,6 +7,7 @@ it spawns close about 16,000 file descriptors.
 
 from __future__ import annotations
 
+import os
 import string
 import sys
 import types
@@ -47,6 +48,7 @@ from mininet.net import Mininet  # noqa: E402
 from mininet.node import Node  # noqa: E402
 
 mininet.net.fixLimits = lambda: None
+mininet.net.numCores = os.cpu_count  # the original runs grep, which the host may lack
 # The CLI recognises a node name at the start of a command only if it consists of these characters.
 CLI.identchars = string.ascii_letters + string.digits + "_-."
 

@@ -13,7 +13,7 @@ import pytest
 from nbclient import NotebookClient
 from packaging.version import Version
 
-from testbed.engines.virtual.kernel.build import find_kernel
+from testbed.engines.virtual.kernel.lookup import find_kernel
 
 ROOT = Path(__file__).parents[2]
 MATRIX = "rtt_ms,paris,tokyo,lima\nparis,,220,180\ntokyo,220,,250\nlima,180,250,\n"

@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from testbed.engines.virtual.kernel.build import find_kernel
+from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.record.results import load_results
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.virtual.kernel.build import find_kernel
+from testbed.engines.virtual.kernel.lookup import find_kernel
 from tests.support.guest import RunInGuest, boot
 
 

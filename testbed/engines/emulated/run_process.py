@@ -16,7 +16,7 @@ from typing import Any
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.status import STATUS_PREFIX
-from testbed.engines.host.pidfd import pidfd_open
+from testbed.engines.host.pidfd import open_exit_fd
 from testbed.engines.host.workdirs import WorkDir
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_network
@@ -64,7 +64,7 @@ class RunProcess(ABC):
 
     def open_pidfd(self) -> int:
         """Open a descriptor that becomes readable when the process exits. The caller must close it."""
-        return pidfd_open(self.pid)
+        return open_exit_fd(self.pid)
 
     @property
     def pid(self) -> int:

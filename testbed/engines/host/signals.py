@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import signal
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,8 +12,8 @@ from types import FrameType
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 """Signals whose handlers may raise an exception."""
-KILL_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
-"""Command prefix that makes the kernel kill a process when its parent dies."""
+KILL_WITH_PARENT = (sys.executable, "-I", "-S", os.path.join(os.path.dirname(__file__), "launcher.py"))
+"""Command prefix that makes the kernel kill a process when its parent dies. It accepts `--cpu N`."""
 
 
 @contextmanager

@@ -111,7 +111,8 @@ def _delete(workdir: Path) -> None:
 
 def find_mounts(workdir: Path) -> list[str]:
     """Return the mount points below a directory, deepest first."""
-    escaped = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
+    mountinfo = Path("/proc/self/mountinfo")
+    escaped = [line.split()[4] for line in mountinfo.read_text().splitlines()] if mountinfo.exists() else []
     paths = [re.sub(r"\\(\d{3})", lambda octal: chr(int(octal[1], 8)), path) for path in escaped]
     return sorted((path for path in paths if path.startswith(f"{workdir.resolve()}/")), reverse=True)
 

@@ -14,6 +14,8 @@ import traceback
 from pathlib import Path
 from typing import NoReturn
 
+from testbed.engines.host.pidfd import pidfd_open
+
 
 def main(name: str, workdir: Path, records_dir: Path) -> int:
     """Wait for the worker or the session to exit, and return the worker's exit code.
@@ -28,7 +30,7 @@ def main(name: str, workdir: Path, records_dir: Path) -> int:
         for pipe in (report_fd, command_fd):
             os.set_blocking(pipe, True)
         _run_worker(name, workdir, records_dir, report_fd, command_fd)
-    pidfd = os.pidfd_open(pid)
+    pidfd = pidfd_open(pid)
     poll = select.poll()
     poll.register(command_fd, 0)  # POLLHUP only
     poll.register(pidfd, select.POLLIN)

@@ -15,9 +15,9 @@ from testbed.engines.host.checks import Check, add_sudo
 from testbed.engines.host.dependencies import check_python
 from testbed.engines.host.resources import is_container
 from testbed.engines.host.workdirs import GuestPathError, find_temp_root, validate_guest_paths
-from testbed.engines.virtual.kernel.build import find_kernel
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, read_recipe
+from testbed.engines.virtual.kernel.lookup import find_kernel
+from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, require_tools
 from testbed.paths import SETUP_COMMAND
 
 MIN_FREE_SPACE = 512 * 2**20
@@ -34,10 +34,10 @@ _TRACE_ME += "sys.exit(os.strerror(ctypes.get_errno()) if c.ptrace(0, 0, 0, 0) e
 
 def check_requirements() -> list[Check]:
     """Run all checks that do not require booting a guest."""
-    if sys.platform != "linux" or platform.machine() != "x86_64":
+    if platform.system() != "Linux" or platform.machine() != "x86_64":
         status = f"this is {platform.system()} on {platform.machine()}"
         return [check_python(), Check("Linux on x86-64", False, status, "use the sim engine: --engine sim")]
-    return [check_python(), check_mininet(), check_kernel(), _check_temp_dir(), _check_ptrace(), check_sdn()]
+    return [check_python(), check_mininet(), check_kernel(), _check_temp_dir(), check_ptrace(), check_sdn()]
 
 
 def check_kernel() -> Check:
@@ -46,10 +46,10 @@ def check_kernel() -> Check:
     try:
         kernel = find_kernel()
         if kernel is None:
-            read_recipe()  # raises if a build dependency is missing
+            require_tools()
             return Check(label, False, "not built yet", SETUP_COMMAND)
     except KernelError as error:
-        return Check(label, False, error.cause, _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else SETUP_COMMAND)
+        return Check(label, False, error.cause, _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else error.hint)
     proc = subprocess.run([kernel, "--showconfig"], capture_output=True, text=True, timeout=TIMEOUT, check=False)
     if missing := find_missing_options(FRAGMENT.read_text(), proc.stdout):
         suffix = f" and {len(missing) - 1} more options" if missing[1:] else ""
@@ -95,7 +95,7 @@ def _suggest_temp_dir() -> str:
     return add_sudo("mount -o remount,exec /tmp")
 
 
-def _check_ptrace() -> Check:
+def check_ptrace() -> Check:
     """Check that a child process may call PTRACE_TRACEME, which User-Mode Linux relies on."""
     label = "ptrace, for running guest processes"
     command = [sys.executable, "-S", "-c", _TRACE_ME]

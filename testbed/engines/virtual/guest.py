@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import compileall
+import os
 import subprocess
 import sys
+import sysconfig
 import termios
 from collections.abc import Mapping
 from pathlib import Path
@@ -52,6 +54,13 @@ def build_python_path() -> str:
     # There are several if the virtual environment includes system site packages.
     site_dirs = dict.fromkeys(path.resolve() for path in (*packages, Path(np.__file__).parents[1]))
     return ":".join(map(str, (IMPORT_ROOT, *site_dirs)))
+
+
+def _find_interpreter_env() -> dict[str, str]:
+    """Return `LD_LIBRARY_PATH` if it provides libpython, as with the environment modules of clusters."""
+    path, library = os.environ.get("LD_LIBRARY_PATH", ""), sysconfig.get_config_var("INSTSONAME") or "libpython3.so"
+    needed = any(os.path.exists(os.path.join(directory, library)) for directory in path.split(":") if directory)
+    return {"LD_LIBRARY_PATH": path} if needed else {}
 
 
 def compile_project() -> None:
@@ -131,21 +140,28 @@ class Guest(RunProcess):
         third faster, because context switches need no cross-core wake-up.
         """
         memory = self.memory if slots is None else compute_node_memory(slots)
-        taskset = [] if self.core is None else ["taskset", "--cpu-list", str(self.core)]
+        affinity = [] if self.core is None else ["--cpu", str(self.core)]
         return [
-            *taskset, *KILL_WITH_PARENT, str(self.kernel), f"mem={memory}M",
+            *KILL_WITH_PARENT, *affinity, str(self.kernel), f"mem={memory}M",
             "root=hostfs", "rootfstype=hostfs", "rootflags=/", "rw",
-            *self.clock_options, "con=null", "panic=-1", "quiet",
+            *self.clock_options, "con=null", "panic=-1", "quiet", "ipv6.disable_ipv6=1",
             # Credit the seeded RNG as entropy; otherwise the first read would block.
             "random.trust_cpu=on", "random.trust_bootloader=on", f"uml_dir={self.workdir}", "umid=guest",
         ]  # fmt: skip
 
     def _build_env(self, seed: int) -> dict[str, str]:
-        return {"TMPDIR": str(self.workdir), "UML_RANDOM_SEED": str(BASE_SEED + seed), "PATH": GUEST_ENV["PATH"]}
+        return {
+            "TMPDIR": str(self.workdir),
+            "UML_RANDOM_SEED": str(BASE_SEED + seed),
+            "PATH": GUEST_ENV["PATH"],
+            # Guest processes are forked from the static kernel and would inherit its rseq area, which they unmap.
+            "GLIBC_TUNABLES": "glibc.pthread.rseq=0",
+            **_find_interpreter_env(),
+        }
 
     def _build_init_args(self, task: str, config: dict[str, Any]) -> list[str]:
         """Write the launch config and return the kernel arguments for init and its environment."""
-        environment = {**self.init_env, "PYTHONPATH": build_python_path()}
+        environment = {**self.init_env, **_find_interpreter_env(), "PYTHONPATH": build_python_path()}
         return [
             *(f"{key}={value}" for key, value in environment.items()), f"init={sys.executable}", "--",
             "-S", "-m", "testbed.engines.virtual.init", task, self._write_config(config),

@@ -6,59 +6,45 @@ terminal. Both need only the standard library, because set-up runs them while pa
 
 from __future__ import annotations
 
+import argparse
+import os
 import signal
 import sys
 import time
 from pathlib import Path
 
-from testbed.engines.virtual.kernel.build import EXPECTED_OBJECTS, ensure_kernel, find_kernel
-from testbed.engines.virtual.kernel.recipe import KernelError
-
-STEP = "kernel"
-
-
-class LineProgress:
-    """Progress callback that prints one line per stage and per 10% of compiled objects."""
-
-    def __init__(self) -> None:
-        self._last_state: tuple[str, int] | None = None
-
-    def __call__(self, stage: str, done: int, total: int) -> None:
-        state = (stage, done * 10 // total)
-        if state != self._last_state:
-            self._last_state = state
-            percent = f" {state[1] * 10}%" if stage == "compiling" else ""
-            print(f"{STEP:<12} {stage}{percent}", flush=True)
-
-
-def build_with_progress(lines: bool = False) -> Path:
-    """Build the kernel, showing a progress bar on a terminal unless `lines` is set."""
-    if lines or not sys.stdout.isatty():
-        return ensure_kernel(LineProgress())
-    from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
-
-    label, count = TextColumn(f"{STEP:<12} {{task.fields[stage]}}"), TextColumn("{task.completed}/{task.total} objects")
-    with Progress(label, BarColumn(), count, TimeElapsedColumn(), transient=True) as bar:
-        task = bar.add_task(STEP, total=EXPECTED_OBJECTS, stage="")
-        return ensure_kernel(lambda stage, done, total: bar.update(task, completed=done, total=total, stage=stage))
+from testbed.engines.virtual.kernel.lookup import find_kernel
+from testbed.engines.virtual.kernel.progress import STEP, build_with_progress
+from testbed.engines.virtual.kernel.recipe import KernelError, require_platform
 
 
 def main(*options: str) -> int:
-    """Return 0 if the kernel is ready, 1 if it is not, and 130 if interrupted. Errors go to standard error."""
+    """Return 0 if the kernel is ready, 1 if it is not, 2 for invalid options and 130 if interrupted."""
+    parser = argparse.ArgumentParser(description="Build the guest kernel if necessary.")
+    parser.add_argument("--ready", action="store_true", help="only check whether the kernel exists")
+    parser.add_argument("--lines", action="store_true", help="print plain progress lines")
+    parser.add_argument("--source", type=Path, metavar="FILE", help="Linux 6.1 tarball or Debian package to try first")
+    args = parser.parse_args(options)
+    if args.source and not args.source.is_file():
+        print(f"--source: {args.source} is not a file; pass a Linux 6.1 tarball or Debian package", file=sys.stderr)
+        return 2
     start = time.monotonic()
     try:
+        require_platform()
         existing = find_kernel()
-        if "--ready" in options:
+        if args.ready:
             return int(existing is None)
-        path = existing or build_with_progress("--lines" in options)
+        path = build_with_progress(args.lines, args.source) if args.source or not existing else existing
     except KernelError as error:
         print(f"{STEP:<12} failed: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print(f"{STEP:<12} interrupted; run again to resume the build", file=sys.stderr)
         return 130
-    state = "up to date" if existing else "built"
+    state = "up to date" if path == existing else "built"
     print(f"{STEP:<12} {state:<12} {time.monotonic() - start:8.1f} s  {path}")
+    if args.source and os.environ.get("TESTBED_KERNEL"):
+        print(f"{STEP:<12} warning: TESTBED_KERNEL overrides this kernel; unset it", file=sys.stderr)
     return 0
 
 

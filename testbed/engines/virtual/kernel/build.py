@@ -7,28 +7,47 @@ Nothing is written outside the cache directory.
 from __future__ import annotations
 
 import fcntl
-import hashlib
 import json
 import os
-import platform
+import re
 import shutil
+import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeAlias
 
+from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.recipe import FRAGMENT, PATCH, KernelError, Recipe, read_recipe
+from testbed.engines.virtual.kernel.lookup import METADATA_FILE, read_metadata
+from testbed.engines.virtual.kernel.lookup import find_kernel as find_kernel  # noqa: PLC0414
+from testbed.engines.virtual.kernel.lookup import get_kernel_path as get_kernel_path  # noqa: PLC0414
+from testbed.engines.virtual.kernel.recipe import (
+    FRAGMENT,
+    PATCH,
+    SERIES,
+    TIMEOUT,
+    KernelError,
+    Recipe,
+    compute_guest_digest,
+    read_recipe,
+    require_platform,
+    require_tools,
+)
 from testbed.paths import SETUP_COMMAND, get_cache_dir
 
-# Arguments: stage, objects compiled, objects expected (counted for Linux 6.1; other versions differ slightly).
+# Arguments: stage, objects compiled, objects expected (the number varies slightly between releases).
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]
 
-EXPECTED_OBJECTS = 670
+EXPECTED_OBJECTS = 700
 IDLE_TIMEOUT = 1200.0
 """Maximum seconds without output. Linking, the slowest step, may take minutes on a busy machine."""
+LOCK_TIMEOUT = 3600.0
+"""Maximum seconds to wait for another build."""
+SKIPPED = "skipped "
+"""Prefix of the stages that report an unusable source."""
 CONFIG_STAMP = ".wan-testbed-configured"
 """Stamp file of a configured source tree, from which an interrupted build resumes."""
 
@@ -40,58 +59,98 @@ EXCLUDED_SOURCES = [
 ]
 
 
-def find_kernel() -> Path | None:
-    """Return the kernel set by TESTBED_KERNEL, else the cached build for this machine, else None."""
-    override = os.environ.get("TESTBED_KERNEL")
-    if override:
-        if not os.access(override, os.X_OK) or not Path(override).is_file():
-            raise KernelError(f"TESTBED_KERNEL: {override} is not an executable file", "correct or unset it")
-        return Path(override).resolve()
-    try:
-        cached = get_kernel_path(read_recipe())
-    except KernelError:
-        return None
-    return cached if cached.is_file() else None
+class _UnusableSourceError(Exception):
+    """The kernel cannot be built from a source, but another source may work."""
 
 
-def get_kernel_path(recipe: Recipe) -> Path:
-    """Return the cache path of the kernel for a recipe."""
-    return get_cache_dir() / f"kernel-{recipe.compute_key()}" / "linux"
-
-
-def ensure_kernel(progress: ProgressCallback = lambda stage, done, expected: None) -> Path:
+def ensure_kernel(progress: ProgressCallback = lambda stage, done, expected: None, source: Path | None = None) -> Path:
     """Return the path of the kernel, building it first if necessary (two to five minutes).
+
+    Args:
+        progress: Callback for progress updates.
+        source: Source tarball or Debian package to try first. The result takes precedence over existing kernels.
 
     Raises:
         KernelError: If the kernel cannot be built.
     """
-    existing = find_kernel()
-    if existing is not None:
+    require_platform()
+    if source is None and (existing := find_kernel()):
         return existing
-    if platform.machine() != "x86_64":
-        raise KernelError(f"the guest kernel requires x86-64, found {platform.machine()}")
-    recipe = read_recipe()
-    target = get_kernel_path(recipe)
-    target.parent.parent.mkdir(parents=True, exist_ok=True)
-    with _lock_build(target.parent.with_suffix(".lock"), progress) as lock:
-        if not target.is_file():
-            _build(recipe, target, lock, progress)
-    return target
+    require_tools()
+    with lock_build(progress) as lock:
+        if source is None and (existing := find_kernel()):  # another process has built it
+            return existing
+        return build_kernel(lock, progress, source)
+
+
+def build_kernel(lock: int, progress: ProgressCallback, file: Path | None = None, rebuild: bool = False) -> Path:
+    """Build the kernel from the first source that works.
+
+    Args:
+        lock: The descriptor from `lock_build`.
+        progress: Callback for progress updates.
+        file: Source tarball or Debian package to try first.
+        rebuild: Whether to replace a cached kernel that was built from the same source with the same compiler.
+
+    Raises:
+        KernelError: If no source works.
+    """
+    from testbed.engines.virtual.kernel.sources import iter_sources
+
+    failures: list[str] = []
+    tried: set[str] = set()
+
+    def skip(label: str, reason: str) -> None:
+        failures.append(f"  {label}: {reason}")
+        progress(f"{SKIPPED}{label}: {reason.splitlines()[0]}", 0, EXPECTED_OBJECTS)
+
+    for label, source in iter_sources(file, lambda stage: progress(stage, 0, EXPECTED_OBJECTS), skip):
+        if source.version in tried:  # the installed package is often the mirror's latest
+            continue
+        tried.add(source.version)
+        recipe = read_recipe(source)
+        target = get_kernel_path(recipe)
+        try:
+            if rebuild or not (target.is_file() and read_metadata(target)):
+                _build(recipe, target, lock, progress)
+        except _UnusableSourceError as error:
+            skip(label, str(error))
+            continue
+        selection = {"selected": label == str(file), "installed_at": time.time()}
+        write_atomically(target.with_name(METADATA_FILE), json.dumps(read_metadata(target) | selection, indent=2))
+        return target
+    hint = f"Download a Linux {SERIES} tarball and run `{SETUP_COMMAND} --source FILE`, or install the x86-64 wheel"
+    raise KernelError("\n".join([f"no Linux {SERIES} source could be built:", *failures, hint]))
 
 
 @contextmanager
-def _lock_build(path: Path, progress: ProgressCallback) -> Iterator[int]:
+def lock_build(progress: ProgressCallback) -> Iterator[int]:
     """Acquire the build lock and yield its descriptor.
 
     Build commands inherit the descriptor, so a killed build holds the lock until its last compiler has exited.
     """
-    with path.open("a") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+    path = get_cache_dir() / "kernel.lock"
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        lock = path.open("a")
+    except OSError as error:
+        cause = f"the cache directory {path.parent} is not writable ({error.strerror})"
+        raise KernelError(cause, "set XDG_CACHE_HOME to another directory") from None
+    with lock:
+        deadline = time.monotonic() + LOCK_TIMEOUT
+        while not _try_lock(lock.fileno()):
+            if time.monotonic() > deadline:
+                raise KernelError(f"another kernel build has held {path} for {LOCK_TIMEOUT:g} s", "stop it and retry")
             progress("waiting for another build", 0, EXPECTED_OBJECTS)
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            time.sleep(0.2)
         yield lock.fileno()
+
+
+def _try_lock(fd: int) -> bool:
+    with suppress(BlockingIOError):
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return True
+    return False
 
 
 def _build(recipe: Recipe, target: Path, lock: int, progress: ProgressCallback) -> None:
@@ -110,15 +169,15 @@ def _build(recipe: Recipe, target: Path, lock: int, progress: ProgressCallback) 
             tree.mkdir()
             _configure(recipe, runner, progress)
         _compile(runner, progress)
-        _install(recipe, tree / "linux", install_dir, time.monotonic() - start)
+        _install(recipe, tree, install_dir, time.monotonic() - start)
     except CommandTimeoutError as error:
         raise KernelError(f"the kernel build hung: {error}", f"run again to resume it (log: {log})") from None
-    except KernelError:  # the configuration was rejected
+    except _UnusableSourceError:
         shutil.rmtree(tree, ignore_errors=True)
         raise
     except CommandError as error:
         shutil.rmtree(tree, ignore_errors=True)
-        raise KernelError(_format_failure(error, log)) from None
+        raise _UnusableSourceError(_format_failure(error, log)) from None
     except OSError as error:
         shutil.rmtree(tree, ignore_errors=True)
         raise KernelError(f"the kernel could not be built: {error}") from error
@@ -129,19 +188,27 @@ def _build(recipe: Recipe, target: Path, lock: int, progress: ProgressCallback) 
 
 def _configure(recipe: Recipe, runner: CommandRunner, progress: ProgressCallback) -> None:
     """Unpack, patch and configure the source tree."""
-    progress("unpacking", 0, EXPECTED_OBJECTS)
+    progress(f"unpacking {recipe.source.tarball.name}", 0, EXPECTED_OBJECTS)
     excluded = [f"--exclude={pattern}" for pattern in EXCLUDED_SOURCES]
-    runner.run("tar", "-xf", str(recipe.source.tarball), "--strip-components=1", *excluded)
-    runner.run("patch", "-p1", "--batch", "--forward", "-i", str(PATCH))
+    runner.run("tar", "-xf", str(recipe.source.tarball), "--strip-components=1", "--no-same-owner", *excluded)
+    if not (release := _read_release(runner.cwd)).startswith(f"{SERIES}."):
+        raise _UnusableSourceError(f"expected Linux {SERIES}, found {f'Linux {release}' if release else 'no kernel'}")
+    try:  # with fuzz, a hunk could apply in the wrong place
+        runner.run("patch", "-p1", "--batch", "--forward", "--fuzz=0", "-i", str(PATCH))
+    except CommandError as error:
+        rejected = ", ".join(sorted(file.stem for file in runner.cwd.rglob("*.rej")))
+        raise _UnusableSourceError(f"{PATCH.name} does not apply to Linux {release} ({rejected or error})") from None
     progress("configuring", 0, EXPECTED_OBJECTS)
     runner.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
-    missing = find_missing_options(recipe.fragment, (runner.cwd / ".config").read_text())
-    if missing:
-        raise KernelError(
-            f"{recipe.source.package} {recipe.source.version} did not accept {', '.join(missing)}",
-            f"remove these options from {FRAGMENT}, or add their dependencies",
-        )
+    if missing := find_missing_options(recipe.fragment, (runner.cwd / ".config").read_text()):
+        raise _UnusableSourceError(f"Linux {release} did not accept {', '.join(missing)} from {FRAGMENT}")
     (runner.cwd / CONFIG_STAMP).touch()
+
+
+def _read_release(tree: Path) -> str:
+    """Return the release of a source tree, such as "6.1.176", or an empty string if it is not a kernel tree."""
+    makefile = (tree / "Makefile").read_text(errors="replace") if (tree / "Makefile").is_file() else ""
+    return ".".join(re.findall(r"^(?:VERSION|PATCHLEVEL|SUBLEVEL) = (\d+)$", makefile, re.MULTILINE))
 
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
@@ -154,31 +221,40 @@ def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
     runner.run("strip", "linux")
 
 
-def _install(recipe: Recipe, executable: Path, install_dir: Path, seconds: float) -> None:
+def _install(recipe: Recipe, tree: Path, install_dir: Path, seconds: float) -> None:
     """Install the executable and its metadata with one atomic rename."""
-    staging = executable.parent / "staging"
+    from testbed.downloads.files import hash_file
+
+    staging = tree / "staging"
     staging.mkdir(exist_ok=True)  # may remain from an interrupted build
-    executable.rename(staging / "linux")
+    (tree / "linux").rename(staging / "linux")
     metadata = {
         "key": recipe.compute_key(),
+        "guest": compute_guest_digest(),
         "source": recipe.source.package,
-        "version": recipe.source.version,
+        "version": _read_release(tree),
+        "tarball": str(recipe.source.tarball),
+        "tarball_sha256": recipe.source.version,
         "tools": recipe.tools.splitlines(),
-        "sha256": hashlib.sha256((staging / "linux").read_bytes()).hexdigest(),
+        "libc": query_libc_version(),
+        "sha256": hash_file(staging / "linux"),
         "seconds": round(seconds, 1),
+        "installed_at": time.time(),
     }
-    (staging / "build.json").write_text(json.dumps(metadata, indent=2) + "\n")
+    (staging / METADATA_FILE).write_text(json.dumps(metadata, indent=2) + "\n")
     shutil.rmtree(install_dir, ignore_errors=True)  # the directory remains if only the kernel was deleted
     staging.rename(install_dir)
 
 
+def query_libc_version() -> str:
+    """Return the version of the Debian source package of the static C library, or an empty string if unknown."""
+    if shutil.which("dpkg-query") is None:
+        return ""
+    command = ["dpkg-query", "-W", "-f", "${source:Version}", "libc6-dev:amd64"]
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False).stdout
+
+
 def _format_failure(error: CommandError, log: Path) -> str:
-    """Format a build failure with its last output lines, the log path and possible fixes."""
-    tail = "\n".join(f"    | {line}" for line in error.last_lines)
-    return (
-        f"building the kernel failed: {error}\n{tail}\n"
-        f"Full log: {log}\n"
-        f"If a program or a header is missing, `{SETUP_COMMAND}` installs the packages the build needs; "
-        "if the disk is full, it needs 700 MB in the cache directory (XDG_CACHE_HOME moves it). "
-        "Set TESTBED_KERNEL to use a prebuilt kernel."
-    )
+    """Format a build failure with its last output lines and the log path."""
+    tail = "\n".join(f"    | {line}" for line in error.last_lines[-10:])
+    return f"{error}\n{tail}\n    Full log: {log} (the build needs 900 MB there; XDG_CACHE_HOME moves it)"

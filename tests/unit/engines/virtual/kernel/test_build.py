@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import hashlib
+import io
 import os
+import shutil
+import tarfile
 import time
 from pathlib import Path
 
 import pytest
 
-from testbed.engines.virtual.kernel import build
+from testbed.engines.virtual.kernel import build, lookup, sources
 from testbed.engines.virtual.kernel.commands import CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, Recipe, Source
+from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, find_source, read_recipe
 
 FRAGMENT_TEXT = '# netem and a console\nCONFIG_NET_SCH_NETEM=y\nCONFIG_CON_CHAN="null"\n'
 
 # Stub of the kernel Makefile.
 MAKEFILE = """
+VERSION = 6
+PATCHLEVEL = 1
+SUBLEVEL = 7
 allnoconfig:
 \tcp $(KCONFIG_ALLCONFIG) .config
 linux:
@@ -44,72 +51,127 @@ def test_fragment_enables_required_options() -> None:
 
 
 @pytest.fixture
-def recipe(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Recipe:
-    """A stub recipe with a temporary cache and a trivial patch."""
+def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Path of the installed source package on a machine with an empty cache, no mirrors and a trivial patch."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.delenv("TESTBED_KERNEL", raising=False)
     monkeypatch.setattr("platform.machine", lambda: "x86_64")
     patch = tmp_path / "guest.patch"
     patch.write_text("--- a/note\n+++ b/note\n@@ -1 +1 @@\n-old\n+new\n")
     monkeypatch.setattr(build, "PATCH", patch)
-    stub = Recipe(Source("linux-source-0", "0", tmp_path / "linux-source-0.tar"), FRAGMENT.read_text(), "", "gcc")
-    monkeypatch.setattr(build, "read_recipe", lambda: stub)
-    return stub
+    monkeypatch.setattr(sources, "SOURCE_DIR", tmp_path / "src")
+    monkeypatch.setattr("testbed.downloads.debian.KEYRING", tmp_path / "no-keyring")
+    monkeypatch.setenv("TESTBED_KERNEL_MIRROR", (tmp_path / "mirror").as_uri())
+    monkeypatch.setattr(lookup, "BUNDLED_KERNEL", tmp_path / "bundled" / "linux")
+    return tmp_path / "src" / "linux-source-6.1.tar.gz"
 
 
-def create_tarball(recipe: Recipe, build_command: str) -> None:
+def create_tarball(tarball: Path, build_command: str, note: str = "old", makefile: str = MAKEFILE) -> Path:
     """Create a source tarball in which `make linux` runs `build_command`."""
-    tree = recipe.source.tarball.parent / "linux-source-0"
-    tree.mkdir()
-    (tree / "Makefile").write_text(MAKEFILE.format(build_command))
-    (tree / "note").write_text("old\n")
-    assert os.system(f"tar -cf '{recipe.source.tarball}' -C '{tree.parent}' linux-source-0") == 0
+    tarball.parent.mkdir(parents=True, exist_ok=True)
+    with tarfile.open(tarball, "w:gz") as archive:
+        for name, text in (("Makefile", makefile.format(build_command)), ("note", f"{note}\n")):
+            member = tarfile.TarInfo(f"linux/{name}")
+            member.size = len(text)
+            archive.addfile(member, io.BytesIO(text.encode()))
+    return tarball
 
 
-def test_builds_once_and_cleans_up(recipe: Recipe) -> None:
-    create_tarball(recipe, "grep -q new note && cp /bin/true linux")
+def get_installed_path(installed: Path) -> Path:
+    return lookup.get_kernel_path(read_recipe(find_source(installed.parent)))
+
+
+def publish_upstream(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    tarball = create_tarball(tmp_path / "mirror" / "v6.x" / sources.UPSTREAM_NAME, "cp /bin/true linux")
+    monkeypatch.setattr(sources, "UPSTREAM_SHA256", hashlib.sha256(tarball.read_bytes()).hexdigest())
+    return tarball
+
+
+def test_builds_once_and_cleans_up(installed: Path) -> None:
+    create_tarball(installed, "grep -q new note && cp /bin/true linux")
     stages: list[tuple[str, int]] = []
     path = build.ensure_kernel(lambda stage, done, expected: stages.append((stage, done)))
-    assert path == build.find_kernel() == build.get_kernel_path(recipe)
+    assert path == build.find_kernel() == get_installed_path(installed)
     assert os.access(path, os.X_OK)
     assert ("compiling", 2) in stages
     assert sorted(entry.name for entry in path.parent.iterdir()) == ["build.json", "linux"]
     remains = {entry.name for entry in path.parent.parent.iterdir()}
-    assert remains == {path.parent.name, f"{path.parent.name}.lock"}
+    assert remains == {path.parent.name, "kernel.lock"}
     stages.clear()
     assert build.ensure_kernel(lambda stage, done, expected: stages.append((stage, done))) == path
     assert stages == []
 
 
-def test_failure_reports_output_and_log_path(recipe: Recipe) -> None:
-    create_tarball(recipe, "echo 'flex: not found'; exit 1")
+def test_failure_reports_output_and_log_path(installed: Path) -> None:
+    create_tarball(installed, "echo 'flex: not found'; exit 1")
     with pytest.raises(KernelError, match="flex: not found") as failure:
         build.ensure_kernel()
-    log = build.get_kernel_path(recipe).parent.with_suffix(".log")
+    log = get_installed_path(installed).parent.with_suffix(".log")
     assert str(log) in str(failure.value) and "testbed kernel build" in str(failure.value)
     assert "flex: not found" in log.read_text()
     assert not log.with_suffix(".build").exists()
     assert build.find_kernel() is None
 
 
-def test_discards_unconfigured_build_tree(recipe: Recipe) -> None:
-    create_tarball(recipe, "cp /bin/true linux")
-    remains = build.get_kernel_path(recipe).parent.with_suffix(".build")
+def test_discards_unconfigured_build_tree(installed: Path) -> None:
+    create_tarball(installed, "cp /bin/true linux")
+    remains = get_installed_path(installed).parent.with_suffix(".build")
     remains.mkdir(parents=True)
     (remains / "linux").write_text("half")
     assert build.ensure_kernel().stat().st_size > 4
     assert not remains.exists()
 
 
-def test_resumes_hung_build(recipe: Recipe, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_resumes_hung_build(installed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first attempt compiles one object and then hangs."""
     monkeypatch.setattr(build, "IDLE_TIMEOUT", 0.5)
-    create_tarball(recipe, "if [ -e one.o ]; then cp /bin/true linux; else touch one.o; sleep 60; fi")
+    create_tarball(installed, "if [ -e one.o ]; then cp /bin/true linux; else touch one.o; sleep 60; fi")
     with pytest.raises(KernelError, match=r"hung: make printed nothing for 0.5 s; run again to resume"):
         build.ensure_kernel()
     stages: list[str] = []
     assert build.ensure_kernel(lambda stage, done, expected: stages.append(stage)).is_file()
-    assert "compiling" in stages and "unpacking" not in stages
+    assert "compiling" in stages and not any(stage.startswith("unpacking") for stage in stages)
+
+
+def test_tries_each_source_until_one_works(installed, tmp_path, monkeypatch):
+    newer = create_tarball(tmp_path / "new.tar.gz", "true", makefile=MAKEFILE.replace("LEVEL = 1", "LEVEL = 12"))
+    create_tarball(installed, "true", note="changed by a security update")
+    publish_upstream(tmp_path, monkeypatch)
+    stages = []
+    kernel = build.ensure_kernel(lambda stage, done, expected: stages.append(stage), newer)
+    assert [stage for stage in stages if stage.startswith("skipped")] == [
+        f"skipped {newer}: expected Linux 6.1, found Linux 6.12.7",
+        "skipped installed linux-source-6.1: guest.patch does not apply to Linux 6.1.7 (note)",
+        "skipped Debian 12's linux-source-6.1: this machine has no Debian mirror in its apt sources",
+    ]
+    metadata = lookup.read_metadata(kernel)
+    assert (metadata["source"], metadata["version"], metadata["selected"]) == (sources.UPSTREAM_NAME, "6.1.7", False)
+
+
+def test_rejects_modified_upstream_tarball(installed, tmp_path, monkeypatch):
+    create_tarball(publish_upstream(tmp_path, monkeypatch), "cp /bin/false linux")
+    with pytest.raises(KernelError, match=r"(?s)not found in.*no Debian mirror.*has SHA-256 \w+, expected.*--source"):
+        build.ensure_kernel()
+    assert list((tmp_path / "cache" / "wan-testbed" / "sources").iterdir()) == []
+
+
+def test_kernel_outlives_its_source_and_compiler(installed, monkeypatch):
+    create_tarball(installed, "cp /bin/true linux")
+    kernel = build.ensure_kernel()
+    installed.unlink()
+    monkeypatch.setenv("PATH", "/nowhere")
+    assert build.ensure_kernel() == kernel
+    monkeypatch.setattr("testbed.engines.virtual.kernel.recipe.PATCH", build.PATCH)  # a different patch
+    assert lookup.find_kernel() is None
+
+
+def test_explicit_source_overrides_bundled_kernel_which_overrides_cache(installed, tmp_path):
+    create_tarball(installed, "cp /bin/true linux")
+    shutil.copytree(build.ensure_kernel().parent, lookup.BUNDLED_KERNEL.parent)
+    assert lookup.find_kernel() == lookup.BUNDLED_KERNEL
+    kernel = build.ensure_kernel(source=create_tarball(tmp_path / "mine.tar.gz", "cp /bin/false linux"))
+    assert lookup.find_kernel() == kernel
+    assert lookup.read_metadata(kernel)["source"] == "mine.tar.gz"
 
 
 def test_timeout_applies_to_idle_time_only(tmp_path: Path) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from testbed.engines.virtual.kernel import build, recipe
+from testbed.engines.virtual.kernel import build, lookup, recipe
 from testbed.engines.virtual.kernel.recipe import KernelError, Recipe, Source
 
 DEBIAN = Source("linux-source-6.1", "6.1.192-3", Path("/usr/src/linux-source-6.1.tar.xz"))
@@ -36,47 +37,33 @@ def test_key_ignores_source_directory() -> None:
     assert replace(RECIPE, source=moved).compute_key() == RECIPE.compute_key()
 
 
-@pytest.fixture
-def dpkg(monkeypatch: pytest.MonkeyPatch) -> dict[tuple[str, str], str]:
-    """A fake package database that maps (package, field) to a value."""
-    fields: dict[tuple[str, str], str] = {}
-    monkeypatch.setattr(recipe, "_query_dpkg", lambda field, package: fields.get((package, field), ""))
-    return fields
+@pytest.mark.parametrize(
+    "location", ["linux-source-6.1.tar.xz", "linux-source-6.1.tar.bz2", "linux-source-6.1/linux-source-6.1.tar.bz2"]
+)
+def test_finds_source_tarball(tmp_path: Path, location: str) -> None:
+    tarball = tmp_path / location
+    tarball.parent.mkdir(exist_ok=True)
+    tarball.write_text("abc")
+    digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"  # FIPS 180-2, appendix B.1
+    assert recipe.find_source(tmp_path) == Source("linux-source-6.1", digest, tarball)
+
+
+def test_ignores_other_series(tmp_path: Path) -> None:
+    (tmp_path / "linux-source-6.12.tar.xz").touch()
+    with pytest.raises(KernelError, match=f"not found in {tmp_path}"):
+        recipe.find_source(tmp_path)
 
 
 @pytest.mark.parametrize(
-    "location",
+    ("absent", "message"),
     [
-        "linux-source-6.8.0.tar.bz2",
-        "linux-source-6.8.0/linux-source-6.8.0.tar.bz2",
-        "linux-source-6.8.0.tar.xz",
+        ({"flex", "xz"}, "not installed: flex xz-utils; run as root: apt-get install flex xz-utils"),
+        ({"gcc", "xz", "apt-get"}, "not installed: gcc xz glibc-static; run as root: dnf install gcc xz glibc-static"),
     ],
 )
-def test_finds_source_tarball(tmp_path: Path, dpkg: dict[tuple[str, str], str], location: str) -> None:
-    dpkg["linux-source", "${Depends}"] = "linux-source-6.8.0 (= 6.8.0-31.31)"
-    dpkg["linux-source-6.8.0", "${Version}"] = "6.8.0-31.31"
-    tarball = tmp_path / location
-    tarball.parent.mkdir(exist_ok=True)
-    tarball.touch()
-    assert recipe.find_source(tmp_path) == Source("linux-source-6.8.0", "6.8.0-31.31", tarball)
-
-
-def test_reports_missing_source_package(tmp_path: Path, dpkg: dict[tuple[str, str], str]) -> None:
-    with pytest.raises(KernelError, match=r"linux-source is not installed.*testbed kernel build"):
-        recipe.find_source(tmp_path)
-
-
-def test_reports_missing_tarball(tmp_path: Path, dpkg: dict[tuple[str, str], str]) -> None:
-    dpkg["linux-source", "${Depends}"] = "linux-source-6.1 (= 6.1.192-3)"
-    dpkg["linux-source-6.1", "${Version}"] = "6.1.192-3"
-    with pytest.raises(KernelError, match=r"--reinstall linux-source-6.1"):
-        recipe.find_source(tmp_path)
-
-
-def test_reports_packages_of_missing_tools(monkeypatch: pytest.MonkeyPatch) -> None:
-    absent = {"flex", "xz"}
+def test_reports_packages_of_missing_tools(monkeypatch: pytest.MonkeyPatch, absent: set[str], message: str) -> None:
     monkeypatch.setattr("shutil.which", lambda tool: None if tool in absent else f"/usr/bin/{tool}")
-    with pytest.raises(KernelError, match=r"not installed: flex xz-utils.*testbed kernel build"):
+    with pytest.raises(KernelError, match=message):
         recipe.read_recipe()
 
 
@@ -94,10 +81,10 @@ def test_environment_overrides_kernel(tmp_path: Path, monkeypatch: pytest.Monkey
 def test_finds_kernel_only_after_build(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("TESTBED_KERNEL", raising=False)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    monkeypatch.setattr(build, "read_recipe", lambda: RECIPE)
-    assert build.find_kernel() is None
-    built = build.get_kernel_path(RECIPE)
+    built = lookup.get_kernel_path(RECIPE)
     assert built == tmp_path / "wan-testbed" / f"kernel-{RECIPE.compute_key()}" / "linux"
     built.parent.mkdir(parents=True)
+    built.with_name("build.json").write_text(json.dumps({"guest": recipe.compute_guest_digest(), "installed_at": 1}))
+    assert lookup.find_kernel() is None
     built.touch()
-    assert build.find_kernel() == built
+    assert lookup.find_kernel() == built

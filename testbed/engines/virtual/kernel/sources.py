@@ -1,0 +1,93 @@
+"""The origins of the kernel source, in order of preference."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+from testbed.downloads.debian import Mirror, extract_files, open_mirror
+from testbed.downloads.files import DownloadError, download_file, hash_file
+from testbed.engines.virtual.kernel.recipe import PACKAGE, SOURCE_DIR, KernelError, Source, find_source
+from testbed.paths import get_cache_dir
+
+DEBIAN_RELEASE = "bookworm"
+"""The Debian release that ships the kernel series."""
+MAX_DEBIAN_VERSIONS = 2
+"""Number of package versions to try: normally the latest security update and the version before it."""
+UPSTREAM_MIRROR = "https://cdn.kernel.org/pub/linux/kernel"
+UPSTREAM_NAME = "linux-6.1.176.tar.xz"
+UPSTREAM_SHA256 = "aa19772dba40e9737356c00d0671cdedbe26cc895eff062868f0a1f688ae44f6"
+"""Checksum from kernel.org's sha256sums.asc, as recorded in Buildroot's linux.hash."""
+
+
+def iter_sources(
+    file: Path | None, on_stage: Callable[[str], None], on_failure: Callable[[str, str], None]
+) -> Iterator[tuple[str, Source]]:
+    """Yield the label and archive of each available source. An archive is downloaded only when it is requested.
+
+    Args:
+        file: A tarball or a Debian package to try first.
+        on_stage: Callback that receives the description of a slow step before it starts.
+        on_failure: Callback that receives the label of an unavailable source and the reason.
+    """
+
+    def attempt(label: str, fetch: Callable[[], Source]) -> Iterator[tuple[str, Source]]:
+        try:
+            source = fetch()
+        except (KernelError, DownloadError, OSError) as error:
+            on_failure(label, str(error))
+        else:
+            yield label, source
+
+    if file is not None:
+        yield from attempt(str(file), partial(_read_file, file))
+    yield from attempt(f"installed {PACKAGE}", partial(find_source, SOURCE_DIR))
+    try:
+        on_stage("reading the Debian mirror's index")
+        with open_mirror(DEBIAN_RELEASE) as mirror:
+            for version in mirror.list_versions(PACKAGE)[:MAX_DEBIAN_VERSIONS]:
+                on_stage(f"downloading {PACKAGE} {version} (140 MB)")
+                yield from attempt(f"{PACKAGE} {version}", partial(_download_package, mirror, version))
+    except DownloadError as error:
+        on_failure(f"Debian 12's {PACKAGE}", str(error))
+    on_stage(f"downloading {UPSTREAM_NAME} (135 MB)")
+    yield from attempt(UPSTREAM_NAME, _download_upstream)
+
+
+def _get_download_dir() -> Path:
+    """Return the directory of downloaded archives. They are kept for later builds and for `make dist`."""
+    directory = get_cache_dir() / "sources"
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory
+
+
+def _read_file(file: Path) -> Source:
+    tarball = _unpack_package(file, file.stem) if file.suffix == ".deb" else file.resolve()
+    return Source(file.name, hash_file(tarball), tarball)
+
+
+def _download_package(mirror: Mirror, version: str) -> Source:
+    name = f"{PACKAGE}_{version}"
+    if not (tarball := _get_download_dir() / f"{name}.tar.xz").is_file():
+        with tempfile.TemporaryDirectory(dir=tarball.parent) as directory:
+            tarball = _unpack_package(mirror.download(PACKAGE, version, Path(directory)), name)
+    return Source(PACKAGE, hash_file(tarball), tarball)
+
+
+def _unpack_package(package: Path, name: str) -> Path:
+    """Extract the source archive of a Debian package into the cache."""
+    with tempfile.TemporaryDirectory(dir=_get_download_dir()) as directory:
+        files = extract_files(package, lambda path: path.name == f"{PACKAGE}.tar.xz", Path(directory))
+        if not files:
+            raise KernelError(f"the package does not contain {PACKAGE}.tar.xz")
+        return files[0].replace(_get_download_dir() / f"{name}.tar.xz")
+
+
+def _download_upstream() -> Source:
+    mirror = os.environ.get("TESTBED_KERNEL_MIRROR") or UPSTREAM_MIRROR
+    url = f"{mirror.rstrip('/')}/v6.x/{UPSTREAM_NAME}"
+    tarball = download_file(url, _get_download_dir() / UPSTREAM_NAME, UPSTREAM_SHA256)
+    return Source(UPSTREAM_NAME, UPSTREAM_SHA256, tarball)
