@@ -1,23 +1,25 @@
-"""Fashion-MNIST and the IDX file format."""
+"""The IDX file format of MNIST and Fashion-MNIST."""
 
 from __future__ import annotations
 
 import gzip
+import hashlib
 import math
 import zlib
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
 
-from testbed.workload.datasets.base import Dataset, DatasetError
+from testbed.workload.datasets.archive import read_named_files
+from testbed.workload.datasets.base import Array, Dataset, DatasetError
 from testbed.workload.datasets.cache import get_file_version, load_or_build_array
 
 IDX_NAMES = ("train-images-idx3-ubyte", "train-labels-idx1-ubyte", "t10k-images-idx3-ubyte", "t10k-labels-idx1-ubyte")
-FASHION_FILES = [Path("/usr/share/datasets/fashion-mnist") / f"{name}.gz" for name in IDX_NAMES]
-REINSTALL_FASHION = "sudo apt-get install --reinstall dataset-fashion-mnist"
+ARRAY_KEYS = ("train_inputs", "train_labels", "test_inputs", "test_labels")
 
 
 def decode_idx(raw: bytes) -> npt.NDArray[np.uint8]:
@@ -48,23 +50,43 @@ def read_idx(path: Path, hint: str) -> npt.NDArray[np.uint8]:
         raise DatasetError(f"{path} is corrupt: {error}; reinstall it with: {hint}") from None
 
 
-def check_fashion_mnist() -> str:
-    """Return an error message if Fashion-MNIST is not installed, otherwise an empty string."""
-    missing = [path for path in FASHION_FILES if not path.exists()]
-    return f"{missing[0]} is missing; get it with: sudo apt-get install dataset-fashion-mnist" if missing else ""
-
-
-def load_fashion_mnist() -> Dataset:
-    """Load Fashion-MNIST (Xiao, Rasul, Vollgraf 2017): 60,000 training and 10,000 test images of 28 x 28 pixels."""
-    if error := check_fashion_mnist():
-        raise DatasetError(error)
-    # Published mean and standard deviation of the training set.
-    return load_idx_dataset(FASHION_FILES, REINSTALL_FASHION, 0.2860, 0.3530)
-
-
 def load_idx_dataset(files: Sequence[Path], hint: str, mean: float, std: float) -> Dataset:
     """Load and cache four IDX files: training images, training labels, test images and test labels."""
     train_images, train_labels, test_images, test_labels = (
         load_or_build_array(f"{path.stem}-{get_file_version(path)}", partial(read_idx, path, hint)) for path in files
     )
     return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), std=(std,))
+
+
+def read_verified_files(root: Path, algorithm: str, checksums: Sequence[str]) -> dict[str, Array]:
+    """Read the four files of `IDX_NAMES`, optionally gzipped, from a directory or archive.
+
+    Args:
+        root: Directory or archive.
+        algorithm: Name of a `hashlib` algorithm.
+        checksums: Checksums of the uncompressed files.
+
+    Raises:
+        ValueError: If a file is missing or its checksum does not match.
+    """
+    files = read_named_files(root, [variant for name in IDX_NAMES for variant in _list_variants(name)])
+    entries = zip(ARRAY_KEYS, IDX_NAMES, checksums, strict=True)
+    return {key: decode_idx(_verify(files, name, algorithm, checksum)) for key, name, checksum in entries}
+
+
+def _list_variants(name: str) -> list[str]:
+    """Return the accepted names of a file. 7-Zip extracts to names such as `train-images.idx3-ubyte`."""
+    names = [name, name.replace("-idx", ".idx")]
+    return [*(f"{stem}.gz" for stem in names), *names]
+
+
+def _verify(files: dict[str, bytes], name: str, algorithm: str, checksum: str) -> bytes:
+    variants = [variant for variant in _list_variants(name) if variant in files]
+    if not variants:
+        raise ValueError(f"{name} not found")
+    for variant in variants:
+        with suppress(EOFError, gzip.BadGzipFile, zlib.error):
+            raw = gzip.decompress(files[variant]) if variant.endswith(".gz") else files[variant]
+            if hashlib.new(algorithm, raw).hexdigest() == checksum:
+                return raw
+    raise ValueError(f"{name} is corrupt or modified (checksum mismatch)")

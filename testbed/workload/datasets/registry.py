@@ -11,7 +11,7 @@ from testbed.workload.datasets.char_lm import TINY_SHAKESPEARE, load_tiny_shakes
 from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, load_cifar10, load_cifar100
 from testbed.workload.datasets.custom import get_custom_digest, get_custom_info, rebuild_custom, refresh_custom
 from testbed.workload.datasets.digits import load_uci_digits
-from testbed.workload.datasets.idx import check_fashion_mnist, load_fashion_mnist
+from testbed.workload.datasets.fashion_mnist import FASHION_MNIST, check_fashion_mnist, load_fashion_mnist
 from testbed.workload.datasets.least_squares import make_least_squares
 from testbed.workload.datasets.mnist import MNIST, load_mnist
 from testbed.workload.datasets.shakespeare import SHAKESPEARE, load_shakespeare
@@ -49,7 +49,7 @@ DATASETS: dict[str, DatasetInfo] = {
     ),
 }  # fmt: skip
 
-INSTALLERS = {item.name: item for item in (MNIST, CIFAR10, CIFAR100, SHAKESPEARE, TINY_SHAKESPEARE)}
+INSTALLERS = {item.name: item for item in (FASHION_MNIST, MNIST, CIFAR10, CIFAR100, SHAKESPEARE, TINY_SHAKESPEARE)}
 """Installers of the downloadable datasets, by name."""
 
 
@@ -99,7 +99,9 @@ def refresh_dataset(name: str) -> None:
 
 def get_installed_digest(name: str) -> str:
     """Return the digest recorded when a downloadable dataset was installed, or an empty string."""
-    return str((load_metadata(name) or {}).get("content", "")) if name in INSTALLERS else ""
+    if name not in INSTALLERS or name == FASHION_MNIST.name:  # the download is identical to Debian's package
+        return ""
+    return str((load_metadata(name) or {}).get("content", ""))
 
 
 def install_dataset(name: str, path: Path | None = None) -> None:

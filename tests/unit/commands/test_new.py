@@ -128,7 +128,8 @@ def test_new_experiment_passes_check(tmp_path: Path) -> None:
 def test_new_experiment_falls_back_to_bundled_dataset(
     template: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("testbed.workload.datasets.idx.FASHION_FILES", [tmp_path / "none"])
+    monkeypatch.setattr("testbed.workload.datasets.fashion_mnist.FASHION_FILES", [tmp_path / "none"])
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     file = create_experiment(tmp_path / "first.yaml", template)
     assert {run.workload.data for run in read_experiment(file, "sim").runs} == {"digits"}
 
