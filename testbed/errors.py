@@ -10,6 +10,10 @@ class UserError(Exception):
     """Invalid input or an unmet requirement. The message gives the location, the cause and a fix."""
 
 
+class EmulationUnavailableError(UserError):
+    """The guest kernel cannot be run or built on this machine."""
+
+
 class IncompleteError(Exception):
     """An experiment stopped before completion. Finished runs are kept, so it can be resumed."""
 

@@ -44,18 +44,21 @@ def run(
 
     Finished runs are repeated if their custom algorithm, model, dataset or image has changed, or if new seeds would be
     pooled with runs of another revision. Superseded runs are kept until `testbed clean --superseded`.
+
+    The first emulated run builds the guest kernel if necessary. If this machine cannot emulate, the experiment runs on
+    the sim engine with a warning, unless --engine is given.
     """
-    from testbed.runner.experiment import Options, run_experiment
+    from testbed.runner.experiment import Options
+    from testbed.runner.fallback import run_with_fallback
     from testbed.runner.loading import read_experiment
     from testbed.terminal.listener import TerminalListener
 
-    sweep = read_experiment(file, engine)
     options = Options(jobs, timeout, keep_going, rerun_stale, cluster)
     if dry_run:
-        _list_runs(sweep, results, options)
+        _list_runs(read_experiment(file, engine), results, options)
         return
     with handle_interrupt():
-        outcome = run_experiment(sweep, results, options, TerminalListener())
+        _, outcome = run_with_fallback(partial(read_experiment, file), engine, results, options, TerminalListener())
     if outcome.num_failed:
         raise typer.Exit(1)
 

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
 from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
-from testbed.errors import UserError
-from testbed.paths import SETUP_COMMAND
+from testbed.errors import EmulationUnavailableError, UserError
+from testbed.paths import get_cache_dir, restore_ownership
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 ENGINE_DESCRIPTIONS = {name: info.description for name, info in ENGINES.items()}
+_UNAVAILABLE = "the virtual engine is unavailable"
 
 
 def format_engine_error(engine: str, checks: Sequence[Check]) -> str | None:
@@ -82,20 +85,39 @@ def _require_host_kernel(runs: list[RunSpec]) -> None:
 
 
 def require_kernel(runs: list[RunSpec]) -> Path:
-    """Return the path of the guest kernel.
+    """Return the path of the guest kernel, building it first if necessary.
 
     Raises:
-        UserError: If the kernel is not built or a required SDN dependency is missing.
+        EmulationUnavailableError: If this machine cannot run or build the kernel.
+        UserError: If `TESTBED_KERNEL` is invalid or a required SDN dependency is missing.
     """
     from testbed.emulation.sdn.checks import check_sdn_dependencies
-    from testbed.engines.virtual.kernel.build import find_kernel
+    from testbed.engines.virtual.checks import check_ptrace
+    from testbed.engines.virtual.kernel.lookup import find_kernel
+    from testbed.engines.virtual.kernel.progress import build_with_progress
+    from testbed.engines.virtual.kernel.recipe import require_platform
 
+    with _convert_kernel_errors():
+        require_platform()
     kernel = find_kernel()
-    if kernel is None:
-        raise UserError(f"the guest kernel is not built yet; build it with: {SETUP_COMMAND}")
+    if not (ptrace := check_ptrace()).passed:
+        raise EmulationUnavailableError(f"{_UNAVAILABLE}: ptrace failed ({ptrace.detail}); {ptrace.hint}")
     if any(run.network.forwarding == "sdn" for run in runs) and (message := check_sdn_dependencies()):
         raise UserError(message)
-    return kernel
+    if kernel is not None:
+        return kernel
+    with _convert_kernel_errors("the guest kernel cannot be built: "), restore_ownership(get_cache_dir()):
+        return build_with_progress(file=sys.stderr)
+
+
+@contextmanager
+def _convert_kernel_errors(context: str = "") -> Iterator[None]:
+    from testbed.engines.virtual.kernel.recipe import KernelError
+
+    try:
+        yield
+    except KernelError as error:
+        raise EmulationUnavailableError(f"{_UNAVAILABLE}: {context}{error}") from None
 
 
 def _require_image(name: str) -> None:

@@ -55,7 +55,7 @@ class BatchProcess:
 
     @property
     def is_alive(self) -> bool:
-        return _read_start_ticks(self.pid) == self.start_ticks
+        return _read_start_ticks(self.pid) == self.start_ticks != -1
 
 
 def _read_start_ticks(pid: int) -> int:
@@ -63,8 +63,17 @@ def _read_start_ticks(pid: int) -> int:
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
-        return -1
+        return -1 if os.path.exists("/proc/self") else _probe_process(pid)
     return -1 if fields[0] in "ZX" else int(fields[19])  # zombie or dead
+
+
+def _probe_process(pid: int) -> int:
+    """Return 0 if a process of this user exists and -1 otherwise, for systems without /proc."""
+    try:
+        os.kill(pid, 0)
+    except OSError:
+        return -1
+    return 0
 
 
 @dataclass(frozen=True)

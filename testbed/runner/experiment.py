@@ -20,7 +20,7 @@ from testbed.runner.events import Listener
 from testbed.runner.executor import event_log, execute_batch, open_executor
 from testbed.runner.forecast import build_forecast, format_timeout_warning
 from testbed.runner.loading import build_no_results_error, contains_runs, read_experiment, warn_about_ignored_settings
-from testbed.runner.planning import find_missing_or_stale
+from testbed.runner.planning import find_current_kernel, find_missing_or_stale
 from testbed.runner.reruns import complete_swaps
 from testbed.runner.smoke_test import run_smoke_tests
 from testbed.runner.tuning import apply_stored_rates, apply_tuning, assume_finalists, check_sweep_conflicts, write_rates
@@ -125,7 +125,9 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     for name in {sweep.name, sweep.tuning_dir or sweep.name}:
         complete_swaps(results / name)
     plan = plan_experiment(sweep, results, options)
-    kernel = require_engines(plan.specs)
+    planned_kernel = find_current_kernel()
+    if (kernel := require_engines(plan.specs)) not in (None, planned_kernel):  # a new kernel makes runs stale
+        plan = plan_experiment(sweep, results, options)
     run_smoke_tests(plan.specs)
     warn_about_ignored_settings(sweep)
     if plan.specs and (scale_warning := preview_scale_warning(sweep, results)):

@@ -125,7 +125,7 @@ class _StalenessChecker:
         workload, config = run.workload, run.algorithm
         key = *list_components(run), repr(replace(workload, lr=0.0)), repr(replace(config, lr=None)), run.container
         if key not in self._current:
-            metadata = collect_environment(_find_kernel() if ENGINES[run.engine].needs_kernel else None, config)
+            metadata = collect_environment(find_current_kernel() if ENGINES[run.engine].needs_kernel else None, config)
             self._current[key] = compute_provenance(run, metadata | describe_inputs(run))
         return self._current[key]
 
@@ -161,10 +161,9 @@ class _StalenessChecker:
         return self._user_inputs[key]
 
 
-@cache
-def _find_kernel() -> Path | None:
+def find_current_kernel() -> Path | None:
     """Return the guest kernel, or None if it is unavailable."""
-    from testbed.engines.virtual.kernel.build import find_kernel
+    from testbed.engines.virtual.kernel.lookup import find_kernel
     from testbed.engines.virtual.kernel.recipe import KernelError
 
     with suppress(KernelError):  # reported later if the kernel is required

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -35,7 +36,8 @@ def run(
 
     Args:
         experiment: Path of an experiment file, an `Experiment`, or a dict of sections that includes "name".
-        engine: Engine override: "virtual", "sim" or "live". Results are then stored in `<name>-<engine>`.
+        engine: Engine override: "virtual", "sim" or "live". Results are then stored in `<name>-<engine>`. Without
+            an override, a machine that cannot emulate falls back to "sim" with a warning.
         results: Root directory of all results.
         jobs: Maximum number of parallel runs. Defaults to one per CPU core.
         timeout: Wall-clock timeout per run, in seconds. Defaults to 3600.
@@ -56,10 +58,12 @@ def run(
     """
     from testbed.record.provenance.invocation import choose_reproduction_dir
     from testbed.runner.events import Listener
-    from testbed.runner.experiment import Options, run_experiment
+    from testbed.runner.experiment import Options
+    from testbed.runner.fallback import run_with_fallback
     from testbed.scripting.progress import create_listener
 
-    sweep = parse_experiment(experiment, engine)
+    parse = cache(partial(parse_experiment, experiment))
+    parse(engine)  # reports an invalid experiment first
     listener = progress if isinstance(progress, Listener) else create_listener() if progress else Listener()
     jobs, timeout = at_once if jobs is None else jobs, limit if timeout is None else timeout
     if at_once not in (None, jobs) or limit not in (Options.timeout, timeout):
@@ -69,7 +73,7 @@ def run(
         document = experiment.document() if isinstance(experiment, Experiment) else build_document(experiment)
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"
         options = replace(options, command=f"testbed.run({document.value!r}, {settings})")
-    outcome = run_experiment(sweep, Path(results), options, listener)
+    sweep, outcome = run_with_fallback(parse, engine, Path(results), options, listener)
     if outcome.comparison is None or outcome.num_failed == len(sweep.runs):
         raise RuntimeError(f"all runs of {sweep.name} failed; see the FAILED files in {Path(results) / sweep.name}")
     return Results(outcome.comparison)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
+from contextlib import suppress
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
@@ -26,10 +27,11 @@ def _get_version(package: str) -> str | None:
 
 
 def _read_cpu_model() -> str:
-    for line in Path("/proc/cpuinfo").read_text().splitlines():
-        if line.startswith("model name"):
-            return line.partition(":")[2].strip()
-    return platform.processor()
+    with suppress(OSError):  # macOS has no /proc
+        for line in Path("/proc/cpuinfo").read_text().splitlines():
+            if line.startswith("model name"):
+                return line.partition(":")[2].strip()
+    return platform.processor() or platform.machine()
 
 
 def hash_algorithm(config: AlgorithmConfig) -> str:
@@ -77,6 +79,6 @@ def _describe_host(kernel: Path | None) -> dict[str, Any]:
         "kernel": kernel and {"path": str(kernel), "sha256": hashlib.sha256(kernel.read_bytes()).hexdigest()},
         "python": platform.python_version(),
         "packages": {package: _get_version(package) for package in _PACKAGES},
-        "instruction_set": "avx2",
+        "instruction_set": "avx2" if platform.machine() == "x86_64" else platform.machine(),
         "machine": {"processor": _read_cpu_model(), "cores": os.cpu_count(), "system": platform.platform()},
     }

@@ -1,0 +1,49 @@
+"""Fallback to the sim engine on machines that cannot run the guest kernel."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from testbed.errors import EmulationUnavailableError, UserError
+from testbed.runner.experiment import Options, Outcome, run_experiment
+
+if TYPE_CHECKING:
+    from testbed.runner.events import Listener
+    from testbed.spec.sweep import Sweep
+
+log = logging.getLogger(__name__)
+FALLBACK_ENGINE = "sim"
+
+
+def run_with_fallback(
+    parse: Callable[[str | None], Sweep], engine: str | None, results: Path, options: Options, listener: Listener
+) -> tuple[Sweep, Outcome]:
+    """Run an experiment, on the sim engine if it cannot be emulated and the caller has not chosen an engine.
+
+    Args:
+        parse: Callback that returns the experiment, given an engine override.
+        engine: The caller's engine override.
+        results: Root directory of all results.
+        options: Execution options.
+        listener: Receiver of progress updates.
+
+    Returns:
+        The experiment that was run, and its outcome.
+    """
+    sweep = parse(engine)
+    try:
+        return sweep, run_experiment(sweep, results, options, listener)
+    except EmulationUnavailableError as error:
+        if engine is not None or options.cluster:
+            raise
+        try:
+            sweep = parse(FALLBACK_ENGINE)
+        except UserError as reason:
+            raise UserError(f"{error}\nThe sim engine cannot run this experiment either: {reason}") from None
+        log.warning("%s\nFalling back to the sim engine.", error)
+    outcome = run_experiment(sweep, results, options, listener)
+    log.warning("%s is simulated, not emulated, because the virtual engine is unavailable.", results / sweep.name)
+    return sweep, outcome
