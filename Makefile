@@ -3,9 +3,9 @@
 SHELL := /bin/sh
 BIN := .venv/bin
 
-# Interpreter for the virtual environment (3.11 or later).
-PYTHON ?= /usr/bin/python3
-# PyTorch requirement for pip. See testbed/setup/environment.sh for how to get the CPU build.
+# Interpreter for the virtual environment (3.11 or later). See testbed/setup/python.sh for the default.
+PYTHON ?=
+# PyTorch requirement for pip. testbed/setup/environment.sh prefers its CPU build.
 TORCH ?= torch==2.13.0
 EXPERIMENT ?= experiments/default.yaml
 # Extra pytest arguments, for example PYTEST='-k fedavg'.
@@ -14,7 +14,7 @@ PYTEST ?=
 export PYTHON TORCH
 
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
-.PHONY: clean test test-fast test-guests test-alone test-long test-containers
+.PHONY: clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
 # The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
 
@@ -35,13 +35,14 @@ help:
 	@echo
 	@echo 'Variables: PYTHON, TORCH, TESTBED_KERNEL (path to a prebuilt guest kernel).'
 
-setup: packages
+setup:
 	@testbed/setup/build.sh
 
 packages:
 	@testbed/setup/packages.sh
 
-environment: packages
+environment:
+	@test -x $(BIN)/pip || testbed/setup/packages.sh --optional environment
 	@testbed/setup/environment.sh
 
 # Pin the newest versions that pyproject.toml allows, for all supported Python versions, and the oldest in lowest.txt.
@@ -55,15 +56,21 @@ constraints: environment
 	@grep -v "== 'never'" .venv/lowest.txt >testbed/setup/lowest.txt
 
 kernel: environment
-	@$(BIN)/python -m testbed.engines.virtual.kernel
+	@$(BIN)/testbed kernel build $(if $(SOURCE),--source '$(SOURCE)')
 
 data: environment
 	@testbed/setup/data.sh
 
 # These targets do not need the test dependencies.
-run-experiment claims atlas notebook: export TESTBED_EXTRAS := basics
+claims atlas: export TESTBED_EXTRAS := basics
+notebook: export TESTBED_EXTRAS := notebook
+dist: export TESTBED_EXTRAS := dist
 
-run-experiment: packages
+dist: environment
+	@testbed/setup/packages.sh --optional kernel
+	@$(BIN)/python -m testbed.setup.dist
+
+run-experiment:
 	@testbed/setup/build.sh $(EXPERIMENT)
 	@$(BIN)/testbed run $(EXPERIMENT)
 
@@ -98,7 +105,6 @@ atlas: setup
 
 # Completes any missing runs of the default experiment first.
 notebook: environment
-	@$(BIN)/python -c 'import jupyterlab' 2>/dev/null || $(BIN)/python -m pip install --quiet -e '.[notebook]'
 	@$(MAKE) --no-print-directory run-experiment
 	@$(BIN)/jupyter lab --allow-root results/analysis.ipynb
 

@@ -32,7 +32,7 @@ services:
       context: .
       target: testbed
       # PyTorch version and package sources, taken from the environment (see testbed/setup/environment.sh).
-      args: [TORCH, PIP_INDEX_URL, PIP_EXTRA_INDEX_URL, PIP_FIND_LINKS]
+      args: [TORCH, TORCH_INDEX, PIP_INDEX_URL, PIP_EXTRA_INDEX_URL, PIP_FIND_LINKS]
     command: testbed run ${EXPERIMENT:-experiments/default.yaml}
     environment:
       XDG_CACHE_HOME: /wan-testbed/results/.cache

@@ -1,12 +1,29 @@
 #!/bin/sh
 # Installs missing system packages. This is the only step that needs root, and only if a package is missing.
-#   packages.sh [network] [data] [kernel] [environment]    package groups (default: all four)
-#   packages.sh programs                                   MPI, for experiments/programs/
-#   packages.sh containers                                 Docker, for the container tests
+#   packages.sh [--optional] GROUP...    (default: network, data, kernel and environment)
+#   network      network tools and Open vSwitch, for the tests, programs and the Mininet prompt
+#   sdn          Open vSwitch only
+#   data         Fashion-MNIST
+#   kernel       the tools that build the guest kernel
+#   environment  Python's venv module
+#   programs     MPI, for experiments/programs/
+#   containers   Docker, for the container tests
+#   bootstrap    debootstrap, for the installation tests
+# With --optional, a machine without apt or root is not an error: later steps name whatever they lack.
 # Exit status: 0 on success, 1 if the installation failed, 2 if it cannot be attempted.
 set -eu
 step=packages
 . "$(dirname "$0")/steps.sh"
+
+optional=
+[ "${1:-}" != --optional ] || { optional=1; shift; }
+
+# give_up CODE MESSAGE [HINT...]: fail, or with --optional print the message and succeed.
+give_up() {
+    [ -n "$optional" ] || fail "$@"
+    log_info "skipped ($2); continuing with what is installed"
+    exit 0
+}
 
 # list_packages GROUP: print the packages in a group.
 list_packages() {
@@ -14,8 +31,9 @@ list_packages() {
         # Mininet and the tools it calls
         network) echo mininet iproute2 iputils-ping bridge-utils ethtool openvswitch-switch ;;
         data) echo dataset-fashion-mnist ;;
-        # Ubuntu compresses the kernel source with bzip2
-        kernel) echo linux-source gcc libc6-dev make flex bison bc xz-utils bzip2 patch ;;
+        sdn) echo openvswitch-switch ;;
+        kernel) echo gcc libc6-dev make flex bison bc xz-utils patch ;;
+        bootstrap) echo debootstrap ;;
         environment) echo python3-venv ;;
         programs) command -v mpirun >/dev/null || echo openmpi-bin ;;
         # Docker may be installed from another source. mmdebstrap builds the base image if it cannot be pulled.
@@ -23,7 +41,7 @@ list_packages() {
             { command -v dockerd || docker info; } >/dev/null 2>&1 || echo docker.io
             { docker compose version || command -v docker-compose; } >/dev/null 2>&1 || echo docker-compose
             command -v mmdebstrap >/dev/null || echo mmdebstrap ;;
-        *) fail 2 "unknown package group '$1'" "Valid groups: network, data, kernel, environment, programs, containers." ;;
+        *) fail 2 "unknown package group '$1'" "The groups are listed at the top of $0." ;;
     esac
 }
 
@@ -40,14 +58,19 @@ find_missing() {
     missing=${missing# }
 }
 
+ask_password() {
+    log_info "sudo is needed to install: $missing"
+    sudo -v
+}
+
 # Set $sudo to the prefix for privileged commands.
 find_sudo() {
     sudo=
     [ "$(id -u)" -ne 0 ] || return 0
-    if command -v sudo >/dev/null 2>&1; then
+    if command -v sudo >/dev/null 2>&1 && { sudo -n true 2>/dev/null || { [ -t 0 ] && ask_password; }; }; then
         sudo=sudo
     else
-        fail 2 "not installed: $missing" "Installation requires root, but sudo was not found. As root, run" \
+        give_up 2 "no root access, and not installed: $missing" "As root, run" \
             "    apt-get update && apt-get install -y --no-install-recommends $missing" "and try again."
     fi
 }
@@ -69,8 +92,7 @@ apt_get() {
 }
 
 if ! command -v dpkg-query >/dev/null 2>&1 || ! command -v apt-get >/dev/null 2>&1; then
-    fail 2 "unsupported distribution" "Setup supports Debian 12 and Ubuntu 24.04." \
-        "On other systems, run the project in a Debian or Ubuntu container."
+    give_up 2 "this system has no apt" "Only Debian and its derivatives can install system packages automatically."
 fi
 [ $# -gt 0 ] || set -- network data kernel environment
 PACKAGES=
@@ -91,10 +113,10 @@ apt_get update || log_info "apt-get update failed; continuing with the existing 
 # shellcheck disable=SC2086
 if ! apt_get install --no-install-recommends $missing; then
     show_log
-    fail 1 "apt-get could not install: $missing" \
+    give_up 1 "apt-get could not install: $missing" \
         "See the output above. On Ubuntu, missing packages are often in the 'universe' repository:" \
         "    sudo add-apt-repository universe" "Then try again."
 fi
 find_missing
-[ -z "$missing" ] || fail 1 "still not installed: $missing" "apt-get reported no error. Try: apt-get install $missing"
+[ -z "$missing" ] || give_up 1 "still not installed: $missing" "apt-get reported no error. Try: apt-get install $missing"
 report_status installed

@@ -6,6 +6,7 @@ cd "$(dirname "$0")/../.."
 testbed/setup/packages.sh programs
 step=programs
 . testbed/setup/steps.sh
+. testbed/setup/python.sh
 
 FLOWER='flwr>=1.30,<2'
 if [ -x .venv/flower/bin/flwr ] && .venv/bin/python -c 'import mpi4py' 2>/dev/null; then
@@ -15,7 +16,7 @@ fi
 log_info "installing mpi4py and $FLOWER"
 install() {
     .venv/bin/python -m pip install --quiet --disable-pip-version-check 'mpi4py>=4' &&
-        "${PYTHON:-/usr/bin/python3}" -m venv .venv/flower &&
+        "$PYTHON" -m venv .venv/flower &&
         .venv/flower/bin/python -m pip install --quiet --disable-pip-version-check "$FLOWER" scikit-learn
 }
 run_logged install || { show_log; fail 1 "pip could not install mpi4py and Flower" "See the output above."; }

@@ -3,15 +3,14 @@
 
 log=$(mktemp "${TMPDIR:-/tmp}/wan-testbed-${step:?}.XXXXXX")
 ticker=
-start_ns=$(date +%s%N)
+start_time=$(date +%s)
 trap 'stop_ticker; rm -f "$log"' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
 # report_status STATUS: print the outcome of the step and the elapsed time.
 report_status() {
-    tenths=$(( ($(date +%s%N) - start_ns) / 100000000 ))
-    printf '%-12s %-12s %6d.%d s\n' "$step" "$1" $((tenths / 10)) $((tenths % 10))
+    printf '%-12s %-12s %8d s\n' "$step" "$1" $(($(date +%s) - start_time))
 }
 
 # log_info TEXT: print a progress message.

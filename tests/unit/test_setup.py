@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[2]
 SETUP = ROOT / "testbed" / "setup"
 
 TOOLS = ["sh", "env", "cat", "chmod", "cp", "cut", "date", "dirname", "grep", "mkdir", "mktemp", "rm", "sed"]
-TOOLS += ["sha256sum", "sleep", "tail"]
+TOOLS += ["cksum", "sleep", "tail", "uname"]
 
 ALL_INSTALLED = 'shift 3; for package; do echo "$package installed"; done'
 WITHOUT_FLEX_AND_BC = (

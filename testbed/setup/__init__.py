@@ -1,0 +1,1 @@
+"""Set-up scripts for the Makefile and the Dockerfile."""
