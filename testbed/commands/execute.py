@@ -16,7 +16,7 @@ from testbed.commands.options import File
 from testbed.errors import UserError
 
 if TYPE_CHECKING:
-    from testbed.spec.run import AlgorithmConfig
+    from testbed.spec.run import AlgorithmConfig, Compute
 
 
 def execute(
@@ -32,6 +32,8 @@ def execute(
     step: Annotated[
         str, typer.Option("--step-time", "--step", help="PyTorch step time before slowdown; default: compute.step.")
     ] = "",
+    flops: Annotated[str, typer.Option(help="Device throughput instead of a step time, such as 10TFLOP/s.")] = "",
+    cuda_as_cpu: Annotated[bool, typer.Option("--cuda-as-cpu", help="Map CUDA to the CPU and NCCL to gloo.")] = False,
     env: Annotated[list[str] | None, typer.Option(help="Environment variable to pass: NAME or NAME=VALUE.")] = None,
 ) -> None:
     """Run custom programs on an experiment's network.
@@ -47,28 +49,30 @@ def execute(
     from testbed.runner.programs import read_programs
     from testbed.spec.run import ProgramSpec
     from testbed.terminal.image_progress import unpack_image
-    from testbed.terminal.program_output import create_printer, format_outcome
+    from testbed.terminal.program_output import create_printer, format_details, format_outcome
 
     run, choices = read_programs(file)
     run = replace(run, horizon=replace(run.horizon, time=_parse_duration(time, "--time")))
     if not run.horizon.time:
         raise typer.BadParameter("expected a positive duration, such as 10min", param_hint="'--time'")
-    if step:
-        run = replace(run, compute=replace(run.compute, step=_parse_duration(step, "--step-time"), measured=False))
+    run = replace(run, compute=_override_compute(run.compute, step, flops))
     if run.container is not None:
         unpack_image(run.container.image)
     if command:
         hosts = tuple(name.strip() for name in host_list.split(",")) if host_list else ()
         selected = replace(run.algorithm, programs=(ProgramSpec(shlex.join(command), hosts),))
-        programs = prepare_programs(selected.programs, run, cwd := os.getcwd(), env or ())
+        cwd, source = os.getcwd(), ""
     else:
         selected = _select_programs(choices, only, host_list, file)
-        programs = prepare_programs(selected.programs, run, cwd := selected.folder, env or (), str(file))
+        cwd, source = selected.folder, str(file)
+    if cuda_as_cpu:
+        selected = replace(selected, programs=tuple(replace(spec, cuda_as_cpu=True) for spec in selected.programs))
+    programs = prepare_programs(selected.programs, run, cwd, env or (), source)
     names = [process.name for program in programs for process in program.processes]
     run = replace(run, algorithm=selected, engine="virtual")
     require_memory([run])
     outcome = run_programs(require_kernel([run]), run, programs, cwd, timeout=timeout, on_line=create_printer(names))
-    print(format_outcome(outcome), file=sys.stderr)
+    print(format_outcome(outcome), *format_details(outcome, run), sep="\n", file=sys.stderr)
     raise typer.Exit(int(bool(outcome.running or outcome.error or any(outcome.exit_codes.values()))))
 
 
@@ -88,6 +92,20 @@ def _select_programs(choices: Sequence[AlgorithmConfig], only: str, host_list: s
         hint = f"compare them with: testbed run {file}, or choose one: --only {labels[0]}"
         raise UserError(f"{file} has several programs ({', '.join(labels)}); {hint}")
     return choices[labels.index(only) if only else 0]
+
+
+def _override_compute(compute: Compute, step: str, flops: str) -> Compute:
+    """Apply `--step-time` or `--flops`, either of which replaces both settings of the file."""
+    from testbed.spec.sections.compute import parse_flops
+
+    if step and flops:
+        raise UserError("--step-time and --flops are alternatives; give one of them")
+    if step:
+        return replace(compute, step=_parse_duration(step, "--step-time"), flops=None, measured=False)
+    try:
+        return replace(compute, step=0.0, flops=parse_flops(flops), measured=False) if flops else compute
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint="'--flops'") from None
 
 
 def _parse_duration(text: str, option: str) -> float:

@@ -30,6 +30,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("algorithm.dse_sgd.variance_reduction", "the first batch of a round has distinct samples; AdamW's decay applies"),
     ("workload.payload.shapes", "compressed messages and fragments are sized from the payload model's tensors"),
     ("engine.virtual.large_payload", "guests are sized for their socket buffers, which used to exhaust TCP memory"),
+    ("engine.programs", "compute is charged per backward pass, and background traffic and failures apply"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
 
-from pydantic import Field, PlainValidator, ValidationInfo, field_validator, model_validator
+from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator, model_validator
 
 from testbed.spec.catalogue import Catalogue, Context
 from testbed.spec.directory_names import is_valid_name
@@ -22,7 +22,7 @@ from testbed.spec.horizon import TIME_RTOL, Horizon
 from testbed.spec.matrix import KEY as MATRIX
 from testbed.spec.network.presets import LINK_EXAMPLE
 from testbed.spec.network.topology import Topology, parse_topology
-from testbed.spec.parsing.diagnostics import field_error, find_closest, format_unknown, quote, raise_issues
+from testbed.spec.parsing.diagnostics import Issue, field_error, find_closest, format_unknown, quote, raise_issues
 from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
@@ -287,10 +287,27 @@ def parse_experiment(document: Document, path: Path, catalogue: Catalogue, netwo
     context = Context(catalogue, tuple(networks), path.parent)
     name = {} if "name" in content else {"name": derive_name(path)}
     experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
+    if not programs_only:
+        validate_document(document, lambda: _PROGRAM_SETTINGS.validate_python(experiment))
     changes: dict[str, Any] = {"algorithms": (() if programs_only else experiment.algorithms) + experiment.programs}
     if programs_only and "compute" not in _require_mapping(document):
         changes["compute"] = None
     return experiment.model_copy(update=changes) if experiment.programs else experiment
+
+
+def _reject_program_settings(experiment: Experiment) -> None:
+    """Reject settings that algorithms do not support, and that would therefore make a comparison unequal."""
+    issues: list[Issue] = []
+    if experiment.compute and experiment.compute.flops:
+        issues.append((("compute", "flops"), 'applies only to programs; for algorithms, use e.g. "step: 40 ms".'))
+    for failure in experiment.failures:
+        if failure.duration is not None:
+            hint = f'for algorithms, use a permanent failure: "{failure.host}: {failure.time:g} s".'
+            issues.append((("failures", failure.host), f"only programs can restart after a failure; {hint}"))
+    raise_issues(issues)
+
+
+_PROGRAM_SETTINGS: TypeAdapter[None] = TypeAdapter(Annotated[Any, PlainValidator(_reject_program_settings)])
 
 
 def _add_placeholders(content: dict[str, Any]) -> dict[str, Any]:

@@ -191,6 +191,8 @@ class Compute:
     compression: Compression = field(default_factory=Compression)
     aggregation: float | None = None
     """Throughput in bit/s of summing or storing received vectors; None means instantaneous."""
+    flops: float | None = None
+    """Device throughput in FLOP/s at slowdown 1, which replaces `step` for programs."""
 
 
 @dataclass(frozen=True)
@@ -205,6 +207,8 @@ class ProgramSpec:
     """Delay in seconds after the start of the previous program."""
     service: bool = False
     """Whether this is a background service, which is stopped when the other programs exit."""
+    cuda_as_cpu: bool = False
+    """Whether PyTorch's CUDA devices are mapped to the CPU, and NCCL to gloo."""
 
     @property
     def argv(self) -> list[str]:
@@ -243,6 +247,8 @@ class Failure:
     host: str
     time: float
     """Seconds since the start of training."""
+    duration: float | None = None
+    """Seconds until the host recovers and its programs restart; None if the failure is permanent."""
 
 
 @dataclass(frozen=True)

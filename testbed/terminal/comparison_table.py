@@ -133,7 +133,7 @@ def _list_notes(summary: Summary) -> list[str]:
     if summary.sim_caveat:
         notes.append(f"Simulated times. {summary.sim_caveat}.")
     notes += summary.version_warnings
-    notes += [f"{line}." for line in summary.payload_warnings]
+    notes += [f"{line}." for line in (*summary.payload_warnings, *summary.program_usage, *summary.program_warnings)]
     notes += [f"Not counted: {run}" for run in summary.excluded]
     notes += [f"Degraded: {run}" for run in summary.degraded]
     if scaling := format_scale_warning(summary.scale_errors):

@@ -7,10 +7,12 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from testbed.analysis.measures.program_usage import format_usage, list_usage_warnings
 from testbed.analysis.text.formatting import format_count
 
 if TYPE_CHECKING:
     from testbed.engines.programs.supervisor import OutputLine, ProgramResult
+    from testbed.spec.run import RunSpec
 
 
 def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
@@ -29,16 +31,31 @@ def format_outcome(outcome: ProgramResult) -> str:
     failed = [f"{name} ({_format_exit_code(code)})" for name, code in outcome.exit_codes.items() if code]
     parts = [f"failed: {', '.join(failed)}"] if failed else []
     if outcome.running:
-        parts.append(f"still running: {', '.join(outcome.running)}" + (f"; {outcome.error}" if outcome.error else ""))
-    elif outcome.error:
+        parts.append(f"still running: {', '.join(outcome.running)}")
+    if outcome.not_started:
+        due = [f"{name} (due at {time:g} s)" for name, time in outcome.not_started.items()]
+        parts.append(f"not started: {', '.join(due)}")
+    if outcome.error:
         parts.append(outcome.error)
     if not parts:
-        elapsed = max(outcome.exit_times.values())
+        elapsed = max(outcome.exit_times.values(), default=outcome.time)
         duration = f"{elapsed:.3f} s" if elapsed >= 1 else f"{elapsed * 1e3:.1f} ms"
         parts = [f"{format_count(len(outcome.exit_codes), 'program')} finished in {duration} (virtual time)"]
+    parts += [f"{host} failed at {time:g} s as scheduled" for host, time in outcome.crash_times.items()]
     if outcome.total_bytes is not None:
-        parts.append(f"WAN traffic: {outcome.total_bytes / 1e6:,.3f} MB")
+        scope = " summed over links" if outcome.usage and outcome.total_bytes else ""
+        parts.append(f"WAN traffic: {outcome.total_bytes / 1e6:,.3f} MB{scope}")
     return "; ".join(parts)
+
+
+def format_details(outcome: ProgramResult, run: RunSpec) -> list[str]:
+    """Return the lines that follow the summary: the totals of each host, warnings and hints."""
+    lines = [f"  {line}" for line in format_usage(outcome.usage)]
+    if not any(outcome.exit_codes.values()):
+        return lines + [f"warning: {line}" for line in list_usage_warnings(run, outcome.usage)]
+    if outcome.needs_cuda and not all(program.cuda_as_cpu for program in run.algorithm.programs):
+        lines.append("hint: hosts have no GPU; add --cuda-as-cpu before -- to map CUDA to the CPU and NCCL to gloo")
+    return lines
 
 
 def _format_exit_code(code: int) -> str:

@@ -131,7 +131,9 @@ programs:
     ]
     assert result.returncode == 0 and result.stderr.startswith("3 programs finished in 15.0")
     timed_out = run("--time", "11 s")
-    assert timed_out.returncode == 1 and timed_out.stderr.startswith("still running: w1 sh, w2 sh, w1 hostname; ")
+    assert timed_out.returncode == 1 and timed_out.stderr.startswith(
+        "still running: w1 sh, w2 sh; not started: w1 hostname (due at "
+    )
     (tmp_path / "net.yaml").write_text(NETWORK + "programs: [ls, {run: ls, on: w7}]\n")
     assert run().stderr.startswith('net.yaml:3: programs: "w7" is not a host of this network. ')
 

@@ -21,6 +21,7 @@ from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.phases import compute_mean_phases
+from testbed.analysis.measures.program_usage import describe_usage, list_program_warnings
 from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome, compare_scores, summarise_replicas
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, list_unfinished
 from testbed.analysis.measures.sanity_checks import format_delivery_warning
@@ -151,6 +152,10 @@ class Summary:
     """The number of degraded runs of each algorithm."""
     payload_warnings: tuple[str, ...] = ()
     """Warnings about message sizes that do not match the payload model."""
+    program_usage: tuple[str, ...] = ()
+    """Steps, compute time and traffic of each host, one line for each entry that runs programs."""
+    program_warnings: tuple[str, ...] = ()
+    """Warnings about programs, such as hosts that trained without communicating."""
     display_names: Mapping[str, str] = field(default_factory=dict)
     """Display name of each algorithm label."""
 
@@ -233,6 +238,8 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
         version_warnings=results.warnings,
         scale_errors=collect_scale_errors(results),
         payload_warnings=tuple(list_payload_warnings(results)),
+        program_usage=tuple(describe_usage(results)),
+        program_warnings=tuple(list_program_warnings(results)),
         degraded_counts=count_degraded(results),
         delivery_warning=format_delivery_warning(results),
         ignored_settings=list_ignored_settings(results),

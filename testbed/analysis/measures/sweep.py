@@ -116,7 +116,8 @@ class SweepSummary:
             degraded += [prefix + run for run in summary.degraded]
             errors.update({prefix + label: error for label, error in summary.scale_errors.items()})
         payload = dict.fromkeys(line for _, summary in self.configs for line in summary.payload_warnings)
-        return [*format_caveats(degraded, errors), *payload]
+        programs = dict.fromkeys(line for _, summary in self.configs for line in summary.program_warnings)
+        return [*format_caveats(degraded, errors), *payload, *programs]
 
     def to_frame(self) -> pd.DataFrame:
         """Return a frame with one row per configuration and algorithm.

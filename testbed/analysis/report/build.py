@@ -24,6 +24,7 @@ from testbed.analysis.figures.run_selection import select_run
 from testbed.analysis.figures.traffic import compute_utilisation
 from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.phases import PHASES
+from testbed.analysis.measures.program_usage import describe_usage
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs
 from testbed.analysis.measures.sim_caveats import format_sim_caveat
 from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers, describe_stragglers
@@ -190,7 +191,7 @@ def _build_provenance(results: Results) -> dict[str, Any]:
     subtitle = [line for line in format_subtitle(results) if line not in (*caveats, sim_error)]
     return {
         "experiment": results.experiment,
-        "subtitle": subtitle + describe_zero_costs(results),
+        "subtitle": subtitle + describe_zero_costs(results) + describe_usage(results),
         "warnings": [*filter(None, caveats), *list_warnings(results)],
         "reasons": describe_excluded_runs(results) + describe_degraded_runs(results),
         "fidelity": describe_fidelity(results, errors),

@@ -8,6 +8,7 @@ from itertools import combinations
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
+from testbed.analysis.measures.program_usage import list_program_warnings
 from testbed.analysis.measures.run_status import get_display_status
 from testbed.analysis.measures.sanity_checks import format_delivery_warning
 from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
@@ -25,6 +26,7 @@ from testbed.record.scale_error import format_scale_warning
 from testbed.record.tables import MEAN
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import CONSENSUS, SCORES
+from testbed.spec.parsing.units import FLOP_RATE, format_quantity
 from testbed.spec.run import Compute, RunSpec
 
 ENGINE_CAPTIONS = {
@@ -99,6 +101,8 @@ def describe_compute(compute: Compute) -> str:
     """Describe a compute model, such as "modelled compute 40 ms/step, slowdown 1-3x, stragglers 5x"."""
     if compute.measured:
         text = "compute time MEASURED during the run, so not reproducible"
+    elif compute.flops:
+        text = f"modelled compute {format_quantity(compute.flops, FLOP_RATE)}"
     elif not compute.step:
         text = "zero compute time"
     else:
@@ -208,6 +212,7 @@ def list_warnings(results: Results) -> list[str]:
     if scaling := format_scale_warning(collect_scale_errors(results)):
         lines.append(scaling)
     lines += [line for line in list_payload_warnings(results) if line not in results.warnings]
+    lines += [line for line in list_program_warnings(results) if line not in results.warnings]
     return [*lines, *results.warnings]
 
 

@@ -57,13 +57,13 @@ def explain_speedup(results: Results, leader: str, other: str) -> str:
     """Decompose the speedup of `leader` over `other` into throughput and sample efficiency.
 
     Since time = samples / throughput, the two ratios explain the speedup exactly. Returns "" if either median time to
-    target is zero or infinite.
+    target or sample count is zero or infinite, as it is for programs that report no samples.
     """
     medians = milestones(drop_messages(results)).groupby("algorithm")[["time", "samples"]].median()
     if not {leader, other} <= set(medians.index):
         return ""
     (time, samples), (other_time, other_samples) = (medians.loc[label].to_numpy(float) for label in (leader, other))
-    if not 0 < time < float("inf") or not 0 < other_time < float("inf") or not samples or not other_samples:
+    if not all(0 < value < float("inf") for value in (time, other_time, samples, other_samples)):
         return ""
     rate, other_rate = samples / time, other_samples / other_time
     efficiency = f"both need {samples:,.0f} to reach the target"

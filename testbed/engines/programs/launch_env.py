@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from testbed.spec.run import RunSpec
 from testbed.workload.step_time import StepTimeSampler
@@ -14,6 +14,8 @@ MASTER_PORT = "29500"
 """Default rendezvous port of `torch.distributed`."""
 NUM_STEP_SAMPLES = 10_000
 """Number of step times to sample. Longer runs cycle through them."""
+CUDA_ENV = {"TESTBED_CUDA_AS_CPU": "1"}
+"""Environment that enables `hooks/testbed_cuda.py`."""
 HOSTFILE = "/run/programs/hosts"
 """Guest path of the MPI hostfile, which lists one worker per line."""
 MPI_LAUNCHERS = ("mpirun", "mpiexec")
@@ -50,10 +52,10 @@ MPI_ENV = {
 
 @dataclass(frozen=True)
 class StepSchedule:
-    """Step times and slowdown schedule of a worker."""
+    """Speed of a worker over time, relative to `compute.step` or `compute.flops`."""
 
-    steps: tuple[float, ...]
-    """Step durations in seconds, repeated cyclically."""
+    factors: tuple[float, ...]
+    """Product of the constant slowdown and the jitter for each step, repeated cyclically."""
     slowdowns: tuple[tuple[float, float], ...]
     """Pairs of a start time in seconds and the slowdown factor that applies from then on."""
 
@@ -67,8 +69,6 @@ class Process:
     host: str
     command: tuple[str, ...]
     environment: dict[str, str]
-    schedule: StepSchedule | None = None
-    """Modelled duration of PyTorch training steps; None to add no delay."""
     memory: int | None = None
     """Memory limit in bytes for this process and each of its children; None for no limit."""
 
@@ -87,7 +87,7 @@ class Program:
 def build_processes(
     command: Sequence[str], hosts: Sequence[str], run: RunSpec, env: Mapping[str, str]
 ) -> tuple[Process, ...]:
-    """Return one process per host, in rank order, with the run's step times and the extra variables in `env`.
+    """Return one process per host, in rank order, with the extra variables in `env`.
 
     The placeholders {rank}, {world}, {host}, {first} and {server} in the command are expanded. Other braces are kept.
     """
@@ -99,14 +99,14 @@ def build_processes(
             "first": hosts[0], "server": run.network.server or hosts[0],
         }  # fmt: skip
         argv = tuple(_expand(arg, values) for arg in command)
-        result.append(Process(host, host, argv, {**_build_env(values), **env}, build_schedule(host, run), memory))
+        result.append(Process(host, host, argv, {**_build_env(values), **env}, memory))
     return tuple(result)
 
 
 def build_schedule(host: str, run: RunSpec) -> StepSchedule | None:
-    """Return a worker's step schedule, or None if the host is not a worker or step times are not modelled."""
-    compute = run.compute
-    if host not in run.network.workers or compute.measured or not compute.step:
+    """Return a worker's step schedule, or None if the host is not a worker."""
+    compute = replace(run.compute, step=1.0)
+    if host not in run.network.workers:
         return None
     times = StepTimeSampler(compute, run.workload.batch_size, run.network.workers.index(host), run.seed)
     steps, slowdowns = times.sample_schedule(1 if compute.jitter.kind == "none" else NUM_STEP_SAMPLES, run.horizon.time)

@@ -11,14 +11,14 @@ import json
 import os
 import re
 import subprocess
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
 from testbed.emulation.namespaces import use_pid_namespace
 from testbed.engines.programs import host_setup
+from testbed.engines.programs.charging import add_hook_env
 from testbed.engines.programs.host_setup import (
     HOOKS_DIR,
     build_host_env,
@@ -32,8 +32,6 @@ from testbed.images.symlinks import resolve_in_root, which
 
 LARGE_MODULES = ("numpy", "pandas", "scipy", "sklearn", "torch", "torchvision", "transformers")
 """Modules that are slow to import and do not read the rank or host name at import time."""
-SPANS_DIR = "spans"
-"""Directory with one file per host, holding the monotonic start and end times of its training steps."""
 LAUNCHER_MODULES = {
     "torchrun": ("torch", "torch.distributed.run"),
     "flower-superlink": ("numpy", "flwr.superlink.cli"),
@@ -125,7 +123,7 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
     command = resolve_command(processes[0])
     is_launcher = bool(get_launcher_modules(command))
     config_path.write_text(json.dumps({"modules": modules, "launcher": is_launcher, "processes": entries}))
-    first = next((process for process in processes if process.schedule is not None), processes[0])
+    first = processes[0]
     result = subprocess.run(
         [command[0], str(HOOKS_DIR / "warm_start.py"), str(config_path)], env=_build_env(first), pass_fds=write_fds,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
@@ -143,21 +141,4 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
 
 
 def _build_env(process: Process) -> dict[str, str]:
-    env = process.environment | build_host_env(process.host, process.environment["PATH"])
-    if process.schedule is None:
-        return env
-    now = time.monotonic()
-    slowdowns = [(now + start, factor) for start, factor in process.schedule.slowdowns]
-    spans = str(ensure_dir(SPANS_DIR) / process.host)
-    file = ensure_dir("schedules") / process.host
-    file.write_text(json.dumps({"steps": process.schedule.steps, "slowdowns": slowdowns, "spans": spans}))
-    path = [str(HOOKS_DIR), *filter(None, [env.get("PYTHONPATH")])]
-    return env | {"TESTBED_PACE": str(file), "PYTHONPATH": ":".join(path)}
-
-
-def read_training_steps() -> Iterator[tuple[str, float, float]]:
-    """Yield the host, start time and end time of each recorded training step."""
-    for file in sorted(ensure_dir(SPANS_DIR).iterdir()):
-        for line in file.read_text().splitlines():
-            start, end = line.split()
-            yield file.name, float(start), float(end)
+    return add_hook_env(process.environment | build_host_env(process.host, process.environment["PATH"]))

@@ -8,7 +8,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from testbed.engines.programs.image import is_local_program, require_program, validate_workdir
-from testbed.engines.programs.launch_env import INHERITED_VARS, MPI_LAUNCHERS, Process, Program, build_processes
+from testbed.engines.programs.launch_env import (
+    CUDA_ENV,
+    INHERITED_VARS,
+    MPI_LAUNCHERS,
+    Process,
+    Program,
+    build_processes,
+)
 from testbed.errors import UserError
 from testbed.images.image import Image, prepare_image
 from testbed.network.model import Network
@@ -48,7 +55,7 @@ def prepare_programs(
                 hosts = hosts[:1]
         except UserError as error:
             raise UserError(f"{file}: programs[{index}]: {error}" if file else str(error)) from None
-        processes = build_processes(argv, hosts, run, env)
+        processes = build_processes(argv, hosts, run, {**env, **CUDA_ENV} if program.cuda_as_cpu else env)
         if len(programs) > 1:
             processes = tuple(_assign_name(process, used_names) for process in processes)
         result.append(Program(processes, program.after, program.service))

@@ -11,6 +11,7 @@ from typing import Any
 
 from testbed.engines.programs.launch_env import METRIC_PREFIX
 from testbed.engines.programs.supervisor import OutputLine, ProgramResult
+from testbed.record.host_usage import USAGE_NOTES
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
 from testbed.spec.metric import METRICS
@@ -21,6 +22,7 @@ COUNTER_KEYS = ("round", "samples")
 """Progress counters: rounds or steps, and samples summed over all workers."""
 FRACTION_KEYS = ("accuracy", "worst")
 CURVE_KEYS = ("loss", *FRACTION_KEYS)
+CUDA_HINT = 'hosts have no GPU: add "cuda_as_cpu: true" to the program to map CUDA to the CPU and NCCL to gloo'
 NUM_TAIL_LINES = 20
 """Number of output lines included in a failure report."""
 
@@ -30,6 +32,7 @@ class ProgramRecords:
 
     def __init__(self, run: RunSpec, run_dir: RunDir) -> None:
         self._metric, self._run_dir = METRICS[run.horizon.metric], run_dir
+        self._maps_cuda = all(program.cuda_as_cpu for program in run.algorithm.programs)
         self._lines: list[str] = []
         self._metrics: list[dict[str, Any]] = []
         self._scalars: list[dict[str, Any]] = []
@@ -84,7 +87,9 @@ class ProgramRecords:
         """Return the failure reason, or an empty string. Reaching the virtual time limit is not a failure."""
         exit_errors = [f"{name} exited with code {code}" for name, code in outcome.exit_codes.items() if code]
         session_errors = [outcome.error] if outcome.error and outcome.total_bytes is None else []
-        return "; ".join(exit_errors + session_errors)
+        hints = [f"{host} failed at {time:g} s as scheduled" for host, time in outcome.crash_times.items()]
+        hints += [CUDA_HINT] if outcome.needs_cuda and not self._maps_cuda else []
+        return "; ".join(exit_errors + session_errors + (hints if exit_errors else []))
 
     def get_tail(self) -> str:
         """Return the last lines of output."""
@@ -95,8 +100,14 @@ class ProgramRecords:
         (self._run_dir.path / OUTPUT_FILE).write_text("".join(f"{line}\n" for line in self._lines))
         codes = outcome.exit_codes
         exits = [self._make_scalar_row(time, name, EXIT_CODE, codes[name]) for name, time in outcome.exit_times.items()]
+        totals = [
+            self._make_scalar_row(outcome.time, host, name, value)
+            for host, usage in outcome.usage.items()
+            for field, name in USAGE_NOTES.items()
+            if (value := getattr(usage, field)) is not None
+        ]
         write_rows(self._run_dir.table_path("metrics"), "metrics", self._metrics)
-        write_rows(self._run_dir.table_path("notes"), "notes", [*self._scalars, *exits])
+        write_rows(self._run_dir.table_path("notes"), "notes", [*self._scalars, *exits, *totals])
         for table in TABLES:
             jsonl_to_parquet(self._run_dir.path, table)
         self._run_dir.remove_records()

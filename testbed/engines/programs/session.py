@@ -10,10 +10,9 @@ import math
 import os
 import selectors
 import time
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from heapq import merge
 from itertools import accumulate
@@ -29,18 +28,22 @@ from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import report_status
 from testbed.engines.host.pidfd import pidfd_open
+from testbed.engines.programs.charging import read_compute_spans, set_up_charging, sum_usage
+from testbed.engines.programs.conditions import Hosts, TrafficProcess
 from testbed.engines.programs.host_setup import PRIORITY, is_virtual_time, set_priority, set_up_hosts
-from testbed.engines.programs.launch_env import METRIC_PREFIX, Program
-from testbed.engines.programs.launcher import read_training_steps, start_processes
+from testbed.engines.programs.launch_env import METRIC_PREFIX, Process, Program
+from testbed.engines.programs.launcher import start_processes
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
-from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import deserialise
+from testbed.spec.run import Failure, RunSpec
+from testbed.spec.serialisation import deserialise, serialise
 
 MAX_LINE_LENGTH = 1 << 16
 """Line length in bytes above which a line is split."""
 MAX_OUTPUT = 10_000_000
 """Output limit per stream, in bytes. Once the limit is reached, only metric lines are reported."""
+IDLE_BYTES = 1000
+"""Bytes that a host without programs may send, as the connections of the network probes close."""
 TRUNCATION_NOTICE = b"(output truncated after 10 MB; write to a file instead)"
 
 
@@ -63,18 +66,31 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
     set_priority(PRIORITY + 1)
     fidelity_path = run_dir / "fidelity.json" if config["record"] else None
     with guard_resources(net, fidelity_path, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
+        traffic = TrafficProcess(run, net)
+        hosts = Hosts(net, run.network.hosts)
         start = time.monotonic()
+        set_up_charging(run, run.network.hosts, config["schedules"], start)
+        traffic.start(start)
         journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
-        session = _Session(deserialise(list[Program], config["programs"]))
+        session = _Session(deserialise(list[Program], config["programs"]), run.failures, hosts.crash)
         running = session.supervise(start, _Schedule(run, ports, config["record"], sample), run.horizon.time)
         ports.sample(min(time.monotonic() - start, run.horizon.time))
+        traffic.stop()
+    end, spans = time.monotonic() - start, list(read_compute_spans())
     if config["record"]:
-        for host, begin, end in read_training_steps():
-            span = {"start": begin - start, "end": end - start, "peer": "", "bytes": 0}
-            journal.write("spans", node=host, phase="compute", **span)
+        for span in (span for span in spans if span.seconds):
+            journal.write("spans", node=span.host, phase="compute", start=span.start, end=span.end, peer="", bytes=0)
         journal.close()
-    report_status("done", time=time.monotonic() - start, running=running, sent_bytes=ports.sent_bytes)
+    shared = {host for flow in run.traffic for host in (flow.source, flow.target)}
+    usage = {}
+    for host in run.network.hosts:
+        sent_bytes = None if host in shared else hosts.count_sent_bytes(host)
+        totals = sum_usage([span for span in spans if span.host == host], sent_bytes)
+        if host in session.used_hosts or totals.steps or totals.seconds or (sent_bytes or 0) > IDLE_BYTES:
+            usage[host] = serialise(totals)
+    not_started = session.list_pending()
+    report_status("done", time=end, running=running, not_started=not_started, sent_bytes=ports.sent_bytes, usage=usage)
 
 
 def _iter_sample_times() -> Iterator[float]:
@@ -111,40 +127,75 @@ class _Schedule:
 class _Session:
     """The pending and running programs of a session."""
 
-    def __init__(self, programs: list[Program]) -> None:
+    def __init__(self, programs: list[Program], failures: Sequence[Failure], crash: Callable[[str], None]) -> None:
+        """Create a session in which `crash` kills the processes of a failing host."""
         starts = accumulate(program.delay for program in programs)
-        self._pending = deque(zip(starts, programs, strict=True))
-        self._foreground: list[_Process] = []
-        """Processes that the session waits for, which excludes services."""
+        self._pending = list(zip(starts, programs, strict=True))
+        """Programs and their start times, in chronological order."""
+        self._failures, self._crash = list(failures), crash
+        self._recovery_times: dict[str, float] = {}
+        self._started: list[tuple[_Process, Program]] = []
+        """Each process, with a program that would start it again."""
         self._selector = selectors.PollSelector()
+        self.used_hosts: set[str] = set()
 
     def supervise(self, start: float, schedule: _Schedule, timeout: float) -> list[str]:
         """Start the programs and forward their output until all have exited or `timeout` seconds have passed.
 
         `start` is a monotonic time. Return the names of the processes that are still running.
         """
-        while (running := self._list_running()) and (now := time.monotonic() - start) < timeout:
+        while (self._list_running() or self.list_pending()) and (now := time.monotonic() - start) < timeout:
             schedule.run_until(now)
+            while self._failures and self._failures[0].time <= now:
+                self._fail(self._failures.pop(0))
             while self._pending and self._pending[0][0] <= now:
-                self._start(self._pending.popleft()[1])
-            next_start = self._pending[0][0] if self._pending else math.inf
-            for key, _ in self._selector.select(max(0.0, min(timeout, schedule.next_time, next_start) - now)):
+                self._start(self._pending.pop(0)[1], now)
+            if not (self._list_running() or self.list_pending()):  # the remaining programs were on failed hosts
+                break
+            events = [*(when for when, _ in self._pending[:1]), *(failure.time for failure in self._failures[:1])]
+            for key, _ in self._selector.select(max(0.0, min(timeout, schedule.next_time, *events) - now)):
                 for report in key.data.read():
                     report_status(report.pop("state"), time=time.monotonic() - start, **report)
                 if key.data.closed:
                     self._selector.unregister(key.fd)
-        return running
+        return self._list_running()
+
+    def list_pending(self) -> dict[str, float]:
+        """Return the start time of each process that has yet to start, excluding services."""
+        return {proc.name: when for when, program in self._pending if not program.service for proc in program.processes}
 
     def _list_running(self) -> list[str]:
-        waiting = [process.name for _, program in self._pending for process in program.processes if not program.service]
-        return [process.name for process in self._foreground if process.returncode is None] + waiting
+        return [
+            process.name for process, program in self._started if process.returncode is None and not program.service
+        ]
 
-    def _start(self, program: Program) -> None:
-        processes = [_Process(*child) for child in start_processes(program.processes)]
-        self._foreground += [] if program.service else processes
-        for process in processes:
+    def _start(self, program: Program, now: float) -> None:
+        available: list[Process] = []
+        for spec in program.processes:
+            if self._recovery_times.get(spec.host, 0.0) <= now:
+                available.append(spec)
+            else:
+                self._start_on_recovery(replace(program, processes=(spec,)))
+        for spec, child in zip(available, start_processes(available) if available else [], strict=True):
+            process = _Process(*child)
+            self._started.append((process, replace(program, processes=(spec,))))
+            self.used_hosts.add(spec.host)
             for source in process.sources:
                 self._selector.register(source.fd, selectors.EVENT_READ, source)
+
+    def _fail(self, failure: Failure) -> None:
+        self._recovery_times[failure.host] = failure.time + (failure.duration or math.inf)
+        self._crash(failure.host)
+        report_status("crashed", host=failure.host, time=failure.time)
+        for process, program in self._started:
+            if process.returncode is None and program.processes[0].host == failure.host:
+                process.has_crashed = True
+                self._start_on_recovery(program)
+
+    def _start_on_recovery(self, program: Program) -> None:
+        """Schedule a single-process program for the time at which its host recovers, if it does."""
+        if (when := self._recovery_times[program.processes[0].host]) < math.inf:
+            self._pending = sorted([*self._pending, (when, program)], key=itemgetter(0))
 
 
 class _Process:
@@ -152,6 +203,8 @@ class _Process:
 
     returncode: int | None = None
     """Exit code: None while running, negative for a signal."""
+    has_crashed = False
+    """Whether a scheduled host failure killed the process, which is not an error of the program."""
 
     def __init__(self, name: str, pid: int, stdout_fd: int, stderr_fd: int) -> None:
         self.name, self.pid = name, pid
@@ -219,4 +272,6 @@ class _ExitWatcher:
         self.closed = True
         for stream in self.streams:
             yield from stream.drain()
-        yield {"state": "exited", "name": self.process.name, "code": self.process.reap()}
+        code = self.process.reap()
+        if not self.process.has_crashed:
+            yield {"state": "exited", "name": self.process.name, "code": code}

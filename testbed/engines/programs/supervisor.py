@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import select
 import time
 from collections.abc import Callable, Sequence
@@ -11,14 +12,23 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.host.workdirs import validate_guest_paths
-from testbed.engines.programs.launch_env import Program
+from testbed.engines.programs.launch_env import Program, build_schedule
 from testbed.engines.programs.live_session import ProgramSession
 from testbed.engines.scheduler import POLL_INTERVAL
 from testbed.engines.virtual.engine import PinnedGuest
 from testbed.engines.virtual.guest import compile_project
 from testbed.images.image import prepare_image
+from testbed.record.host_usage import HostUsage
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
+
+CUDA_ERROR = re.compile(
+    r"not compiled with CUDA|have NCCL built in|NCCL is only supported with GPUs|no NVIDIA driver|No CUDA GPUs"
+    r"|no attribute '_cuda_|from the 'CUDA' backend|deserialize object on a CUDA device|No supported gpu backend"
+    r"|(CUDA|GPU|cuda) (is )?(not available|unavailable|required)"
+    r"|(requires?|needs?|[Nn]o) (a |at least \w+ )?(CUDA|GPU)|assert torch\.cuda\.|% torch\.cuda\.device_count"
+)
+"""Output of programs that fail because there is no GPU."""
 
 
 class ProgramGuest(PinnedGuest):
@@ -65,6 +75,14 @@ class ProgramResult:
     """Bytes sent over WAN links as of the latest report."""
     error: str = ""
     """Reason for early termination, if any."""
+    not_started: dict[str, float] = field(default_factory=dict)
+    """Start time of each process that was due after the time limit, excluding services."""
+    crash_times: dict[str, float] = field(default_factory=dict)
+    """Time of each scheduled host failure that occurred. The processes that it killed have no exit code."""
+    usage: dict[str, HostUsage] = field(default_factory=dict)
+    """Totals of each host that took part; empty if the session was aborted."""
+    needs_cuda: bool = False
+    """Whether the output contains an error about a missing GPU."""
 
 
 class ProgramSupervisor:
@@ -89,6 +107,7 @@ class ProgramSupervisor:
         config = {
             "run": serialise(run), "plan": serialise(self.guest.plan_network(run)), "cwd": cwd,
             "programs": serialise(list(programs)), "results": str(run_dir or self.guest.workdir),
+            "schedules": {host: serialise(build_schedule(host, run)) for host in run.network.workers},
             "record": run_dir is not None, "keep_going": keep_going,
             "image": None if run.container is None else str(prepare_image(run.container.image).root),
         }  # fmt: skip
@@ -147,6 +166,7 @@ def run_programs(
 def _handle_report(report: dict[str, Any], outcome: ProgramResult, on_line: LineCallback) -> None:
     state = report["state"]
     if state == "output":
+        outcome.needs_cuda = outcome.needs_cuda or bool(CUDA_ERROR.search(report["text"]))
         for line in report["text"].split("\n"):
             on_line(OutputLine(report["name"], report["time"], line, report["stderr"]))
     elif state == "exited":
@@ -156,6 +176,10 @@ def _handle_report(report: dict[str, Any], outcome: ProgramResult, on_line: Line
         outcome.time, outcome.sent_bytes = report["time"], report["sent_bytes"]
     elif state == "done":
         outcome.total_bytes, outcome.running, outcome.time = report["sent_bytes"], report["running"], report["time"]
-        outcome.error = "reached the virtual time limit" if report["running"] else ""
+        outcome.not_started = report["not_started"]
+        outcome.usage = {host: HostUsage(**totals) for host, totals in report["usage"].items()}
+        outcome.error = "reached the virtual time limit" if outcome.running or outcome.not_started else ""
+    elif state == "crashed":
+        outcome.crash_times[report["host"]] = report["time"]
     elif state == "failed":
         outcome.error = report["reason"]

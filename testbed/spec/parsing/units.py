@@ -87,7 +87,13 @@ ENERGY_PER_BYTE = Quantity(
     },
     "5 J/MB", (("J/MB", "1e-6"),),
 )  # fmt: skip
-_KINDS = (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_BYTE)
+_FLOPS = {"": "1", "k": "1e3", "M": "1e6", "G": "1e9", "T": "1e12", "P": "1e15", "E": "1e18"}
+FLOP_RATE = Quantity(
+    "device throughput",
+    {prefix + unit: Decimal(factor) for unit in ("FLOP/s", "FLOPS", "FLOPs") for prefix, factor in _FLOPS.items()},
+    "10 TFLOP/s", tuple((f"{prefix}FLOP/s", factor) for prefix, factor in _FLOPS.items()),
+)  # fmt: skip
+_KINDS = (RATE, DURATION, SIZE, PERCENTAGE, POWER, ENERGY_PER_BYTE, FLOP_RATE)
 
 # Limit the exponent to bound the cost of decimal arithmetic.
 _QUANTITY = re.compile(r"([-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d{1,3})?)\s*([^\d\s].*)?")

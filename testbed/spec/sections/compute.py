@@ -6,6 +6,7 @@
       step: ./laptop.yaml                          or a device profile; see `testbed.spec.sections.profiles`
       step: p100/resnet-50                         or a built-in profile
       step: measured                               or the actual time on this machine (not reproducible)
+      flops: 10 TFLOP/s                            or, for programs, the device throughput
       slowdown: {w3: 2}                            constant factor per worker
       jitter: {lognormal: 0.1}                     random factor with mean 1 per step; or {pareto: 2}
       jitter: {trace: ./steps.csv}                 or measured factors; see `testbed.spec.importers.step_trace`
@@ -23,14 +24,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Literal, Self, TypeAlias
 
-from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, model_validator
+from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, TypeAdapter, ValidationInfo, model_validator
 
 from testbed.spec.catalogue import Context
 from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
+from testbed.spec.parsing.units import DURATION, FLOP_RATE, Duration, parse_quantity
 from testbed.spec.run import AlgorithmConfig, Compute, Jitter, SpeedChange, Stragglers
 from testbed.spec.sections.profiles import Profile, StepModel, load_builtin_profiles, read_profile
 from testbed.spec.sections.throughput import CompressionKey, ThroughputKey
@@ -66,6 +67,13 @@ def _parse_step(value: Any, info: ValidationInfo) -> Step:
     if seconds < MIN_STEP_TIME:
         raise value_error("a step time of at least 1 us", value)
     return seconds
+
+
+def parse_flops(value: Any) -> float:
+    """Parse a device throughput and return it in FLOP/s."""
+    if (flops := parse_quantity(value, FLOP_RATE)) < 1:
+        raise value_error("a device throughput of at least 1 FLOP/s", value)
+    return flops
 
 
 def _load_trace(value: Any, info: ValidationInfo) -> tuple[float, ...]:
@@ -145,7 +153,9 @@ class ComputeSection(Section):
     """Compute time model."""
 
     step: Annotated[Step, PlainValidator(_parse_step), Field(examples=["40 ms"])]
-    """Time per mini-batch gradient at slowdown 1."""
+    """Time per mini-batch gradient at slowdown 1; 0 if `flops` is given."""
+    flops: Annotated[float | None, PlainValidator(parse_flops), Field(examples=["10 TFLOP/s"])] = None
+    """Device throughput at slowdown 1, for programs."""
     slowdown: Annotated[
         float | tuple[float, ...] | dict[str, float], PlainValidator(_parse_slowdown), Field(examples=["1"])
     ] = 1.0
@@ -156,6 +166,15 @@ class ComputeSection(Section):
     ] = ()
     compression: CompressionKey = None
     aggregation: ThroughputKey = None
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _replace_step_by_flops(cls, value: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:
+        if not isinstance(value, dict) or "flops" not in value:
+            return handler(value)
+        if "step" in value:
+            raise field_error('"step" and "flops" are alternatives; remove one of them.', "flops")
+        return handler({**value, "step": "1 s"}).model_copy(update={"step": 0.0})
 
     def check_workers(self, workers: Sequence[str]) -> list[Issue]:
         """Return issues for unknown workers and for a slowdown list of the wrong length."""
@@ -187,6 +206,7 @@ class ComputeSection(Section):
             profile=self.step.name if isinstance(self.step, Profile) else "",
             compression=self.compression or device.compression or Compression(),
             aggregation=self.aggregation or device.aggregation,
+            flops=self.flops,
         )
 
     def check_horizon(

@@ -1,4 +1,4 @@
-"""The `failures` section: scheduled host crashes, such as `{w3: 30 s}`."""
+"""The `failures` section: scheduled host crashes, such as `{w3: 30 s}` or `{w3: {at: 30 s, duration: 10 s}}`."""
 
 from __future__ import annotations
 
@@ -9,17 +9,36 @@ from pydantic import Field, PlainValidator, TypeAdapter
 
 from testbed.network.model import Network
 from testbed.spec.parsing.diagnostics import Issue, format_unknown, value_error
-from testbed.spec.parsing.units import Duration
+from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
 from testbed.spec.run import Failure
 
 EXAMPLE = "{w3: 30 s}"
+
+
+class FailureSection(Section):
+    """A host failure with an optional recovery."""
+
+    at: Annotated[Duration, Field(examples=["30 s"])]
+    lasts: Annotated[Duration | None, Field(gt=0, examples=["10 s"])] = None
+    """Time until the host's programs restart; permanent if omitted."""
+
+
+def _parse_failure(value: Any) -> tuple[float, float | None]:
+    if not isinstance(value, dict):
+        return parse_quantity(value, DURATION), None
+    section = FailureSection.model_validate(value)
+    return section.at, section.lasts
+
+
+_FAILURES = TypeAdapter(dict[str, Annotated[Any, PlainValidator(_parse_failure)]])
 
 
 def _parse_failures(value: Any) -> tuple[Failure, ...]:
     """Parse a mapping from hosts to failure times."""
     if not isinstance(value, dict):
         raise value_error(f"a mapping of hosts to times such as {EXAMPLE}", value)
-    failures = [Failure(*item) for item in TypeAdapter(dict[str, Duration]).validate_python(value).items()]
+    failures = [Failure(host, *times) for host, times in _FAILURES.validate_python(value).items()]
     return tuple(sorted(failures, key=lambda failure: (failure.time, failure.host)))
 
 

@@ -33,6 +33,7 @@ class ProgramSection(Section):
     on: Annotated[tuple[str, ...], PlainValidator(_parse_hosts), Field(examples=["[w1, w3]"])] = ()
     after: Annotated[Duration, Field(examples=["5 s"])] = 0.0
     service: bool = False
+    cuda_as_cpu: bool = False
 
     @field_validator("run")
     @classmethod
@@ -74,7 +75,7 @@ def _parse_group(value: Any) -> tuple[ProgramSpec, ...]:
         sections = _PROGRAMS.validate_python(value)
     else:
         raise value_error(f"a list of programs such as {EXAMPLE}", value)
-    return tuple(ProgramSpec(program.run, program.on, program.after, program.service) for program in sections)
+    return tuple(ProgramSpec(**dict(program)) for program in sections)
 
 
 _GROUPS = TypeAdapter(dict[str, Annotated[Any, PlainValidator(_parse_group)]])

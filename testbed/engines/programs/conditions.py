@@ -1,0 +1,91 @@
+"""Guest-side background traffic, host failures and traffic counters for a run of programs."""
+
+from __future__ import annotations
+
+import os
+import signal
+import traceback
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from testbed.emulation.build import get_namespace_fd
+from testbed.emulation.cross_traffic import BackgroundTraffic
+from testbed.emulation.namespaces import use_netns
+from testbed.spec.run import RunSpec
+
+
+class TrafficProcess:
+    """The generator of a run's background traffic. Its connections are established before the run starts."""
+
+    def __init__(self, run: RunSpec, net: Any) -> None:
+        self._duration, self._pid = run.horizon.time, 0
+        self._traffic = None
+        if run.traffic:
+            self._traffic = BackgroundTraffic(net, run.traffic, run.generate_traffic(), run.tcp.congestion)
+
+    def start(self, start: float) -> None:
+        """Send from the monotonic time `start` until the horizon, in a child process."""
+        if self._traffic is None:
+            return
+        self._pid = os.fork()
+        if self._pid == 0:
+            try:
+                self._traffic.send(start, start + self._duration)
+            except BaseException:
+                traceback.print_exc()
+                os._exit(1)
+            os._exit(0)
+
+    def stop(self) -> None:
+        """Stop the generator.
+
+        Raises:
+            RuntimeError: If it failed earlier, so that the programs met less traffic than configured.
+        """
+        if self._pid:
+            os.kill(self._pid, signal.SIGTERM)
+            code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+            if code not in (0, -signal.SIGTERM):
+                raise RuntimeError(f"the background traffic generator failed with exit code {code}")
+
+
+class Hosts:
+    """The emulated hosts. Processes and traffic that precede this object's creation are not the programs'."""
+
+    def __init__(self, net: Any, names: Sequence[str]) -> None:
+        self._namespaces = {name: get_namespace_fd(net[name]) for name in names}
+        self._infrastructure = set(_list_pids())
+        self._baseline = {name: self._read_tx_bytes(name) for name in names}
+
+    def count_sent_bytes(self, host: str) -> int:
+        """Return the bytes that a host has sent. Unlike the sum over links, this counts each packet once."""
+        return self._read_tx_bytes(host) - self._baseline[host]
+
+    def crash(self, host: str) -> None:
+        """Kill every process of the programs on a host, including daemons and ranks started through `ssh`."""
+        namespace, killed = os.fstat(self._namespaces[host]).st_ino, set(self._infrastructure)
+        while pids := [pid for pid in _list_pids() if pid not in killed and _get_namespace(pid) == namespace]:
+            killed.update(pids)  # scan again, in case one of them has just forked
+            for pid in pids:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+
+    def _read_tx_bytes(self, host: str) -> int:
+        with use_netns(self._namespaces[host]):
+            lines = Path("/proc/thread-self/net/dev").read_text().splitlines()[2:]
+        rows = (line.partition(":") for line in lines)
+        return sum(int(counters.split()[8]) for name, _, counters in rows if name.strip() != "lo")
+
+
+def _list_pids() -> Iterator[int]:
+    """Yield the processes of this session's PID namespace."""
+    return (int(name) for name in os.listdir("/proc") if name.isdigit())
+
+
+def _get_namespace(pid: int) -> int | None:
+    try:
+        return os.stat(f"/proc/{pid}/ns/net").st_ino
+    except OSError:  # it has exited
+        return None
