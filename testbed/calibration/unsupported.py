@@ -36,6 +36,7 @@ def list_packet_level_settings(run: RunSpec) -> list[str]:
     # Avoid expanding `run.changes`, which can have 100,000 entries.
     events = [event for event in run.events if event.numbers.get("at", 0.0) < run.horizon.time]
     losses = [channel.loss for channel in channels] + [event.numbers.get("loss", 0.0) for event in events]
+    losses += [loss for event in events for _, loss in event.series.get("loss", ())]
     disciplines = {channel.qdisc for channel in channels if channel.rate is not None} - {"fifo"}
     used = {
         LOSS: any(0 < loss < 1 for loss in losses),

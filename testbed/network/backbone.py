@@ -26,16 +26,21 @@ class Backbone:
     """Site names by lower-case alias."""
     note: str = ""
     """Description of any parts of the source file that were skipped."""
+    host_rates: Mapping[str, tuple[float, float]] = field(default_factory=dict)
+    """Uplink and downlink bandwidth of each host in bit/s, by site, where known."""
+    notes: tuple[str, ...] = ()
+    """Description of how the source file was read: a summary, followed by details."""
 
-    def with_rates(self, rate: float | None, slowdown: float) -> Backbone:
-        """Return a copy with all link rates set to `rate` (unless None) and divided by `slowdown`."""
+    def with_rates(self, rate: float | None, slowdown: float, default: float | None = None) -> Backbone:
+        """Return a copy with link rates set to `rate` or, if unknown, `default`, and then divided by `slowdown`."""
 
         def adjust(channel: Channel) -> Channel:
-            base_rate = channel.rate if rate is None else rate
+            base_rate = rate or channel.rate or default
             return replace(channel, rate=None if base_rate is None else base_rate / slowdown)
 
         links = (replace(link, forward=adjust(link.forward), backward=adjust(link.backward)) for link in self.links)
-        return replace(self, links=tuple(links))
+        host_rates = {site: (up / slowdown, down / slowdown) for site, (up, down) in self.host_rates.items()}
+        return replace(self, links=tuple(links), host_rates=host_rates)
 
 
 def sort_by_rank(sites: tuple[str, ...]) -> tuple[str, ...]:
@@ -61,7 +66,7 @@ def place_hosts(backbone: Backbone, workers: Mapping[str, int], server: str, lan
         backbone: Sites and links.
         workers: Number of workers by site. Determines the order of sites and ranks; unlisted sites come last.
         server: Site of the parameter server.
-        lan: Channel between each host and its router.
+        lan: Channel between each host and its router. Its rate, if set, overrides the backbone's host rates.
         name: Name of the network.
     """
     order = [*workers, *(site for site in backbone.sites if site not in workers)]
@@ -69,6 +74,8 @@ def place_hosts(backbone: Backbone, workers: Mapping[str, int], server: str, lan
     for site in order:
         first, total = total + 1, total + workers.get(site, 0)
         hosts = tuple(f"w{rank}" for rank in range(first, total + 1))
-        sites.append(Site(site, ("server", *hosts) if site == server else hosts, lan))
+        up, down = (lan.rate, lan.rate) if lan.rate else backbone.host_rates.get(site, (None, None))
+        hosts = ("server", *hosts) if site == server else hosts
+        sites.append(Site(site, hosts, replace(lan, rate=down), None if up == down else up))
     names = tuple(f"w{rank}" for rank in range(1, total + 1))
     return Network(name, tuple(sites), backbone.links, names, "server", routes=backbone.routes)

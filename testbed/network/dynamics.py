@@ -7,10 +7,10 @@ about 100,000 changes.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.network.link_state import Effect, build_timeline
 from testbed.network.model import Change, Network
@@ -26,6 +26,10 @@ _PARAMETER_NAMES = {"lasts": "duration", "last": "duration", "slow": "slowdown",
 
 SitePairs: TypeAlias = Sequence[tuple[str, str]]
 """Links as pairs of site names."""
+Steps: TypeAlias = tuple[tuple[float, float], ...]
+"""A piecewise-constant function, as pairs of start time in seconds and value. The last pair only marks the end."""
+DIRECTIONS = ("up", "down")
+"""Names of the trace series that set the rate of one direction. `up` is from the first site of a link to the second."""
 
 
 @dataclass(frozen=True)
@@ -36,8 +40,10 @@ class Event:
     links: tuple[tuple[str, str], ...]
     numbers: dict[str, float]
     """Parameters of `KINDS[kind]`. The field name and the keys are part of the stored format."""
-    steps: tuple[tuple[float, float], ...] = ()
-    """Trace samples as (time, rate). Rate 0 is an outage, and the last sample only marks the end."""
+    steps: Steps = ()
+    """Trace of the rate in both directions. Rate 0 is an outage."""
+    series: dict[str, Steps] = field(default_factory=dict)
+    """Further traces: the rates in `DIRECTIONS`, the one-way `delay` and the `loss` probability."""
 
 
 def expand_events(
@@ -47,7 +53,8 @@ def expand_events(
     effects: list[Effect] = []
     for event, rng in zip(events, rngs, strict=True):
         if event.kind == "trace":
-            effects += expand_trace(event.links, event.steps, horizon)
+            for name, steps in {"rate": event.steps, **event.series}.items():
+                effects += expand_trace(event.links, steps, horizon, name)
         else:
             kwargs = {_PARAMETER_NAMES.get(key, key): value for key, value in event.numbers.items()}
             effects += KINDS[event.kind](event.links, rng, horizon, **kwargs)
@@ -60,7 +67,7 @@ def expand_one_off(
 ) -> list[Effect]:  # fmt: skip
     """Expand a one-off change at time `at`. With `flap`, links toggle between down and up at that interval."""
     end = at + duration
-    effects = [Effect(at, end, a, b, slowdown, **values) for a, b in links]
+    effects = [Effect(at, end, a, b, slowdown, directed=False, **values) for a, b in links]
     if flap is not None:
         num_cycles = math.ceil(max(0.0, min(end, horizon) - at) / (2 * flap))
         starts = [at + 2 * flap * cycle for cycle in range(num_cycles)]
@@ -116,24 +123,40 @@ def expand_diurnal(
     return effects
 
 
-def expand_trace(links: SitePairs, steps: Sequence[tuple[float, float]], horizon: float) -> list[Effect]:
-    """Expand a bandwidth trace, looping until `horizon`.
+def expand_trace(
+    links: SitePairs, steps: Sequence[tuple[float, float]], horizon: float, quantity: str = "rate"
+) -> list[Effect]:
+    """Expand a trace of `quantity`, which is "rate" or a key of `Event.series`, looping until `horizon`.
 
-    A rate of 0 takes the links down. Packets that are already queued drain at the previous rate.
+    A rate of 0 takes the links down in both directions, because TCP needs both. Packets that are already queued drain
+    at the previous rate.
     """
-    rates = [rate for _, rate in steps[:-1]]
-    if len(set(rates)) == 1:  # avoids endless repetitions of a short constant trace
-        return [Effect(0.0, math.inf, a, b, rate=rates[0], order=0) for a, b in links]
-    last_rate = next(rate for rate in reversed(rates) if rate)
+    ends = [(b, a) for a, b in links] if quantity == "down" else links
+    is_rate, directed = quantity == "rate" or quantity in DIRECTIONS, quantity in DIRECTIONS
+    last_rate = next((rate for _, rate in reversed(steps[:-1]) if rate), None)
     effects: list[Effect] = []
-    offset = 0.0
-    while offset < horizon:
-        for (time, rate), (end, _) in pairwise(steps):
-            last_rate = rate or last_rate
-            loss = None if rate else 1.0
-            effects += [Effect(offset + time, offset + end, a, b, rate=last_rate, loss=loss, order=0) for a, b in links]
-        offset += steps[-1][0]
+    for start, end, value in _loop_steps(steps, horizon):
+        last_rate = value or last_rate
+        values: dict[str, Any] = {"rate": last_rate} if is_rate else {quantity: value}
+        # A rate for one direction takes precedence over a rate for both.
+        effects += [Effect(start, end, a, b, order=0.5 * directed, directed=directed, **values) for a, b in ends]
+        if is_rate and not value:
+            effects += [Effect(start, end, a, b, loss=1.0, order=0) for a, b in ends]
     return effects
+
+
+def _loop_steps(steps: Sequence[tuple[float, float]], horizon: float) -> Iterator[tuple[float, float, float]]:
+    """Yield the start, end and value of each interval of a looped trace that starts before `horizon`."""
+    if len({value for _, value in steps[:-1]}) == 1:  # avoids endless repetitions of a short constant trace
+        yield 0.0, math.inf, steps[0][1]
+        return
+    offset = 0.0
+    while steps:
+        for (time, value), (end, _) in pairwise(steps):
+            if offset + time >= horizon:
+                return
+            yield offset + time, offset + end, value
+        offset += steps[-1][0]
 
 
 KINDS: dict[str, Callable[..., list[Effect]]] = {

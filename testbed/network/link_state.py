@@ -30,10 +30,15 @@ class Effect:
     """Packet loss probability; 1 takes the link down."""
     order: float = 1.0
     """Application order, lowest first. Traces use 0, so that other effects scale or override their rate."""
+    directed: bool = False
+    """Whether only the direction from `a` to `b` changes."""
 
     def apply(self, link: Link) -> Link:
-        """Return the link with this effect applied in both directions."""
-        forward, backward = map(self._apply_to_channel, (link.forward, link.backward))
+        """Return the link with this effect applied."""
+        forward, backward = (
+            channel if self.directed and source != self.a else self._apply_to_channel(channel)
+            for source, channel in ((link.a, link.forward), (link.b, link.backward))
+        )
         return replace(link, forward=forward, backward=backward)
 
     def _apply_to_channel(self, channel: Channel) -> Channel:

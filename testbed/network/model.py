@@ -93,17 +93,34 @@ class Site:
     hosts: tuple[str, ...]
     lan: Channel = Channel()
     """Channel between each host and the router, in both directions."""
+    up_rate: float | None = None
+    """Bandwidth in bit/s from each host to the router, if it differs from that of `lan`."""
+
+    @property
+    def uplink(self) -> Channel:
+        """The channel from each host to the router."""
+        return self.lan if self.up_rate is None else replace(self.lan, rate=self.up_rate)
 
     @property
     def port(self) -> Channel:
-        """The LAN channel, with its queue size resolved.
+        """The channel from the router to each host, with its queue size resolved."""
+        return _resolve_lan_queue(self.lan)
 
-        The bandwidth-delay product alone is too small on a LAN: at an RTT of 0.1 ms, it is less than one TCP burst.
-        """
-        if self.lan.rate is None or self.lan.queue is not None:
-            return self.lan
-        bdp = self.lan.rate * 2 * self.lan.delay / 8
-        return replace(self.lan, queue=max(TX_QUEUE_SIZE, round(bdp)))
+    @property
+    def uplink_port(self) -> Channel:
+        """The channel from each host to the router, with its queue size resolved."""
+        return _resolve_lan_queue(self.uplink)
+
+
+def _resolve_lan_queue(lan: Channel) -> Channel:
+    """Set the default queue size of a LAN channel.
+
+    The bandwidth-delay product alone is too small on a LAN: at an RTT of 0.1 ms, it is less than one TCP burst.
+    """
+    if lan.rate is None or lan.queue is not None:
+        return lan
+    bdp = lan.rate * 2 * lan.delay / 8
+    return replace(lan, queue=max(TX_QUEUE_SIZE, round(bdp)))
 
 
 @dataclass(frozen=True)

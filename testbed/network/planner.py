@@ -107,9 +107,9 @@ class _Layout:
         for offset, name in enumerate(site.hosts):
             veth = self._add_veth(router, name, _get_subnet(index) + 4 * offset)
             self.hosts[name] = Host(name, site.name, router, veth.b.address, veth.a.address)
-            if lan.rate is not None or lan.delay or lan.loss or lan.jitter:
+            if site.uplink.rate is not None or lan.delay or lan.loss or lan.jitter:
                 self._add_port(f"{label}>{name}", veth.a, False, lan)
-                self._add_port(f"{name}>{label}", veth.b, False, lan)
+                self._add_port(f"{name}>{label}", veth.b, False, site.uplink_port)
 
     def _add_links(self, network: Network) -> None:
         for index, link in enumerate(network.links):

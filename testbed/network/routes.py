@@ -129,7 +129,7 @@ def get_channels(network: Network, source: str, target: str, state: Network | No
     If `state` is given, it supplies the link properties, while `network` still determines the route.
     """
     first, last = network.get_site(source), network.get_site(target)
-    return [first.lan, *_get_wan_channels(network, first.name, last.name, state or network), last.lan]
+    return [first.uplink, *_get_wan_channels(network, first.name, last.name, state or network), last.lan]
 
 
 def _get_wan_channels(network: Network, source: str, target: str, state: Network) -> list[Channel]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from testbed.network.dynamics import Event
+from testbed.network.dynamics import DIRECTIONS, Event, Steps
 from testbed.network.model import MIN_QUEUE_SIZE, Channel, Link, Network, Tcp
 from testbed.network.traffic import Traffic
 
@@ -18,7 +18,10 @@ def scale_network(network: Network, factor: float) -> Network:
     """Return the network with all rates multiplied by `factor`."""
     scale = partial(_scale_channel, factor=factor)
     links = tuple(Link(link.a, link.b, scale(link.forward), scale(link.backward)) for link in network.links)
-    return replace(network, links=links, sites=tuple(replace(site, lan=scale(site.lan)) for site in network.sites))
+    sites = (
+        replace(site, lan=scale(site.lan), up_rate=site.up_rate and site.up_rate * factor) for site in network.sites
+    )
+    return replace(network, links=links, sites=tuple(sites))
 
 
 def _scale_channel(channel: Channel, factor: float) -> Channel:
@@ -43,7 +46,12 @@ def scale_tcp(tcp: Tcp, factor: float) -> Tcp:
 def scale_event(event: Event, factor: float) -> Event:
     """Return the event with scaled rates; factors and delays do not change."""
     params = {name: value * factor if name == "rate" else value for name, value in event.numbers.items()}
-    return replace(event, numbers=params, steps=tuple((time, rate * factor) for time, rate in event.steps))
+
+    def scale(steps: Steps) -> Steps:
+        return tuple((time, rate * factor) for time, rate in steps)
+
+    series = {name: scale(steps) if name in DIRECTIONS else steps for name, steps in event.series.items()}
+    return replace(event, numbers=params, steps=scale(event.steps), series=series)
 
 
 def scale_traffic(traffic: Traffic, factor: float) -> Traffic:

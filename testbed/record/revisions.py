@@ -31,6 +31,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("workload.payload.shapes", "compressed messages and fragments are sized from the payload model's tensors"),
     ("engine.virtual.large_payload", "guests are sized for their socket buffers, which used to exhaust TCP memory"),
     ("engine.programs", "compute is charged per backward pass, and background traffic and failures apply"),
+    ("parser", "link traces apply their latency and loss columns, which used to be ignored if they had no time unit"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

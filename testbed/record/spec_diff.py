@@ -23,7 +23,7 @@ MAX_CHANGES = 3
 MAX_LIST_ITEMS = 8
 """Maximum number of list items shown in a message."""
 _UNITS = {
-    "RATE": ("rate", "aggregation", *COMPRESSION_METHODS),
+    "RATE": ("rate", "up_rate", "aggregation", *COMPRESSION_METHODS),
     "DURATION": (
         "delay", "step", "base", "time", "evaluate_every", "at", "lasts", "on", "off", "round_trip", "flap", "period",
         "every", "last", "day",
@@ -138,7 +138,7 @@ def _compare(old: Any, new: Any, path: tuple[str, ...]) -> Iterator[Change]:
     """Compare recursively; lists of different lengths are reported as a whole."""
     if old == new:
         return
-    if path[-1:] in (("steps",), ("trace",)):  # contents of a bandwidth or step trace
+    if path[-1:] in (("steps",), ("series",), ("trace",)):  # contents of a link or step trace
         yield Change(_format_key((*path[:-1], "trace")), "", "")
     elif isinstance(old, Mapping) and isinstance(new, Mapping):
         for key in dict.fromkeys((*old, *new)):

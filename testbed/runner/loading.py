@@ -47,11 +47,13 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
 
 
 def warn_about_ignored_settings(sweep: Sweep) -> None:
-    """Log a warning for each container setting that the engine ignores."""
+    """Log how each measurement file was read, and a warning for each container setting that the engine ignores."""
     from testbed.spec.expand import list_container_warnings
 
     for warning in dict.fromkeys(
-        text for config in sweep.configs for text in list_container_warnings(config.experiment)
+        text
+        for config in sweep.configs
+        for text in (*config.experiment.network.format_imports(), *list_container_warnings(config.experiment))
     ):
         logging.getLogger(__name__).warning(warning)
 

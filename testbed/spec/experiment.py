@@ -324,8 +324,10 @@ def _add_placeholders(content: dict[str, Any]) -> dict[str, Any]:
 def derive_name(path: Path) -> str:
     """Derive an experiment name from a file name: "experiment copy (1).yaml" gives "experiment-copy-1".
 
+    Accents are removed if the result is ASCII. Other scripts are preserved.
+
     Raises:
-        SpecError: If letters would be dropped, which could make the names of different files collide.
+        SpecError: If the file name has no letters or digits, or is too long.
     """
     if _NAME.fullmatch(path.stem):
         return path.stem
@@ -333,6 +335,10 @@ def derive_name(path: Path) -> str:
     stem = "".join(letter for letter in stem if not unicodedata.combining(letter))
     name = re.sub(r"[^\w.]+", "-", stem).strip("-.")
     if _NAME.fullmatch(name):
+        return name
+    letters = (c if c in "._" or unicodedata.category(c)[0] in "LMN" else " " for c in path.stem)
+    name = unicodedata.normalize("NFC", "-".join("".join(letters).split()).strip("-."))
+    if is_valid_name(name, _NAME):
         return name
     problem = f"cannot derive an experiment name from {quote(path.stem)}"
     raise file_error(path, None, f'{problem}; rename the file or add e.g. "name: first".')

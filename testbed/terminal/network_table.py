@@ -14,6 +14,7 @@ from testbed.analysis.text.caption import choose_rate_unit, format_range
 from testbed.analysis.text.network import describe_channel, describe_topology, format_hosts, format_rate
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
+from testbed.spec.importers.columns import format_names
 from testbed.spec.network.topology import Topology
 
 MAX_ROWS = 30
@@ -28,7 +29,7 @@ def render_network(topology: Topology, width: int) -> RenderableType:
     if topology.source:
         parts.append(Text(f"Source: {topology.source}"))
     if topology.has_missing_rates:
-        parts.append(Text("No link bandwidth is set; add one to the experiment (bandwidth: 100 Mbit/s)."))
+        parts.append(Text(_describe_missing_rates(topology)))
     if topology.events:
         parts.append(Text("Links change during a run; initial values are shown below."))
     parts += [Text(), _render_sites(network)]
@@ -36,6 +37,15 @@ def render_network(topology: Topology, width: int) -> RenderableType:
     if 0 < len(network.links) <= MAX_ROWS and len(network.links) < max(num_pairs, 4):  # the matrices cover full meshes
         parts += [Text(), _render_links(network)]
     return Group(*parts, *_render_matrices(network, width))
+
+
+def _describe_missing_rates(topology: Topology) -> str:
+    hint = f"add one to the experiment ({topology.bandwidth_key}: 100 Mbit/s)."
+    if topology.bandwidth_key == "bandwidth":
+        return f"No link bandwidth is set; {hint}"
+    links = topology.network.links
+    names = [f"{link.a} to {link.b}" for link in links if link.is_unshaped]
+    return f"No bandwidth is set for {len(names)} of the {len(links)} links ({format_names(names)}); {hint}"
 
 
 def build_network_table(topologies: Iterable[Topology]) -> RenderableType:
@@ -54,6 +64,8 @@ def _render_sites(network: Network) -> RenderableType:
     host_sites = [site for site in network.sites if site.hosts]
     for site in host_sites[:MAX_ROWS]:
         lan = "unlimited" if site.lan == Channel() else describe_channel(site.lan)
+        if site.up_rate is not None:
+            lan = f"{format_rate(site.up_rate)} up, {lan.replace(',', ' down,', 1)}"
         table.add_row(site.name, format_hosts(site), lan)
     omitted = {"more with hosts": len(host_sites) - MAX_ROWS, "without hosts": len(network.sites) - len(host_sites)}
     for label, count in omitted.items():

@@ -11,6 +11,7 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Tcp
 from testbed.record.run_dir import RunDir
+from testbed.spec.network.events import Trace
 from testbed.spec.run import RunSpec
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
@@ -107,3 +108,22 @@ def test_link_changes_are_recorded(run_dir: RunDir) -> None:
         [4e6, 0.010, QUEUE, 0], [8e6, 0.010, QUEUE, 0], [8e6, 0.110, QUEUE, 0], [8e6, 0.110, QUEUE, 1],
         [8e6, 0.110, QUEUE, 0],
     ]  # fmt: skip
+
+
+@pytest.mark.parametrize("engine", ["sim", "virtual"])
+def test_trace_sets_rate_per_direction_delay_and_loss(
+    request: pytest.FixtureRequest, tmp_path: Path, engine: str
+) -> None:
+    """Bulk messages are sent upstream every 10 s. The third meets 5% loss, which follows Mathis et al., 1997."""
+    text = "time_s,up_mbps,down_mbps,owd_ms,loss_pct\n0,8,2,10,0\n19,16,1,20,0\n29,8,2,50,5\n90,,,,\n"
+    (tmp_path / "trace.csv").write_text(text)
+    network = star(NORMAL, Channel(100e6, 0.001))
+    event = Trace.model_validate({"trace": "trace.csv", "site": "sitew1"}, context=tmp_path).to_event(network)
+    tcp = Tcp(slow_start_after_idle=False)
+    run = make_scenario_run("periodic_bulk", 80, network=network, events=(event,), tcp=tcp, engine=engine)
+    run_dir = execute(request, tmp_path, run)
+    _, fast, lossy, *_ = read_durations(run_dir, "bulk")
+    assert fast == pytest.approx(8 * WIRE_BYTES / 16e6 + 0.021, rel=0.01)
+    assert read_durations(run_dir, "ctrl")[:2] == pytest.approx([0.011, 0.021], abs=3e-4)
+    mathis_rate = 8 * 1448 / 0.102 * (1.5 / 0.05) ** 0.5
+    assert 0.5 < lossy / (32 * SIZE / mathis_rate) < 2

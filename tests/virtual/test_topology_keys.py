@@ -49,6 +49,7 @@ events:
   - {bursts: 1 s, last: 50 ms, loss: 20%, between: [paris, tokyo]}
   - {day: 3 s, slow: 2, site: oslo}
   - {trace: ./rates.csv, between: [oslo, tokyo]}
+  - {trace: ./log.csv, site: oslo, interval: 1 s, columns: {up: sent}, units: {up: Mbit/s}, where: {modem: a}}
 traffic:
   - {between: [w1, w3], rate: 500 kbit/s, on: 500 ms, off: 500 ms}
   - {between: [w2, w4], rate: 500 kbit/s, size: 20 kB}
@@ -71,6 +72,11 @@ MATRIX = """
 matrix: ./regions.csv
 rate: 20 Mbit/s
 slow: 2
+columns: {rtt: best}
+units: {rtt: ms}
+where: {a: rome}
+default_bandwidth: 10 Mbit/s
+default_delay: 5 ms
 workers: {rome: 2}
 server: rome
 """
@@ -81,19 +87,25 @@ workers: 2
 """
 GRAPH = """
 graph: ./zoo.gml
+columns: {delay: weight}
+units: {delay: ms}
+where: {medium: fibre}
+default_bandwidth: 10 Mbit/s
+default_delay: 5 ms
 rate: 50 Mbit/s
 workers: 2
 """
 ZOO = """graph [
   node [ id 0 label "Rome" Latitude 41.9 Longitude 12.5 ]
   node [ id 1 label "Oslo" Latitude 59.9 Longitude 10.8 ]
-  edge [ source 0 target 1 ]
+  edge [ source 0 target 1 weight 10 medium "fibre" ]
 ]
 """
 NETWORKS = {"sites": SITES, "star": STAR, "ring": RING, "matrix": MATRIX, "hub": HUB, "graph": GRAPH}
 DATA_FILES = {
     "rates.csv": "time_s,mbit_per_s\n0,8\n1,4\n2,8\n3,8\n",
-    "regions.csv": "a,b,rtt_ms\nrome,oslo,30\n",
+    "regions.csv": "a,b,best\nrome,oslo,30\n",
+    "log.csv": "modem,sent\na,6\nb,1\na,7\n",
     "zoo.gml": ZOO,
 }
 EXPERIMENT = f"""

@@ -52,7 +52,8 @@ def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
     else:
         channels = [site.lan for site in network.sites]
         rtts = [2 * site.lan.delay for site in network.sites]
-    parts += _format_bandwidths(channels)
+    access_links = [lan for site in network.sites if site.hosts and site.up_rate for lan in (site.uplink, site.lan)]
+    parts += _format_bandwidths(channels + access_links)
     if any(rtts):
         parts.append(f"RTT{qualifier} {format_range(1e3 * rtt for rtt in rtts)} ms")
     losses = [100 * channel.loss for channel in channels]

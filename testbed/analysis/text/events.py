@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from testbed.network.dynamics import Event
+from testbed.network.dynamics import DIRECTIONS, Event
 from testbed.network.traffic import Traffic
 
 MAX_EVENTS = 3
@@ -31,6 +31,9 @@ def _strip_loss(event: Event) -> Event | None:
     """Remove random packet loss from an event, keeping link failures. Return None if nothing remains."""
     if event.kind == "bursts":
         return None
+    if event.kind == "trace" and all(loss < 1 for _, loss in event.series.get("loss", ())):
+        series = {name: steps for name, steps in event.series.items() if name != "loss"}
+        return replace(event, series=series) if series or event.steps else None
     if event.kind != "moment" or event.numbers.get("loss", 1) == 1:
         return event
     params = {name: value for name, value in event.numbers.items() if name != "loss"}
@@ -47,7 +50,9 @@ def _describe_event(event: Event) -> str:
     if event.kind == "daily":
         return f"bandwidth down to 1/{params['slow']:g} once a day on {links}"
     if event.kind == "trace":
-        return f"bandwidth from a trace on {links}"
+        names = ["bandwidth"] if event.steps or event.series.keys() & DIRECTIONS else []
+        *others, last = names + [name for name in event.series if name not in DIRECTIONS] or ["bandwidth"]
+        return f"{', '.join(others)}{' and ' if others else ''}{last} from a trace on {links}"
     duration = f" for {params['lasts']:g} s" if "lasts" in params else ""
     return f"from {params['at']:g} s {links} {_describe_change(params)}{duration}"
 

@@ -53,7 +53,7 @@ class PathTable:
             # Avoid clashes between WAN and LAN port names when a site is named after a host.
             router = f"r_{site.name}" if site.name in self._sites else site.name
             for host in site.hosts:
-                self._add_port(host, "", f"{host}>{router}", site.port, site.lan.rate is not None)
+                self._add_port(host, "", f"{host}>{router}", site.uplink_port, site.uplink.rate is not None)
                 self._add_port("", host, f"{router}>{host}", site.port, site.lan.rate is not None)
 
     def _add_port(self, source: str, target: str, name: str, channel: Channel, monitored: bool) -> None:

@@ -1,13 +1,14 @@
-"""Importer for GML and GraphML networks, e.g. from the Internet Topology Zoo.
+"""Importer for GML and GraphML networks, e.g. from the Internet Topology Zoo or the Shadow simulator.
 
-Delays are derived from node coordinates, and bandwidths from `LinkSpeedRaw` or a label such as "10 Gbps". Parallel
-links are merged and their bandwidths summed. Hyperedges are expanded into pairwise links.
+An edge's delay is its own latency, or else is derived from its length or the coordinates of its nodes. Parallel links
+are merged and their bandwidths summed. Hyperedges are expanded into pairwise links.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Hashable, Mapping
+from dataclasses import replace
 from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -17,59 +18,85 @@ from topohub.graph import haversine
 
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
+from testbed.spec.importers.columns import pluralise
+from testbed.spec.importers.graph_attributes import Edge, Position, read_edges, read_nodes
+from testbed.spec.importers.mapping import ColumnMapping
 from testbed.spec.importers.site_names import build_aliases, check_site_name, clean_name, make_unique
 from testbed.spec.importers.topohub import SECONDS_PER_KM
 from testbed.spec.parsing.diagnostics import SpecError, quote
 from testbed.spec.parsing.encoding import file_error, read_text
-from testbed.spec.parsing.units import RATE, parse_quantity
 
 if TYPE_CHECKING:
     import networkx as nx
 
-SUFFIXES = (".gml", ".graphml")
-_LATITUDE, _LONGITUDE = ("latitude", "lat"), ("longitude", "lon", "lng", "long")
+SUFFIXES = (".gml", ".graphml", ".xml")
 _EMPTY_LABELS = ("", "None", "?")
 _MAX_LISTED = 5
 """Maximum number of nodes listed in a message."""
 
 Node: TypeAlias = dict[str, Any]
 """Node attributes with lower-case keys."""
-Positions: TypeAlias = Mapping[Hashable, tuple[float, float]]
+Positions: TypeAlias = Mapping[Hashable, Position]
 """Latitude and longitude in degrees, by node."""
-Rates: TypeAlias = dict[tuple[Hashable, Hashable], float | None]
-"""Bandwidth in bit/s by (source, target); None if unspecified."""
+Edges: TypeAlias = dict[tuple[Hashable, Hashable], Edge]
+"""Link directions by (source, target)."""
 
 
-def load_graph(path: Path) -> Backbone:
-    """Load the sites that have coordinates, and the links between them.
+def load_graph(path: Path, mapping: ColumnMapping | None = None, default_delay: float | None = None) -> Backbone:
+    """Load the sites and links. `default_delay` applies to edges without a latency, a length or coordinates.
 
     Raises:
-        SpecError: If the file is invalid, a transit node has no coordinates or the graph is disconnected.
+        SpecError: If the file is invalid, the delay of a required link is unknown or the graph is disconnected.
     """
-    graph = _read(path)
+    mapping, graph = mapping or ColumnMapping(), _read(path)
     nodes = {key: {str(name).casefold(): value for name, value in data.items()} for key, data in graph.nodes(data=True)}
-    rates = _collect_rates(graph)
-    coords = {key: position for key, node in nodes.items() if (position := _get_coordinates(node))}
-    for key, node in nodes.items():
-        if key not in coords and _has_attr(node, "hyperedge", "1"):
-            _expand_hyperedge(key, rates)
-    missing = [key for key in nodes if key not in coords and not _has_attr(nodes[key], "hyperedge", "1")]
-    if transit := [k for k in missing if not _has_attr(nodes[k], "internal", "0") and _is_transit(k, coords, rates)]:
-        problem = f"cannot compute link delays: no coordinates for {_format_nodes(transit, nodes)}"
-        raise file_error(path, None, f"{problem}; add a longitude and latitude or remove the node and its links.")
-    rates = {(a, b): rate for (a, b), rate in rates.items() if a in coords and b in coords}
-    _check_connected(path, coords, rates, nodes)
-    labels = [_get_name(key, nodes[key]) for key in coords]
-    names = dict(zip(coords, make_unique(labels), strict=True))
+    if len(nodes) < 2 or not any(a != b for a, b in graph.edges()):
+        raise file_error(path, None, f"expected at least two nodes with an edge, got {pluralise(len(nodes), 'node')}.")
+    edge_list, notes, hint = read_edges(path, graph, mapping)
+    coords, host_rates, node_notes = read_nodes(path, graph, mapping)
+    edges = _collect_edges(edge_list, graph.is_directed())
+    located = {*coords, *(end for pair, edge in edges.items() if edge.delay is not None for end in pair)}
+    hubs = [key for key, node in nodes.items() if key not in located and _has_attr(node, "hyperedge", "1")]
+    for hub in hubs:
+        _expand_hyperedge(hub, edges)
+    sites = [key for key in nodes if key in located or (default_delay is not None and key not in hubs)]
+    missing = [key for key in nodes if key not in sites and key not in hubs]
+    unknown = [k for k in missing if not _has_attr(nodes[k], "internal", "0") and _is_transit(k, located, edges)]
+    edges = {(a, b): edge for (a, b), edge in edges.items() if a not in missing and b not in missing}
+    estimated = [pair for pair, edge in edges.items() if edge.delay is None and coords.keys() >= set(pair)]
+    for a, b in estimated:
+        edges[a, b] = replace(edges[a, b], delay=SECONDS_PER_KM * haversine(coords[a][::-1], coords[b][::-1]))
+    if default_delay is None:
+        unknown += dict.fromkeys(a for (a, _), edge in edges.items() if edge.delay is None and a not in coords)
+    if unknown := unknown or (missing if len(sites) < 2 else []):
+        problem = f"cannot compute link delays: no coordinates for {_format_nodes(unknown, nodes)}"
+        fixes = filter(None, ["a longitude and latitude", hint, mapping.suggest(default_delay="5 ms")])
+        raise file_error(path, None, f"{problem}; add {', or '.join(fixes)}.")
+    _check_connected(path, sites, edges, nodes)
+    labels = [_get_name(key, nodes[key]) for key in sites]
+    names = dict(zip(sites, make_unique(labels), strict=True))
     for problem in filter(None, map(check_site_name, names.values())):
         raise file_error(path, None, problem)
+    links = _build_links(edges, names, default_delay or 0.0)
+    if estimated:
+        notes.append(
+            f"estimated the delay of {pluralise(len(set(map(frozenset, estimated))), 'link')} from coordinates"
+        )
+    if missing:
+        node_notes.append(f"skipped nodes with no coordinates: {_format_nodes(missing, nodes)}")
     return Backbone(
         path.stem,
         tuple(names.values()),
-        _build_links(rates, coords, names),
+        links,
         {names[key]: position for key, position in coords.items()},
         aliases=build_aliases(labels, list(names.values())),
-        note=f"{path.name}: skipped nodes with no coordinates: {_format_nodes(missing, nodes)}" if missing else "",
+        note=f"{path.name}: {node_notes[-1]}" if missing else "",
+        host_rates={names[key]: rates for key, rates in host_rates.items() if key in names},
+        notes=(
+            f"{path.name}: graph with {len(sites):,} sites and {pluralise(len(links), 'link')}",
+            *notes,
+            *node_notes,
+        ),
     )
 
 
@@ -77,8 +104,9 @@ def _read(path: Path) -> nx.Graph[Any]:
     """Read the graph, with nodes keyed by ID."""
     import networkx as nx  # slow to import and rarely needed
 
+    kind = "GML" if path.suffix.lower() == ".gml" else "GraphML"
     try:
-        if path.suffix.lower() == ".graphml":
+        if kind == "GraphML":
             return nx.read_graphml(path)
         # The Zoo's files have parallel links without declaring a multigraph.
         text = re.sub(r"(^|\s)graph\s*\[", r"\1graph [ multigraph 1 ", read_text(path), count=1)
@@ -90,7 +118,6 @@ def _read(path: Path) -> nx.Graph[Any]:
     except OSError as error:
         raise file_error(path, None, f"cannot read file: {error.strerror or error}.") from None
     except (nx.NetworkXError, ParseError, ValueError, KeyError, TypeError, AttributeError) as error:
-        kind = "GraphML" if path.suffix.lower() == ".graphml" else "GML"
         raise file_error(path, None, f"invalid {kind}: {error}.") from None
 
 
@@ -98,80 +125,63 @@ def _has_attr(node: Node, key: str, value: str) -> bool:
     return str(node.get(key, "")) == value
 
 
-def _get_coordinates(node: Node) -> tuple[float, float] | None:
-    """Return a node's latitude and longitude in degrees, or None if they are missing or invalid."""
-    values = [next((node[key] for key in keys if key in node), None) for keys in (_LATITUDE, _LONGITUDE)]
-    try:
-        latitude, longitude = (float(degrees) for degrees in values)  # type: ignore[arg-type]  # caught below
-    except (TypeError, ValueError):
-        return None
-    return (latitude, longitude) if abs(latitude) <= 90 and abs(longitude) <= 180 else None
+def _collect_edges(edge_list: list[tuple[Hashable, Hashable, Edge]], is_directed: bool) -> Edges:
+    """Return each link direction. A directed edge with no reverse edge is assumed to be symmetric."""
+    edges: Edges = {}
+    for a, b, edge in edge_list:
+        _add_edge(edges, a, b, edge)
+        if not is_directed:
+            _add_edge(edges, b, a, edge)
+    return edges | {(b, a): edge for (a, b), edge in edges.items() if (b, a) not in edges}
 
 
-def _collect_rates(graph: nx.Graph[Any]) -> Rates:
-    """Return the bandwidth of each link direction. A directed edge with no reverse edge is assumed symmetric."""
-    rates: Rates = {}
-    for a, b, data in graph.edges(data=True):
-        if a != b:
-            _add_link(rates, a, b, _parse_rate(data))
-            if not graph.is_directed():
-                _add_link(rates, b, a, _parse_rate(data))
-    return rates | {(b, a): rate for (a, b), rate in rates.items() if (b, a) not in rates}
+def _add_edge(edges: Edges, a: Hashable, b: Hashable, edge: Edge) -> None:
+    """Add an edge from `a` to `b`. Parallel edges have the sum of their rates, and otherwise follow the fastest."""
+    if (other := edges.get((a, b))) is not None:
+        fastest = min(other, edge, key=lambda item: float("inf") if item.delay is None else item.delay)
+        edge = replace(fastest, rate=None if edge.rate is None or other.rate is None else other.rate + edge.rate)
+    edges[a, b] = edge
 
 
-def _add_link(rates: Rates, a: Hashable, b: Hashable, rate: float | None) -> None:
-    """Add a link from `a` to `b`, merging it with any parallel link."""
-    existing = rates.get((a, b), 0.0)
-    rates[a, b] = None if rate is None or existing is None else existing + rate
-
-
-def _parse_rate(edge: Mapping[str, Any]) -> float | None:
-    try:
-        raw = float(edge.get("LinkSpeedRaw", 0))
-        return raw if raw > 0 else parse_quantity(str(edge.get("LinkLabel", "")), RATE)
-    except ValueError:
-        return None
-
-
-def _expand_hyperedge(hub: Hashable, rates: Rates) -> None:
+def _expand_hyperedge(hub: Hashable, edges: Edges) -> None:
     """Replace a hyperedge node with a direct link between each pair of its neighbours."""
-    inbound = {a: rate for (a, b), rate in rates.items() if b == hub}
-    outbound = {b: rate for (a, b), rate in rates.items() if a == hub}
+    inbound = {a: edge.rate for (a, b), edge in edges.items() if b == hub}
+    outbound = {b: edge.rate for (a, b), edge in edges.items() if a == hub}
     for end in inbound:
-        del rates[end, hub], rates[hub, end]
+        del edges[end, hub], edges[hub, end]
     for (a, first), (b, second) in product(inbound.items(), outbound.items()):
         if a != b:
-            _add_link(rates, a, b, None if first is None or second is None else min(first, second))
+            _add_edge(edges, a, b, Edge(None if first is None or second is None else min(first, second)))
 
 
-def _is_transit(node: Hashable, coords: Positions, rates: Rates) -> bool:
+def _is_transit(node: Hashable, sites: set[Hashable], edges: Edges) -> bool:
     """Return whether the node connects at least two sites."""
-    return sum(a == node and b in coords for a, b in rates) > 1
+    return sum(a == node and b in sites for a, b in edges) > 1
 
 
-def _check_connected(path: Path, coords: Positions, rates: Rates, nodes: Mapping[Hashable, Node]) -> None:
-    """Raise `SpecError` unless the sites form a connected graph with at least two nodes."""
-    if len(coords) < 2:
-        raise file_error(path, None, f"expected at least two nodes with a longitude and latitude, got {len(coords)}.")
+def _check_connected(path: Path, sites: list[Hashable], edges: Edges, nodes: Mapping[Hashable, Node]) -> None:
+    """Raise `SpecError` unless the sites form a connected graph."""
     import networkx as nx
 
     graph: nx.Graph[Any] = nx.Graph()
-    graph.add_nodes_from(coords)
-    graph.add_edges_from(rates)
+    graph.add_nodes_from(sites)
+    graph.add_edges_from(list(edges))
     largest, *others = sorted(nx.connected_components(graph), key=len, reverse=True)
     if others:
-        unreachable = [key for key in coords if key not in largest]
-        problem = f"no path from {quote(_get_name(next(iter(largest)), nodes[next(iter(largest))]))} to"
-        raise file_error(path, None, f"{problem} {_format_nodes(unreachable, nodes)}; add a link or remove the node.")
+        first, unreachable = next(key for key in sites if key in largest), [key for key in sites if key not in largest]
+        problem = f"no path from {quote(_get_name(first, nodes[first]))} to {_format_nodes(unreachable, nodes)}"
+        raise file_error(path, None, f"{problem}; add a link or remove the node.")
 
 
-def _build_links(rates: Rates, coords: Positions, names: Mapping[Hashable, str]) -> tuple[Link, ...]:
+def _build_links(edges: Edges, names: Mapping[Hashable, str], default_delay: float) -> tuple[Link, ...]:
     """Build the links in file order."""
+
+    def to_channel(edge: Edge) -> Channel:
+        return Channel(edge.rate, default_delay if edge.delay is None else edge.delay, None, edge.loss, edge.jitter)
+
     links: dict[frozenset[Hashable], Link] = {}
-    for a, b in rates:
-        delay = SECONDS_PER_KM * haversine(coords[a][::-1], coords[b][::-1])
-        forward, backward = (Channel(rate, delay) for rate in (rates[a, b], rates[b, a]))
-        links.setdefault(frozenset((a, b)), Link(names[a], names[b], forward, backward))
+    for (a, b), edge in edges.items():
+        links.setdefault(frozenset((a, b)), Link(names[a], names[b], to_channel(edge), to_channel(edges[b, a])))
     return tuple(links.values())
 
 

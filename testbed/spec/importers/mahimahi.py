@@ -15,6 +15,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
+from testbed.spec.importers.mapping import format_keys
 from testbed.spec.parsing.csv_table import Table
 from testbed.spec.parsing.diagnostics import format_expected, quote
 from testbed.spec.parsing.encoding import file_error
@@ -27,6 +28,8 @@ OUTAGE_MS = 1000
 """Gap length above which the link is considered down."""
 MAX_DIGITS = 9
 """Maximum number of digits in a timestamp (about eleven days)."""
+_RATE_KEYS = {"columns": {"bandwidth": 1}, "units": {"bandwidth": "Mbit/s"}, "interval": "1 s"}
+_RATES_HINT = f"If the values are rates, add e.g. {format_keys(**_RATE_KEYS)}."
 
 
 def read_mahimahi(table: Table) -> tuple[tuple[float, float], ...]:
@@ -38,11 +41,14 @@ def read_mahimahi(table: Table) -> tuple[tuple[float, float], ...]:
     times = [0]
     for line, (cell,) in table.rows:
         if not cell.isdecimal():
-            raise file_error(table.path, line, format_expected("a Mahimahi timestamp in integer milliseconds", cell))
+            problem = format_expected("a Mahimahi timestamp in integer milliseconds", cell)
+            raise file_error(table.path, line or None, f"{problem} {_RATES_HINT}")
         if len(cell) > MAX_DIGITS:
             raise file_error(table.path, line, f"{quote(cell)} ms exceeds the limit of eleven days; shorten the trace.")
         if int(cell) < times[-1]:
-            raise file_error(table.path, line, f"{cell} ms comes after {times[-1]} ms; sort the lines by time.")
+            raise file_error(
+                table.path, line or None, f"{cell} ms comes after {times[-1]} ms; sort the lines by time. {_RATES_HINT}"
+            )
         times.append(int(cell))
     if not times[-1]:
         raise file_error(table.path, table.rows[-1].line, "invalid trace: the last timestamp must be greater than 0.")

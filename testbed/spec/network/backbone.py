@@ -7,22 +7,28 @@ network: {graph: Abilene.gml, bandwidth: 1 Gbit/s}
 
 from __future__ import annotations
 
+import math
 from abc import abstractmethod
+from collections.abc import Mapping
+from dataclasses import replace
+from itertools import combinations, permutations
 from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator, ValidationInfo
 
 from testbed.network.backbone import Backbone, assign_round_robin, place_hosts, sort_by_rank
 from testbed.network.model import Network
+from testbed.network.routes import find_site_paths
+from testbed.spec.importers import graph_attributes, measurements
+from testbed.spec.importers.columns import format_names, pluralise
 from testbed.spec.importers.graph_file import SUFFIXES, load_graph
-from testbed.spec.importers.measurements import load_measurements
 from testbed.spec.importers.site_names import clean_name
 from testbed.spec.importers.topohub import load_topohub
 from testbed.spec.network.events import Events
+from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.network.presets import MAX_WORKERS, Preset
 from testbed.spec.parsing.diagnostics import field_error, format_expected, format_unknown, quote, raise_issues
-from testbed.spec.parsing.paths import read_relative
-from testbed.spec.parsing.units import Rate
+from testbed.spec.parsing.units import Duration, Rate
 
 _SITE = "a site of this network"
 _WORKERS_SYNTAX = "a worker count such as 8 or counts per site such as {paris: 2, tokyo: 1}"
@@ -77,6 +83,18 @@ class BackboneSection(Preset):
         overrides = {self.resolve_site(site): position for site, position in self.places.items()}
         return {**self.get_backbone().coordinates, **overrides}
 
+    def describe_import(self, network: Network) -> tuple[str, ...]:
+        """Return a summary of how the source file was read to build `network`, followed by details."""
+        return self.get_backbone().notes
+
+    def get_default_rate(self, workers: Mapping[str, int], server: str) -> float | None:
+        """Return the bandwidth of the links that have none, given the placement of the hosts."""
+        return None
+
+    def list_default_sites(self) -> tuple[str, ...]:
+        """Return the sites that get workers unless `workers` names others."""
+        return self.get_backbone().sites
+
     def build(self) -> Network:
         backbone = self.get_backbone()
         workers = self._assign_workers()
@@ -85,12 +103,13 @@ class BackboneSection(Preset):
             raise field_error(format_unknown(server, _SITE, backbone.sites), "server")
         if server is None:
             server = "server" if "server" in backbone.sites else next(site for site, count in workers.items() if count)
-        name = self.name or backbone.name
-        return place_hosts(backbone.with_rates(self.rate, self.slow), workers, server, self.lan.to_channel(), name)
+        backbone = backbone.with_rates(self.rate, self.slow, self.get_default_rate(workers, server))
+        return place_hosts(backbone, workers, server, self.lan.to_channel(), self.name or backbone.name)
 
     def _assign_workers(self) -> dict[str, int]:
         sites = self.get_backbone().sites
         if not isinstance(self.workers, dict):
+            sites = self.list_default_sites()
             return assign_round_robin(sort_by_rank(sites), self.workers or len(sites))
         issues = []
         by_site: dict[str, int] = {}
@@ -105,34 +124,105 @@ class BackboneSection(Preset):
         return by_site
 
 
+class ImportedSection(BackboneSection, ImportKeys):
+    """A backbone from the user's file, which may lack some measurements."""
+
+    default_bandwidth: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
+    """Bandwidth of the links for which the file has none."""
+    default_delay: Annotated[Duration | None, Field(examples=["20 ms"])] = None
+    """One-way delay of the links for which the file has none."""
+
+    def get_default_rate(self, workers: Mapping[str, int], server: str) -> float | None:
+        """Return `default_bandwidth` or, if all hosts are limited, the sum of their uplink rates."""
+        rates = self.get_backbone().host_rates
+        sites = [server, *(site for site, count in workers.items() for _ in range(count))]
+        if self.default_bandwidth is None and all(site in rates for site in sites):
+            return sum(self.lan.rate or rates[site][0] for site in sites)
+        return self.default_bandwidth
+
+
 def _load_matrix(value: Any, info: ValidationInfo) -> Backbone:
     """Load a measurement table, relative to the network file."""
     if isinstance(value, str) and value.lower().endswith(SUFFIXES):
         raise field_error(f'{quote(value)} is a graph, not a table; use "graph: {value}".')
-    return read_relative(value, info.context, load_measurements, "a CSV file")
+    return import_file(value, info, measurements.load_measurements, "default_delay", "a CSV file")
 
 
-class MatrixSection(BackboneSection):
-    """Full mesh of sites built from pairwise measurements."""
+class MatrixSection(ImportedSection):
+    """Sites with a link for each measured pair.
+
+    If pairs are missing, the network has only the sites that are in use and those on the routes between them.
+    """
+
+    quantities = measurements.QUANTITIES
 
     matrix: Annotated[Backbone, PlainValidator(_load_matrix), Field(examples=["regions.csv"])]
 
     def get_backbone(self) -> Backbone:
         return self.matrix
 
+    def list_default_sites(self) -> tuple[str, ...]:
+        """Return the largest group of connected sites."""
+        if self._is_complete:
+            return self.matrix.sites
+        import networkx as nx  # slow to import
+
+        largest = max(nx.connected_components(nx.Graph([(link.a, link.b) for link in self.matrix.links])), key=len)
+        return tuple(site for site in self.matrix.sites if site in largest)
+
+    def build(self) -> Network:
+        network = super().build()
+        if self._is_complete:
+            return network
+        named = {site for event in self.resolve_events() for site in (event.site, *(event.between or ()))}
+        used = [site.name for site in network.sites if site.hosts or site.name in named]
+        paths, needed = find_site_paths(network), set(used)
+        for a, b in permutations(used, 2):
+            if b not in paths[a]:
+                problem = f"no measurements connect {quote(a)} and {quote(b)}, even through other sites"
+                raise field_error(f"{problem}; use other sites or add the pair to the file.", "matrix")
+            needed.update(paths[a][b])
+        links = tuple(link for link in network.links if link.a in needed and link.b in needed)
+        return replace(network, sites=tuple(site for site in network.sites if site.name in needed), links=links)
+
+    def describe_import(self, network: Network) -> tuple[str, ...]:
+        notes, sites = list(self.matrix.notes), {site.name for site in network.sites}
+        if omitted := [site for site in self.matrix.sites if site not in sites]:
+            notes.append(f"omitted sites without hosts or measurements: {format_names(map(quote, omitted))}")
+        linked = {frozenset((link.a, link.b)) for link in network.links}
+        pairs = combinations((site.name for site in network.sites if site.hosts), 2)
+        if indirect := [f"{a} to {b}" for a, b in pairs if frozenset((a, b)) not in linked]:
+            notes.append(f"routed {pluralise(len(indirect), 'pair')} through other sites: {format_names(indirect)}")
+        return tuple(notes)
+
+    @property
+    def _is_complete(self) -> bool:
+        return len(self.matrix.links) == math.comb(len(self.matrix.sites), 2)
+
 
 def _load_graph(value: Any, info: ValidationInfo) -> Backbone:
     """Load a graph file, relative to the network file."""
-    return read_relative(value, info.context, load_graph, "a GML or GraphML file")
+    return import_file(value, info, load_graph, "default_delay", "a GML or GraphML file")
 
 
-class GraphSection(BackboneSection):
-    """GML or GraphML network, with delays derived from node coordinates and optional bandwidths."""
+class GraphSection(ImportedSection):
+    """GML or GraphML network."""
+
+    quantities = graph_attributes.QUANTITIES
 
     graph: Annotated[Backbone, PlainValidator(_load_graph), Field(examples=["Abilene.gml"])]
 
     def get_backbone(self) -> Backbone:
         return self.graph
+
+    def describe_import(self, network: Network) -> tuple[str, ...]:
+        is_derived = not (self.rate or self.default_bandwidth or any(link.is_unshaped for link in network.links))
+        if is_derived and any(link.is_unshaped for link in self.graph.links):
+            return (
+                *self.graph.notes,
+                "links without a bandwidth get the sum of the hosts' uplinks, so they are never the bottleneck",
+            )
+        return self.graph.notes
 
 
 def _load_topohub(value: Any) -> Backbone:

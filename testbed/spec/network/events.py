@@ -8,7 +8,7 @@
       - {every: 5 min, slowdown: [2, 100]}                                  a new random slow link every 5 min
       - {bursts: 60 s, duration: 2 s, loss: 20%}                            bursty packet loss, independent per link
       - {day: 24 h, slowdown: 3}                                            diurnal cycle, down to 1/3 after 12 h
-      - {trace: ./lte.csv, site: tokyo}                                     looped bandwidth trace; 0 is an outage
+      - {trace: ./lte.csv, site: tokyo}                                     looped trace of bandwidth, RTT or loss
 
 The last four apply to all links unless restricted by `between` or `site`. Field names, event kinds and parameter keys
 are fixed by the file formats; see `testbed.spec.parsing.key_aliases` for the preferred spellings.
@@ -26,9 +26,10 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_v
 
 from testbed.network import dynamics
 from testbed.network.model import Network
-from testbed.spec.importers.bandwidth_trace import Steps, read_trace
+from testbed.network.routes import find_site_paths
+from testbed.spec.importers.bandwidth_trace import QUANTITIES, LinkTrace, load_trace
+from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.parsing.diagnostics import Issue, field_error, format_unknown, raise_issues, value_error
-from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Rate
 
@@ -159,9 +160,9 @@ class LossBursts(Event):
         return "bursts", {"every": self.bursts, "last": self.last, "loss": self.loss}
 
 
-def _load_trace(value: Any, info: ValidationInfo) -> Steps:
-    """Load a bandwidth trace, relative to the network file."""
-    return read_relative(value, info.context, read_trace, "a bandwidth trace")
+def _load_trace(value: Any, info: ValidationInfo) -> LinkTrace:
+    """Load a trace, relative to the network file."""
+    return import_file(value, info, load_trace, "interval", "a trace")
 
 
 class DiurnalCycle(Event):
@@ -175,16 +176,31 @@ class DiurnalCycle(Event):
         return "daily", {"day": self.day, "slow": self.slow}
 
 
-class Trace(Event):
-    """Looped bandwidth trace; see `testbed.spec.importers.bandwidth_trace` for the formats."""
+class Trace(Event, ImportKeys):
+    """Looped trace of bandwidth, latency or loss; see `testbed.spec.importers.bandwidth_trace` for the formats."""
 
-    trace: Annotated[Steps, PlainValidator(_load_trace), Field(examples=["./lte.csv"])]
+    quantities = QUANTITIES
+
+    interval: Annotated[Interval | None, Field(examples=["1 s"])] = None
+    """Time between rows, for a file without times."""
+    trace: Annotated[LinkTrace, PlainValidator(_load_trace), Field(examples=["./lte.csv"])]
 
     def get_parameters(self) -> tuple[str, dict[str, float]]:
         return "trace", {}
 
     def to_event(self, network: Network) -> dynamics.Event:
-        return replace(super().to_event(network), steps=self.trace)
+        event = replace(super().to_event(network), steps=self.trace.steps, series=self.trace.series)
+        if not event.series.keys() & dynamics.DIRECTIONS:
+            return event
+        return replace(event, links=tuple(self._orient(network, *pair) for pair in event.links))
+
+    def _orient(self, network: Network, a: str, b: str) -> tuple[str, str]:
+        """Order a link's sites in the direction `up`: away from `site`, or else towards the server."""
+        if self.site is not None:
+            return (a, b) if a == self.site else (b, a)
+        a, b = self.between or (a, b)
+        paths, centre = find_site_paths(network), network.get_site(network.server or network.workers[0]).name
+        return (b, a) if len(paths[a][centre]) < len(paths[b][centre]) else (a, b)
 
 
 KINDS: dict[str, type[Event]] = {"every": RandomSlowdown, "bursts": LossBursts, "day": DiurnalCycle, "trace": Trace}

@@ -12,9 +12,12 @@ from pydantic import ValidationError
 from testbed.network.dynamics import Event
 from testbed.network.model import Network, Tcp
 from testbed.network.traffic import Traffic
+from testbed.paths import NETWORKS
 from testbed.spec.importers.graph_file import SUFFIXES as GRAPHS
+from testbed.spec.importers.mapping import command_line_hints
 from testbed.spec.importers.topohub import looks_like_topohub
 from testbed.spec.network.backbone import BackboneSection, GraphSection, MatrixSection, TopohubSection
+from testbed.spec.network.events import Trace
 from testbed.spec.network.presets import PRESETS, Preset
 from testbed.spec.network.sites import SitesSection
 from testbed.spec.parsing.diagnostics import (
@@ -33,7 +36,7 @@ from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 
 YAML = (".yaml", ".yml")
-TABLES = (".csv", ".tsv", ".txt", ".xlsx", ".xls", ".ods")
+TABLES = (".csv", ".tsv", ".txt", ".dat", ".json", ".jsonl", ".xlsx", ".xls", ".ods")
 
 
 @dataclass(frozen=True)
@@ -50,6 +53,8 @@ class Topology:
     """Latitude and longitude by site, where known."""
     legacy_names: Mapping[str, str] = field(default_factory=dict)
     """Current site name for each legacy name that is still accepted."""
+    imports: tuple[tuple[str, ...], ...] = ()
+    """For each of the user's measurement files, a summary of how it was read, followed by details."""
 
     @property
     def has_missing_rates(self) -> bool:
@@ -60,6 +65,16 @@ class Topology:
     def num_missing_rates(self) -> int:
         """Number of links with no bandwidth in at least one direction."""
         return sum(link.is_unshaped for link in self.network.links)
+
+    @property
+    def bandwidth_key(self) -> str:
+        """The key that supplies the missing bandwidths without overriding the known ones."""
+        is_known = any(link.forward.rate or link.backward.rate for link in self.network.links)
+        return "default_bandwidth" if is_known else "bandwidth"
+
+    def format_imports(self) -> list[str]:
+        """Return one block of text per measurement file."""
+        return ["\n  ".join(notes) for notes in self.imports]
 
 
 SCHEMAS: dict[str, type[Preset] | type[SitesSection]] = {
@@ -86,7 +101,8 @@ def parse_topology(value: Any, folders: Iterable[Path], here: Path = Path()) -> 
     result = parse_partial_topology(value, folders, here)
     if result.has_missing_rates:
         count = f"{result.num_missing_rates} of the {len(result.network.links)} links"
-        example = f"{{use: {value}, bandwidth: 100 Mbit/s}}" if isinstance(value, str) else "bandwidth: 100 Mbit/s"
+        example = f"{result.bandwidth_key}: 100 Mbit/s"
+        example = f"{{use: {value}, {example}}}" if isinstance(value, str) else example
         raise field_error(f'missing for {count} of "{result.network.name}"; use e.g. "{example}".', "bandwidth")
     return result
 
@@ -117,15 +133,31 @@ def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Pa
     return _load_with_overrides(path, overrides) if overrides else original
 
 
-def load_topology(path: Path) -> Topology:
+def load_topology(path: Path, overrides: Mapping[str, Any] | None = None) -> Topology:
     """Load a network from a YAML, CSV or graph file, allowing links without a bandwidth.
+
+    Args:
+        path: The file. A YAML file may also have the network under the key `network`, as for `testbed exec`.
+        overrides: Keys of the `network` section to add or replace.
 
     Raises:
         SpecError: If the file is invalid.
     """
     key = "matrix" if _has_suffix(path.name, TABLES) else "graph" if _has_suffix(path.name, GRAPHS) else ""
     document = Document(str(path), {key: path.name}) if key and is_file(path) else read_yaml(path)
-    return validate_document(document, lambda: _build(document.value, path.parent, path.stem))
+
+    def build() -> Topology:
+        value, keys = document.value, dict(overrides or {})
+        if not isinstance(value, dict) or "network" not in value or "algorithms" in value:
+            return _build(merge_keys(value, keys) if isinstance(value, dict) else value, path.parent, path.stem)
+        section = value["network"] if isinstance(value["network"], dict) else {"use": value["network"]}
+        try:
+            return parse_partial_topology(merge_keys(section, keys), [NETWORKS], path.parent)
+        except ValidationError as error:
+            raise prefix_errors(error, "network") from None
+
+    with command_line_hints(bool(key)):
+        return validate_document(document, build)
 
 
 def to_network_section(name: str) -> Any:
@@ -178,15 +210,22 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
     section = _select_schema(value).model_validate(value, context=base_dir)
     network = section.to_network()
     coords, network_events, source, legacy = section.places, section.events, section.source, {}
+    imports = [event.trace.notes for event in section.events if isinstance(event, Trace)]
     if isinstance(section, BackboneSection):
+        if base_dir != NETWORKS and (notes := section.describe_import(network)):
+            imports.insert(0, notes)
         coords, network_events, source = section.get_coordinates(), section.resolve_events(), section.format_source()
         legacy = {alias: site for alias, site in section.get_backbone().aliases.items() if alias != site.casefold()}
     sites = [site.name for site in network.sites]
     key = "places" if "places" in value else "coordinates"
-    raise_issues(((key, s), format_unknown(s, "a site of this network", sites)) for s in coords if s not in sites)
+    known = section.get_backbone().sites if isinstance(section, BackboneSection) else sites
+    raise_issues(((key, s), format_unknown(s, "a site of this network", known)) for s in coords if s not in known)
+    coords = {site: position for site, position in coords.items() if site in sites}
     traffic = tuple(sender.to_traffic() for sender in section.traffic)
     events = tuple(event.to_event(network) for event in network_events)
-    return Topology(network, section.tcp.to_tcp(), events, traffic, source, coords, legacy)
+    return Topology(
+        network, section.tcp.to_tcp(), events, traffic, source, coords, legacy, tuple(dict.fromkeys(imports))
+    )
 
 
 def _select_schema(value: dict[str, Any]) -> type[Preset] | type[SitesSection]:

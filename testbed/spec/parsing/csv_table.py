@@ -1,8 +1,8 @@
 """CSV reader with dialect detection.
 
 Cells may be quoted and separated by commas, semicolons, tabs or spaces; numbers may use a decimal comma. Empty rows and
-columns, title rows and `#` comments are ignored. Spreadsheet errors such as `#N/A` indicate missing data and are
-rejected, as is any ambiguous input.
+columns, title rows and `#` comments are ignored, and a row of units is merged into the header above it. Spreadsheet
+errors such as `#N/A` indicate missing data and are rejected, as is any ambiguous input.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from functools import cached_property
-from itertools import islice, takewhile
+from itertools import dropwhile, islice, takewhile, zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
 from testbed.spec.parsing.csv_header import parse_heading
-from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, quote
-from testbed.spec.parsing.encoding import file_error, read_text
+from testbed.spec.parsing.diagnostics import quote
+from testbed.spec.parsing.encoding import file_error, raise_line_errors, read_text
 from testbed.spec.parsing.locale_numbers import detect_separators, is_number, parse_number
 from testbed.spec.parsing.unit_aliases import list_unit_candidates
-from testbed.spec.parsing.units import DURATION, RATE, Quantity, parse_quantity
+from testbed.spec.parsing.units import DURATION, PERCENTAGE, RATE, Quantity, parse_quantity
 
 _ERROR = re.compile(
     r"#[^\sa-z]*[!?]|#[^\W\da-z]+/[^\W\da-z]+(?: N/A)?|#n/a|#(?:NV|YOK|HIÁNYZIK|GETTING_DATA|##+)|Err:\d{3}"
@@ -38,6 +38,10 @@ _PRECHECK_RE = re.compile(f"{_BAD_BYTE.pattern}|#|Err:")
 """Fast pre-check: text without a match contains no comments or invalid cells."""
 _SNIFF_LINES = 1000
 """Number of lines used to detect the delimiter."""
+_SPACED_CELL = re.compile(r"\S+(?:(?<=[^\s)\]]) [(\[][^\s()\[\]]+[)\]])?")
+"""Cell of a space-separated table, including a unit in brackets as in "Time (s)"."""
+_STATISTICS = re.compile(r"[\d.]+(?:/[\d.]+){3}|\d+\.\d+/[\d.]+/")
+"""Start of ping's min/avg/max/mdev, as opposed to a date."""
 _WITH_UNIT = re.compile(r"(.*[\d.,])\s*([^\W\d_].*|%)")
 
 
@@ -45,7 +49,7 @@ class Row(NamedTuple):
     """Non-empty table row."""
 
     line: int
-    """1-based line number."""
+    """1-based line number; 0 in formats without meaningful lines."""
     cells: tuple[str, ...]
     """Cell values, padded with empty strings to the width of the table."""
 
@@ -58,6 +62,12 @@ class Table:
     rows: tuple[Row, ...]
     separator: str
     """Cell delimiter; empty for a single column."""
+    titles: tuple[Row, ...] = ()
+    """Skipped rows above the header."""
+    notes: tuple[str, ...] = ()
+    """Decisions made while reading the file, for the user."""
+    decimal_point: bool = False
+    """Whether the format always uses a decimal point, as JSON does."""
 
     @cached_property
     def body(self) -> tuple[Row, ...]:
@@ -72,22 +82,21 @@ class Table:
         if long_rows := [row for row in self.rows if _count_columns([row]) > width]:
             problem = f"expected {width} values as in the header on line {header.line}, got"
             hint = "name every column and format numbers as 1234.5"
-            raise SpecError(
-                Diagnostic(str(self.path), row.line, (), f"{problem} {_count_columns([row])}; {hint}.")
-                for row in long_rows
+            raise_line_errors(
+                self.path, [(row.line, f"{problem} {_count_columns([row])}; {hint}.") for row in long_rows]
             )
         return tuple(Row(row.line, row.cells[:width]) for row in self.rows[1:])
 
     def parse_number(self, cell: str) -> Decimal:
         """Parse a cell as a number.
 
-        If the decimal separator cannot be inferred, comma-separated and single-column tables default to a point.
+        If the decimal separator cannot be inferred, it defaults to a point, except between tabs or semicolons.
 
         Raises:
             ValueError: If the cell is not an unambiguous number.
         """
         separators = self._decimal_separators
-        if not separators and self.separator in ("", ",") and "," not in cell:
+        if not separators and self.separator in ("", ",", " ") and "," not in cell:
             separators = {"."}
         return parse_number(cell, separators)
 
@@ -122,7 +131,7 @@ class Table:
 
     @cached_property
     def _decimal_separators(self) -> set[str]:
-        return detect_separators(cell for row in self.rows for cell in row.cells)
+        return {"."} if self.decimal_point else detect_separators(cell for row in self.rows for cell in row.cells)
 
 
 def read_table(path: Path) -> Table:
@@ -131,7 +140,11 @@ def read_table(path: Path) -> Table:
     Raises:
         SpecError: If the file is unreadable or malformed.
     """
-    text = read_text(path)
+    return parse_table(path, read_text(path))
+
+
+def parse_table(path: Path, text: str) -> Table:
+    """Parse the content of the CSV file at `path`; see `read_table`."""
     needs_checks = _PRECHECK_RE.search(text) is not None
     lines = ["" if _is_comment(line) else line for line in text.split("\n")] if needs_checks else text.split("\n")
     first = next((i for i, line in enumerate(lines) if line.strip()), 0)
@@ -144,13 +157,69 @@ def read_table(path: Path) -> Table:
     if needs_checks:
         rows = [row for row in rows if not _is_comment(row.cells[0])]
         checks = ((line, _check_cell(cell)) for line, cells in rows for cell in cells)
-        if errors := [Diagnostic(str(path), line, (), error) for line, error in checks if error]:
-            raise SpecError(errors)
-    rows = rows[_count_title_rows(rows) :]
+        raise_line_errors(path, [(line, error) for line, error in checks if error])
+    rows, notes = _repair_header(rows, text)
+    num_titles = _count_title_rows(rows)
+    titles, rows = rows[:num_titles], rows[num_titles:]
     width = _count_columns(rows)
     ragged = any(len(row.cells) != width for row in rows)
     padded = (Row(line, (*cells, *[""] * width)[:width]) for line, cells in rows) if ragged else rows
-    return Table(path, tuple(padded), separator)
+    return Table(path, tuple(padded), separator, tuple(titles), notes)
+
+
+def _repair_header(rows: list[Row], text: str) -> tuple[list[Row], tuple[str, ...]]:
+    """Recover a header that is commented out, has another delimiter than the data, or has its units in a second row.
+
+    Returns:
+        The rows, and a note if they were changed.
+    """
+    start = len(_list_leading_rows(rows))
+    if start == len(rows) or (width := _count_columns(rows[start : start + _SNIFF_LINES])) < 2:
+        return rows, ()
+    above, data = rows[:start], rows[start:]
+    if not above:
+        lines = text.split("\n", data[0].line)[: data[0].line - 1]
+        comments = [(line, cells.strip().lstrip("#")) for line, cells in enumerate(lines, 1) if _is_comment(cells)]
+        if comments and (cells := _split_header(comments[-1][1], width)) and not any(map(is_measurement, cells)):
+            return [Row(comments[-1][0], cells), *data], (
+                f"took the header from the comment on line {comments[-1][0]}",
+            )
+        return rows, ()
+    last = above[-1]
+    if _count_columns([last]) == 1 and (cells := _split_header(last.cells[0], width)) and any(map(_has_unit, cells)):
+        return [*above[:-1], Row(last.line, cells), *data], ("the header and the rows have different delimiters",)
+    if len(above) > 1 and _is_units_row(last, above[-2]):
+        pairs = zip_longest(above[-2].cells, (cell.strip("()[] ") for cell in last.cells), fillvalue="")
+        cells = tuple(f"{name} ({unit})".strip() if _is_bare_unit(unit) else name for name, unit in pairs)
+        return [*above[:-2], Row(above[-2].line, cells), *data], (f"took the units from line {last.line}",)
+    return rows, ()
+
+
+def _split_header(text: str, width: int) -> tuple[str, ...]:
+    """Split a line into `width` cells at any delimiter. Return no cells if that is impossible."""
+    splits = (tuple(cell.strip(' "') for cell in text.strip().split(separator)) for separator in (*_SEPARATORS, None))
+    return next((cells for cells in splits if len(cells) == width), ())
+
+
+def _is_units_row(row: Row, header: Row) -> bool:
+    """Return whether `row` gives the units of the columns that `header` names."""
+    cells = [cell.strip("()[] -") for cell in row.cells]
+    names_all_columns = sum(map(bool, header.cells)) >= max(2, sum(map(bool, cells)))
+    has_names = any(_has_unit(cell) and not _is_bare_unit(cell) for cell in cells)
+    return names_all_columns and not has_names and any(map(_is_bare_unit, cells))
+
+
+def _is_bare_unit(cell: str) -> bool:
+    return cell in PERCENTAGE.units or cell == "fraction" or (_has_unit(cell) and not parse_heading(cell).name)
+
+
+def _list_leading_rows(rows: Sequence[Row]) -> list[Row]:
+    """Return the rows before the first measurement."""
+
+    def is_text(row: Row) -> bool:
+        return not any(is_measurement(cell) or _STATISTICS.match(cell) for cell in row.cells)
+
+    return list(takewhile(is_text, rows[:_SNIFF_LINES]))
 
 
 def _count_title_rows(rows: Sequence[Row]) -> int:
@@ -159,8 +228,7 @@ def _count_title_rows(rows: Sequence[Row]) -> int:
     The header is the widest row before the first measurement. Ties are broken in favour of the first row that contains
     a unit. Data rows and incomplete headers are never skipped.
     """
-    leading = list(takewhile(lambda row: not any(map(_is_measurement, row.cells)), rows[:_SNIFF_LINES]))
-    ranks = [(sum(map(bool, row.cells)), any(map(_has_unit, row.cells))) for row in leading]
+    ranks = [(sum(map(bool, row.cells)), any(map(_has_unit, row.cells))) for row in _list_leading_rows(rows)]
     index = ranks.index(max(ranks)) if ranks else 0
     if index and not ranks[index][1] and any(cells > 1 for cells, _ in ranks[:index]):
         return 0
@@ -171,7 +239,7 @@ def _has_unit(cell: str) -> bool:
     return any(_is_unit(kind, parse_heading(cell).unit) for kind in (DURATION, RATE))
 
 
-def _is_measurement(cell: str) -> bool:
+def is_measurement(cell: str) -> bool:
     """Return whether a cell is a number, with or without a unit of time or rate."""
     match = _WITH_UNIT.fullmatch(cell)
     return is_number(cell) or bool(match and is_number(match[1]) and _has_unit(match[2]) and " " not in match[2])
@@ -194,6 +262,9 @@ def _detect_delimiter(lines: Sequence[str]) -> str:
         if unquoted and 2 * sum(separator in line for line in unquoted) >= len(unquoted):
             return separator
     widths = {len(line.split()) for line in lines}
+    if len(widths) > 1:  # a title or header may differ, unless the data are numbers with units such as "20 ms"
+        data = list(dropwhile(lambda line: not line[:1].isdigit(), lines))
+        widths = {len(line.split()) for line in data} if not any(map(is_measurement, data)) else widths
     return " " if len(widths) == 1 and widths != {1} else ""
 
 
@@ -202,7 +273,7 @@ def _split(lines: Sequence[str], separator: str) -> Iterator[Row]:
     if not separator:
         return (Row(line, (text.strip(),)) for line, text in enumerate(lines, 1))
     if separator == " ":
-        return (Row(line, tuple(text.split())) for line, text in enumerate(lines, 1))
+        return (Row(line, tuple(_SPACED_CELL.findall(text))) for line, text in enumerate(lines, 1))
     return (Row(line, tuple(map(str.strip, text.split(separator)))) for line, text in enumerate(lines, 1))
 
 

@@ -8,14 +8,19 @@ from __future__ import annotations
 
 import codecs
 import io
+import re
 import unicodedata
 import zipfile
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from testbed.spec.parsing.diagnostics import Diagnostic, SpecError
 
 MAX_FILE_BYTES = 100_000_000
+MAX_REPEATED_ERRORS = 3
+"""Maximum number of errors of one kind that are listed individually."""
+_VALUES = re.compile(r'"[^"]*"|[-+]?\d[\d.,]*')
 _CSV_HINT = 'export it as "CSV UTF-8"'
 _MAGIC_BYTES = {
     b"\xd0\xcf\x11\xe0": ("a legacy Excel workbook", _CSV_HINT),
@@ -41,6 +46,25 @@ _SPACES = dict.fromkeys(map(ord, "\xa0\u2007\u2009\u202f\u3000"), " ")
 def file_error(path: Path | str, line: int | None, message: str) -> SpecError:
     """Build a `SpecError` for a file or for one of its lines."""
     return SpecError([Diagnostic(str(path), line, (), message)])
+
+
+def raise_line_errors(path: Path, errors: Iterable[tuple[int, str]]) -> None:
+    """Raise `SpecError` unless `errors`, given as (line, message), is empty. Line 0 stands for the entire file.
+
+    Messages that differ only in their numbers and quoted values are reported once if there are many.
+    """
+    groups: dict[str, list[tuple[int, str]]] = {}
+    for line, message in errors:
+        groups.setdefault(_VALUES.sub("", message), []).append((line, message))
+    summary = []
+    for group in groups.values():
+        if len(group) > MAX_REPEATED_ERRORS:
+            (line, message), last = group[0], group[-1][0]
+            extent = f", up to line {last}" if last > line else ""
+            group = [(line, f"{message} There are {len(group) - 1:,} more errors of this kind{extent}.")]
+        summary += group
+    if summary:
+        raise SpecError(Diagnostic(str(path), line or None, (), message) for line, message in sorted(summary))
 
 
 def read_text(path: Path, hint: str = "") -> str:

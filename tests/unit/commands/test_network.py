@@ -1,5 +1,6 @@
 """Tests for `testbed network`, network maps and the topologies for stock Mininet."""
 
+import shlex
 from io import StringIO
 from itertools import combinations
 from pathlib import Path
@@ -148,3 +149,14 @@ def test_mininet_interface_names_fit_ifnamsiz() -> None:
 def test_mininet_reports_missing_bandwidth() -> None:
     with pytest.raises(SystemExit, match='bandwidth: missing for 78 of the 78 links of "aws13"'):
         build_topology("wan,aws13")
+
+
+def test_hint_for_a_measurement_file_is_an_option(tmp_path: Path) -> None:
+    (tmp_path / "pings.csv").write_text("a,b,latency,by,mbps\nrome,oslo,40,us,5\nrome,bonn,20,us,\n")
+    result = run_cli(tmp_path, "network", "check", "pings.csv")
+    assert result.returncode == 2
+    option = shlex.split(result.stderr.partition("; add ")[2])[:2]
+    assert option == ["--set", "columns: {rtt: latency}"]
+    output = run_cli(tmp_path, "network", "check", "pings.csv", *option).stdout
+    assert "the experiment must set the default_bandwidth" in output
+    assert 'RTT: "latency" in ms (assumed), 20 ms to 40 ms' in output and 'ignored columns: "by"' in output

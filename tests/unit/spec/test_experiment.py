@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from testbed.runner.loading import read_experiment
 from testbed.spec.expand import expand
-from testbed.spec.experiment import load_experiment
+from testbed.spec.experiment import derive_name, load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import AlgorithmConfig, Compute, Failure, FlowModel, Jitter, RunSpec, SpeedChange, Stragglers
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
@@ -63,7 +63,7 @@ def test_rejects_label_with_leading_underscore(tmp_path: Path) -> None:
                           "with a letter or a digit.")  # fmt: skip
 
 
-@pytest.mark.parametrize("file", ["上海 1", "x" * 65, "(-)"])
+@pytest.mark.parametrize("file", ["+ +", "x" * 65, "(-)"])
 def test_requires_name_if_file_name_is_unusable(file: str, tmp_path: Path) -> None:
     (tmp_path / f"{file}.yaml").write_text(FILE)
     with pytest.raises(SpecError, match=r'rename the file or add e.g. "name: first"'):
@@ -214,3 +214,11 @@ workers: {{container: {{image: {image}}}}}
 """)
     (run,) = read_experiment(tmp_path / "x.yaml").runs
     assert (run.container is not None) == isolated
+
+
+@pytest.mark.parametrize(
+    ("file", "name"),
+    [("Zürich.yaml", "Zurich"), ("Straße 2.yaml", "Straße-2"), ("实验 (1).yaml", "实验-1"), ("प्रयोग.yaml", "प्रयोग")],
+)
+def test_derives_name_from_file_in_any_script(file: str, name: str) -> None:
+    assert derive_name(Path(file)) == name

@@ -101,7 +101,7 @@ def test_numbers_duplicate_names(tmp_path: Path) -> None:
             NODES.replace("    Latitude 47.1\n", "") + edge(0, 1) + edge(1, 2),
             r'cannot compute link delays: no coordinates for "Graz" \(node 1\)',
         ),
-        ('  node [ id 0 label "a" ]\n', "expected at least two nodes with a longitude and latitude, got 0"),
+        ('  node [ id 0 label "a" ]\n', "expected at least two nodes with an edge, got 1 node"),
         (NODES + edge(0, 9), "invalid GML: edge #0 has undefined target 9"),
     ],
 )

@@ -216,16 +216,8 @@ def test_resolves_matrix_relative_to_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "old", "new", "message"),
     [
-        (PAIRS, "rtt_ms", "ms", '1: ambiguous delay column "ms"; use "rtt_ms" (round trip) or "one_way_ms".'),
-        (PAIRS, "mbit_per_s", "loss (%)", '1: "loss (%)" is not supported in a table; remove the column.'),
-        (PAIRS, "a,b,rtt_ms", "x,a,rtt_ms,peer", '1: invalid header "x,a,rtt_ms,peer,mbit_per_s"; use'),
-        (
-            PAIRS,
-            "rtt_ms",
-            "hops",
-            '1: invalid header "a,b,hops,mbit_per_s"; use "a,b,rtt_ms,gbit_per_s" for an edge list',
-        ),
-        (PAIRS, "bonn,20,50", "bonn,20", "3: expected a number, got an empty cell."),
+        (PAIRS, "rtt_ms", "ms", '1: ambiguous delay column "ms"; add "columns: {rtt: ms}" if it is the round trip'),
+        (PAIRS, "rtt_ms", "hops", '1: no latency column; the columns are "a", "b", "hops", "mbit_per_s". Add e.g.'),
         (
             PAIRS,
             "bonn,20,50",
@@ -247,35 +239,16 @@ def test_resolves_matrix_relative_to_file(tmp_path: Path) -> None:
             SQUARE,
             "one_way_ms",
             "",
-            '1: expected "rtt_ms" (round trip) or "one_way_ms" in the first cell, got "".',
+            '1: expected "rtt_ms" (round trip) or "one_way_ms" in the first cell, got ""; change it, or add',
         ),
         (
             SQUARE,
             "one_way_ms",
             "from",
-            '1: expected "rtt_ms" (round trip) or "one_way_ms" in the first cell, got "from".',
+            '1: expected "rtt_ms" (round trip) or "one_way_ms" in the first cell, got "from"; change it, or add',
         ),
         (PAIRS, "20,50", "-20,50", '3: must not be negative, got "-20 ms".'),
-        (PAIRS, "20,50", "20,0", '3: must be greater than 0, got "0 Mbit/s".'),
-        (PAIRS, "oslo,bonn", "rome,bonn", '4: duplicate pair "rome", "bonn", first defined on line 3.'),
-        (PAIRS, "oslo,bonn", "oslo,OSLO", '4: missing row for the pair "oslo", "bonn".'),
-        (PAIRS, "oslo,bonn,25,80\n", "", '3: missing row for the pair "oslo", "bonn".'),
-        (
-            PAIRS,
-            "oslo,bonn,25,80",
-            "oslo,bonn,25,80\noslo,rome,0,9",
-            '5: RTT from "oslo" to "rome" is 0, but the reverse RTT is not.',
-        ),
-        (
-            SQUARE,
-            "oslo,21",
-            "bonn,21",
-            '3: row "bonn" has no matching column; expected one row per column.',
-        ),
-        (SQUARE, "oslo,21", "rome,21", '3: row "rome" is already defined on line 2; expected one row per column.'),
         (SQUARE, "21,0", "x,0", '3: column "rome": expected a number, got "x".'),
-        (SQUARE, "oslo,21,0\n", "", '2: missing row for "oslo".'),
-        (TRIANGLE, "bonn,,,", "bonn,5,,", '3: column "rome": missing delay.'),
     ],
 )
 def test_reports_invalid_matrix_line(tmp_path: Path, text: str, old: str, new: str, message: str) -> None:
@@ -284,11 +257,9 @@ def test_reports_invalid_matrix_line(tmp_path: Path, text: str, old: str, new: s
     assert f"{tmp_path}/mine.csv:{message}" in [line[: len(f"{tmp_path}/mine.csv:{message}")] for line in result]
 
 
-def test_rejects_nan_delay(tmp_path: Path) -> None:
-    (tmp_path / "mine.csv").write_text("a,b,rtt_ms\nrome,oslo,NaN\noslo,rome,40\n")
-    assert collect_errors("{matrix: mine.csv, rate: 1 Gbit/s}", tmp_path) == [
-        f'{tmp_path}/mine.csv:2: expected a number, got "NaN".'
-    ]
+def test_nan_is_a_missing_measurement(tmp_path: Path) -> None:
+    delays = load_delays(tmp_path, "a,b,rtt_ms\nrome,oslo,NaN\noslo,rome,40\n")
+    assert delays == {("rome", "oslo"): 20, ("oslo", "rome"): 20}
 
 
 def test_rejects_empty_matrix(tmp_path: Path) -> None:

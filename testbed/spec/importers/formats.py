@@ -1,0 +1,54 @@
+"""Detection of a measurement file's format from its content. Every format is converted to a table."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+from testbed.spec.importers import iperf, ping
+from testbed.spec.importers.json_table import convert_json, is_json, parse_documents
+from testbed.spec.parsing.csv_table import Row, Table, parse_table
+from testbed.spec.parsing.encoding import read_text
+
+
+def read_measurement_table(path: Path, interval: float | None = None) -> Table:
+    """Read delimited text, JSON, or the output of iperf or ping. `interval` is the time between ping's probes.
+
+    Raises:
+        SpecError: If the file is unreadable or malformed.
+    """
+    text = read_text(path)
+    if is_json(text):
+        documents = parse_documents(path, text)
+        return (iperf.convert_iperf_json if iperf.is_iperf_json(documents) else convert_json)(path, documents)
+    data = "\n".join(line for line in text[:100_000].split("\n") if not line.startswith("#"))
+    if iperf.is_iperf_text(data):
+        return iperf.convert_iperf_text(path, text)
+    if ping.is_ping_output(data):
+        return ping.convert_ping(path, text, interval)
+    return _split_statistics(_split_integer_pairs(parse_table(path, text)))
+
+
+def _split_integer_pairs(table: Table) -> Table:
+    """Read lines such as "0,12" as two columns rather than as numbers with a decimal comma, if there is no header."""
+    if not table.rows or table.separator or any(not re.fullmatch(r"\d+,\d+", row.cells[0]) for row in table.rows):
+        return table
+    return replace(table, rows=tuple(Row(line, tuple(cell.split(","))) for line, (cell,) in table.rows), separator=",")
+
+
+def _split_statistics(table: Table) -> Table:
+    """Replace a column such as "rtt min/avg/max (ms)", with cells such as "1.2/1.5/2.0", by its average."""
+    for index, heading in enumerate(table.rows[0].cells if table.rows else ()):
+        if "min/avg/max" in heading.casefold():
+
+            def pick(row: Row, index: int = index) -> Row:
+                parts = row.cells[index].split("/")
+                cell = f"{parts[1]} {parts[-1].partition(' ')[2]}".strip() if len(parts) > 2 else row.cells[index]
+                return Row(row.line, (*row.cells[:index], cell, *row.cells[index + 1 :]))
+
+            header, unit = table.rows[0], " (ms)" if "ms" in heading else ""
+            header = Row(header.line, (*header.cells[:index], f"avg rtt{unit}", *header.cells[index + 1 :]))
+            notes = (*table.notes, f'took "avg rtt" from "{heading}"')
+            return replace(table, rows=(header, *map(pick, table.rows[1:])), notes=notes)
+    return table
