@@ -91,7 +91,7 @@ def open_mirror(release: str | None = None, kind: str = "deb") -> Iterator[Mirro
     """
     suites = [
         (uri, release + ("-security" if suite.endswith("-security") else "") if release else suite)
-        for uri, suite in _list_configured_suites()
+        for uri, suite in list_configured_suites()
     ]
     if not suites:
         raise DownloadError("this machine has no Debian mirror in its apt sources")
@@ -100,7 +100,7 @@ def open_mirror(release: str | None = None, kind: str = "deb") -> Iterator[Mirro
         yield Mirror(Path(state_dir), sources)
 
 
-def _list_configured_suites() -> list[tuple[str, str]]:
+def list_configured_suites() -> list[tuple[str, str]]:
     """Return the URI and suite of each apt source that is named after a Debian release."""
     if shutil.which("apt-get") is None or not KEYRING.exists():
         return []

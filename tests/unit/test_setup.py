@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from testbed.setup.requirements import list_requirements
+
 ROOT = Path(__file__).parents[2]
 SETUP = ROOT / "testbed" / "setup"
 
@@ -53,9 +55,9 @@ class FakeMachine:
         program.write_text(f"#!/bin/sh\n{script}\n")
         program.chmod(0o755)
 
-    def run(self, script: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    def run(self, script: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
         environment = {"PATH": str(self.bin), "TMPDIR": str(self.bin.parent), **variables}
-        return run([str(script)], env=environment)
+        return run([str(script), *arguments], env=environment)
 
 
 @pytest.fixture
@@ -209,3 +211,65 @@ def test_makefile_lists_its_targets() -> None:
     result = run(["make", "help"], cwd=ROOT, env=environment)
     for target in ("run-experiment", "test", "check", "setup", "clean"):
         assert f"make {target}" in result.stdout
+
+
+@pytest.mark.parametrize("has_apt", [True, False])
+def test_optional_packages_are_skipped_without_root_or_apt(machine: FakeMachine, has_apt: bool) -> None:
+    machine.stub("dpkg-query", WITHOUT_FLEX_AND_BC)
+    machine.stub("sudo", "exit 1")  # not a sudoer
+    if not has_apt:
+        (machine.bin / "apt-get").unlink()
+    result = machine.run(SETUP / "packages.sh", "--optional", "kernel")
+    assert (result.returncode, result.stderr) == (0, "")
+    assert ("not installed: flex bc" if has_apt else "no apt") in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("failing", "expected"),
+    [
+        ("*nothing*", ["torch==2.9.0+cpu"]),
+        ('*"check torch==2.9.0+cpu"', ["torch==2.9.0+cpu", "PROBE", "--no-deps INDEX", "torch==2.9.0+cpu"]),
+        ("*+cpu", ["torch==2.9.0+cpu", "PROBE", "torch==2.9.0"]),
+    ],
+    ids=["configured", "CPU index", "unreachable"],
+)
+def test_prefers_cpu_build_of_pytorch(
+    project: Project, machine: FakeMachine, failing: str, expected: list[str]
+) -> None:
+    script = (machine.bin / "python").read_text().partition("\n")[2]
+    reject = f'case "$*" in {failing}) grep -qs "check --no-deps" pip.log || {{ echo "$*" >>pip.log; exit 1; }} ;; esac'
+    machine.stub("python", f"{reject}\n{script}")
+    assert project.run(TORCH="torch==2.9.0", TORCH_INDEX="file:///cpu", TESTBED_EXTRAS="").returncode == 0
+    index = "--index-url file:///cpu torch==2.9.0+cpu"
+    installs = ["PROBE" if line == index else line.replace(index, "INDEX") for line in project.read_installs()]
+    assert installs == [*expected, "-e ."]
+    assert ("--retries 0 --timeout 5" in (project.root / "pip.log").read_text()) == ("PROBE" in expected)
+
+
+def test_macos_installs_plain_pytorch(project: Project, machine: FakeMachine) -> None:
+    (machine.bin / "uname").unlink()
+    machine.stub("uname", "echo Darwin")
+    project.run(TORCH="torch==2.9.0")
+    assert project.read_installs() == ["torch==2.9.0", "-e .[test]"]
+
+
+@pytest.mark.parametrize(
+    ("forwarding", "engine", "expected"),
+    [("routed", "virtual", []), ("sdn", "virtual", ["sdn"]), ("sdn", "sim", [])],
+)
+def test_open_vswitch_is_required_only_for_emulated_sdn(tmp_path, monkeypatch, forwarding, engine, expected) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.delenv("TESTBED_CLUSTER", raising=False)
+    (tmp_path / "x.yaml").write_text(f"""
+network:
+  sites: {{a: {{hosts: [server, w1]}}, b: {{hosts: [w2]}}}}
+  links: [{{between: [a, b], bandwidth: 20 Mbit/s, rtt: 20 ms}}]
+  server: server
+  forwarding: {forwarding}
+workload: {{data: mnist, model: softmax, batch_size: 32, lr: 0.1}}
+compute: {{step: 20 ms}}
+algorithms: [ssgd]
+horizon: {{time: 2 s, evaluate_every: 1 s, target: 80%}}
+engine: {engine}
+""")
+    assert list_requirements(tmp_path / "x.yaml") == {"packages": expected, "extras": expected, "datasets": ["mnist"]}

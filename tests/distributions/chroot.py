@@ -1,0 +1,67 @@
+"""A minimal Debian system in a directory, in which commands run as an ordinary user."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from testbed.downloads.debian import list_configured_suites
+
+UID = 1000
+HOME = "/home/user"
+HOST_FILES = ("/etc/hosts", "/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt")
+# The mounts exist only in the command's mount namespace, so the directory can always be deleted safely.
+ENTER = f"""
+set -e
+root=$1
+shift
+mount -t proc proc "$root/proc"
+mount -t tmpfs tmpfs "$root/dev/shm"
+exec chroot --userspec={UID}:{UID} "$root" /usr/bin/env --chdir={HOME} "$@"
+"""
+
+
+class Chroot:
+    """A Debian release with Python and no compiler."""
+
+    def __init__(self, root: Path) -> None:
+        self.root, self.home = root, root / HOME.lstrip("/")
+
+    def bootstrap(self, release: str, *packages: str) -> None:
+        """Install the system from the host's mirror and create the user."""
+        mirror = next(uri for uri, suite in list_configured_suites() if "-" not in suite)
+        include = ",".join(("python3-venv", "ca-certificates", *packages))
+        _check_output(["debootstrap", "--variant=minbase", f"--include={include}", release, str(self.root), mirror])
+        for path in HOST_FILES:
+            shutil.copyfile(path, self.root / path.lstrip("/"))
+        _check_output(["chroot", str(self.root), "/usr/sbin/useradd", "--create-home", f"--uid={UID}", "user"])
+
+    def remove_programs(self) -> None:
+        """Delete every program except Python and env."""
+        for directory in ("usr/bin", "usr/sbin"):
+            for program in (self.root / directory).iterdir():
+                if not program.name.startswith("python3") and program.name != "env":
+                    program.unlink()
+
+    def run(self, *command: str, **variables: str) -> str:
+        """Run a command in the user's home directory, and return its stdout and stderr."""
+        proxies = {name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}
+        env = {
+            "HOME": HOME,
+            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+            "PIP_CERT": HOST_FILES[-1],
+            **proxies,
+            **variables,
+        }
+        return _check_output(["unshare", "--mount", "sh", "-c", ENTER, "sh", str(self.root), *command], env)
+
+
+def _check_output(command: list[str], env: dict[str, str] | None = None) -> str:
+    result = subprocess.run(
+        command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        timeout=1500, check=False,
+    )  # fmt: skip
+    assert result.returncode == 0, result.stdout[-4000:]
+    return result.stdout
