@@ -14,15 +14,16 @@ PYTEST ?=
 export PYTHON TORCH
 
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
-.PHONY: clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
+.PHONY: bytecode clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
 # The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
 
 help:
 	@echo 'make run-experiment [EXPERIMENT=FILE]  set up, then run an experiment ($(EXPERIMENT))'
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
-	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests'
-	@echo 'make test-fast, -guests, -alone, -long run one suite: unit and sim, virtual, real-time or end-to-end'
+	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (under ten minutes)'
+	@echo 'make test-all                          also run the exhaustive, real-time, end-to-end and installation tests'
+	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
 	@echo 'make claims [QUICK=1]                  check published claims (hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on eight networks, for docs/atlas.md (hours)'
@@ -30,10 +31,12 @@ help:
 	@echo 'make docs                              build the documentation in site/; fails on broken links'
 	@echo 'make check                             check style, types and import layering'
 	@echo 'make setup                             install system packages, .venv, the guest kernel and datasets'
+	@echo 'make kernel [SOURCE=FILE]              build the guest kernel, optionally from a Linux 6.1 tarball'
+	@echo 'make dist                              build the sdist, the wheels and the kernel source archive in dist/'
 	@echo 'make constraints                       update the pinned Python dependencies'
 	@echo 'make clean                             remove .venv and caches, but keep results'
 	@echo
-	@echo 'Variables: PYTHON, TORCH, TESTBED_KERNEL (path to a prebuilt guest kernel).'
+	@echo 'Variables: PYTHON, TORCH, TORCH_INDEX, TESTBED_KERNEL (path to a prebuilt guest kernel).'
 
 setup:
 	@testbed/setup/build.sh
@@ -115,39 +118,52 @@ docs: environment
 	@echo 'built site/index.html; to enable search, run: $(BIN)/zensical serve'
 
 check: environment
-	@$(BIN)/ruff check .
-	@$(BIN)/ruff format --check --quiet . || { echo 'ruff format would change files; run: $(BIN)/ruff format .'; exit 1; }
-	@$(BIN)/mypy
-	@$(BIN)/lint-imports --no-cache
+	@testbed/setup/check.sh
 
-test: test-fast test-guests test-alone test-long
-
-# pytest exits with 5 if $(PYTEST) selects no tests.
-PYTEST_PARALLEL := $(BIN)/pytest -n auto --dist worksteal
-
-# Precompile: with PYTHONDONTWRITEBYTECODE set, each of the hundreds of test subprocesses would compile the project.
-test-fast: setup check
-	@$(BIN)/python -m compileall -q testbed algorithms
-	@$(PYTEST_PARALLEL) tests/unit tests/sim tests/regression tests/browser $(PYTEST) || [ $$? -eq 5 ]
-
+# $(call pytest,ARGUMENTS). pytest exits with 5 if $(PYTEST) selects no tests.
+pytest = $(BIN)/pytest $(1) $(PYTEST) || [ $$? -eq 5 ]
+# Most files share guests or finished runs through module-scoped fixtures, so they are distributed whole.
+BY_FILE := -n auto --dist loadfile
+BY_TEST := -n auto --dist worksteal
+HOST_TESTS := tests/unit tests/sim tests/regression tests/browser
 # Tests that are timing-sensitive or need all CPUs.
 SERIAL_TESTS := tests/virtual/test_real_time.py tests/virtual/test_cluster.py tests/virtual/test_doctor.py tests/live
-test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
-# Distribute by file, because most files share guests through module-scoped fixtures.
+GUEST_TESTS := tests/virtual $(SERIAL_TESTS:%=--ignore=%)
+test test-exhaustive test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
+
+# With PYTHONDONTWRITEBYTECODE set, each of the hundreds of test subprocesses would compile the project.
+bytecode: setup
+	@$(BIN)/python -m compileall -q testbed algorithms tests/support
+
+# The static checks use one core, so they run in parallel with the tests.
+test: bytecode
+	@log=$$(mktemp) && trap 'rm -f "$$log"' EXIT && { testbed/setup/check.sh >"$$log" 2>&1 & check=$$!; } && \
+		{ $(call pytest,$(BY_FILE) -m 'not exhaustive' $(HOST_TESTS) $(GUEST_TESTS)); }; status=$$?; \
+		wait $$check || status=1; cat "$$log"; exit $$status
+
+test-all: test test-exhaustive test-alone test-long
+
+test-exhaustive: bytecode
+	@$(call pytest,$(BY_FILE) -m exhaustive $(GUEST_TESTS) $(HOST_TESTS))
+
+test-fast: bytecode check
+	@$(call pytest,$(BY_TEST) $(HOST_TESTS))
+
 test-guests: setup
-	@$(BIN)/pytest -n auto --dist loadfile tests/virtual $(SERIAL_TESTS:%=--ignore=%) $(PYTEST) || [ $$? -eq 5 ]
+	@$(call pytest,$(BY_FILE) $(GUEST_TESTS))
 
 test-alone: setup
-	@$(BIN)/pytest $(SERIAL_TESTS) $(PYTEST) || [ $$? -eq 5 ]
+	@$(call pytest,$(SERIAL_TESTS))
 
 test-long: setup
 	@testbed/setup/programs.sh
-	@$(PYTEST_PARALLEL) tests/e2e $(PYTEST) || [ $$? -eq 5 ]
+	@testbed/setup/packages.sh --optional bootstrap
+	@$(call pytest,$(BY_TEST) tests/distributions tests/e2e)
 
 # These tests are skipped if Docker is unavailable.
 test-containers: setup
 	@testbed/setup/packages.sh containers || true
-	@$(BIN)/pytest tests/containers $(PYTEST) || [ $$? -eq 5 ]
+	@$(call pytest,tests/containers)
 
 # Keep the results, and the cached kernel, which other checkouts may share.
 clean:

@@ -1,4 +1,4 @@
-"""Run `make test`, then `make test-containers`, and fill Docker's build cache in the meantime.
+"""Run `make test`, `make test-all` and `make test-containers`, and fill Docker's build cache in the meantime.
 
 The set-up, the type check and the image build each use one core for minutes, so they can overlap. This module runs
 before the environment exists and needs only the standard library.
@@ -31,16 +31,16 @@ def build_image(daemon: Daemon) -> None:
 
 
 def main() -> int:
-    subprocess.call(["testbed/setup/packages.sh"])
+    subprocess.call(["testbed/setup/packages.sh", "network", "data", "kernel", "environment", "bootstrap"])
     subprocess.call(["testbed/setup/packages.sh", "containers"])
     subprocess.call([sys.executable, "-m", "testbed.engines.virtual.kernel", "--lines"])  # the image reuses it
     with ExitStack() as stack:
         try:
             daemon = stack.enter_context(ensure_daemon())
         except DaemonError:  # the container tests report why
-            return subprocess.call(["make", "--keep-going", "test", "test-containers"])
+            return subprocess.call(["make", "--keep-going", "test", "test-all", "test-containers"])
         build = stack.enter_context(ThreadPoolExecutor(1)).submit(build_image, daemon)
-        status = subprocess.call(["make", "--keep-going", "test"])
+        status = subprocess.call(["make", "--keep-going", "test", "test-all"])
         if error := build.exception():
             print(f"the early image build failed, and the container tests repeat it: {error}", flush=True)
         return subprocess.call(["make", "test-containers"], env=daemon.environment) or status
