@@ -11,6 +11,8 @@ if TYPE_CHECKING:
 
 PLACEHOLDER_SECTIONS = {"horizon": {"time": "1 min", "target": "80%"}, "programs": ["true"]}
 """Placeholders for required sections that do not affect the network."""
+LONG_HORIZON = {"horizon": {"time": "1000 h", "target": "80%"}}
+"""Placeholder for files with failures, which must precede the horizon. `--time` sets the actual limit."""
 
 
 def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmConfig]]:
@@ -22,7 +24,8 @@ def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmConfig]]:
     sections = document.value if isinstance(document.value, dict) else {}
     if sections:
         relevant = {key: value for key, value in sections.items() if key != "algorithms"}
-        document = replace(document, value={**PLACEHOLDER_SECTIONS, **relevant})
+        horizon = LONG_HORIZON if "failures" in sections else {}
+        document = replace(document, value={**PLACEHOLDER_SECTIONS, **horizon, **relevant})
     sweep = read_document(document, file, "virtual")
     experiment, (run, *_) = require_single(sweep, file)
     warn_about_ignored_settings(sweep)

@@ -77,7 +77,7 @@ def _has_epochs(summary: Summary) -> bool:
 
 def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     """Return one algorithm's cells, in the order of the headings."""
-    metric, final, phases = summary.metric, row.final, row.phase_fractions
+    metric, final = summary.metric, row.final
     scores = [MISSING]
     if final:
         scores = [metric.format_value(final.value, 1), *format_score_range(metric, final, row.num_seeds)]
@@ -94,8 +94,16 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
         _stack(Text(format_megabytes(row.bytes_to_target)), *costs),
         _stack(Text(_format_integer(row.rounds)), _format_integer(row.samples)),
         _stack(Text(scores[0]), *scores[1:]),
-        _stack(Text(MISSING if phases is None else "/".join(f"{100 * s:.0f}" for s in phases.values()) + "%")),
+        _stack(Text(_format_phases(row))),
     ]
+
+
+def _format_phases(row: AlgorithmSummary) -> str:
+    """Format the time in each phase. Without recorded messages, transfers cannot be told from waiting."""
+    if row.phase_fractions is None:
+        return MISSING
+    percentages = [f"{100 * fraction:.0f}" for fraction in row.phase_fractions.values()]
+    return f"{percentages[0]}%/-/-" if row.total_bytes is None else "/".join(percentages) + "%"
 
 
 def _stack(cell: Text, *details: str) -> Text:

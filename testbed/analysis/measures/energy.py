@@ -75,8 +75,9 @@ def build_energy_frame(results: Results) -> pd.DataFrame:
 
 
 def _get_failure_time(run: RunSpec, host: str) -> float:
-    """Return the time in seconds at which a host fails, or infinity if it does not."""
-    return min((failure.time for failure in run.failures if failure.host == host), default=math.inf)
+    """Return the time in seconds at which a host fails permanently, or infinity if it does not."""
+    permanent = [failure for failure in run.failures if failure.duration is None]
+    return min((failure.time for failure in permanent if failure.host == host), default=math.inf)
 
 
 def _sum_durations(spans: pd.DataFrame, times: FloatArray) -> FloatArray:

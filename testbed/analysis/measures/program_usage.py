@@ -57,6 +57,13 @@ def read_usage(results: Results) -> dict[tuple[str, int], dict[str, HostUsage]]:
     return usage
 
 
+def get_active_ends(results: Results) -> dict[tuple[str, int], float]:
+    """Return `results.ends`, together with the time at which each run of programs ended."""
+    totals = results.notes[results.notes["name"] == USAGE_NOTES["steps"]]  # recorded at the end of the run
+    rows = totals[["algorithm", "seed", "time"]].itertuples(index=False, name=None)
+    return results.ends | {(label, seed): time for label, seed, time in rows if time}
+
+
 def list_program_warnings(results: Results) -> list[str]:
     """Return the warnings about all runs of programs, each prefixed with the labels to which it applies."""
     labels: dict[str, dict[str, None]] = {}

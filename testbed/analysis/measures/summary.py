@@ -21,7 +21,7 @@ from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.phases import compute_mean_phases
-from testbed.analysis.measures.program_usage import describe_usage, list_program_warnings
+from testbed.analysis.measures.program_usage import describe_usage, get_active_ends, list_program_warnings
 from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome, compare_scores, summarise_replicas
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, list_unfinished
 from testbed.analysis.measures.sanity_checks import format_delivery_warning
@@ -376,7 +376,7 @@ def _summarise_algorithm(
         samples=_finite_median(per_run["samples"]),
         final=None if final.empty else compute_estimate([float(value) for value in final], "mean"),
         replicas=summarise_replicas(metrics, metric),
-        phase_fractions=compute_mean_phases(spans, messages, horizon, results.ends),
+        phase_fractions=compute_mean_phases(spans, messages, horizon, get_active_ends(results)),
         energy=_summarise_energy(results, label, per_run, horizon),
         epoch=None if epochs.empty else compute_estimate(epochs.tolist()),
         epoch_times=epochs.to_dict(),

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from testbed.engines.programs.host_setup import HOOKS_DIR, SCRATCH_DIR, ensure_dir, is_virtual_time
+from testbed.engines.programs.launch_env import CHARGE_COMMAND
 from testbed.record.host_usage import HostUsage
 from testbed.spec.run import RunSpec
 
@@ -52,7 +53,7 @@ def set_up_charging(run: RunSpec, hosts: Sequence[str], schedules: Mapping[str, 
     for host in hosts:
         (CHARGING_DIR / SPANS_DIR / host).touch()
     python = shlex.quote(os.path.realpath(sys.executable)) if run.container is None else "python3"
-    command = ensure_dir("bin") / "testbed-charge"
+    command = ensure_dir("bin") / CHARGE_COMMAND
     variables = f"TESTBED_PACE={CHARGING_DIR} PYTHONPATH={HOOKS_DIR}"
     command.write_text(f'#!/bin/sh\n{variables} exec {python} -S -m testbed_compute "$@"\n')
     command.chmod(0o755)

@@ -14,6 +14,8 @@ MASTER_PORT = "29500"
 """Default rendezvous port of `torch.distributed`."""
 NUM_STEP_SAMPLES = 10_000
 """Number of step times to sample. Longer runs cycle through them."""
+CHARGE_COMMAND = "testbed-charge"
+"""Command that exists only on emulated hosts and charges compute time."""
 CUDA_ENV = {"TESTBED_CUDA_AS_CPU": "1"}
 """Environment that enables `hooks/testbed_cuda.py`."""
 HOSTFILE = "/run/programs/hosts"

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from testbed.engines.programs.image import is_local_program, require_program, validate_workdir
 from testbed.engines.programs.launch_env import (
+    CHARGE_COMMAND,
     CUDA_ENV,
     INHERITED_VARS,
     MPI_LAUNCHERS,
@@ -46,7 +47,9 @@ def prepare_programs(
     for index, program in enumerate(programs):
         argv = program.argv
         try:
-            if image is None or is_local_program(cwd, argv[0]):
+            if argv[0] == CHARGE_COMMAND:
+                pass  # installed when the hosts start
+            elif image is None or is_local_program(cwd, argv[0]):
                 _require_executable(argv[0], env["PATH"], cwd)
             else:
                 require_program(image, env["PATH"], argv[0])

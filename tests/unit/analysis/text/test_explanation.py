@@ -36,6 +36,13 @@ def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:
     assert "0.67x as many to reach the target (640 vs 960)" in text
 
 
+def test_omits_throughput_without_sample_counts(tmp_path: Path) -> None:
+    write_demo_results(tmp_path)
+    results = load_results(tmp_path, "demo")
+    results.metrics.loc[results.metrics["algorithm"] == "fedavg", "samples"] = 0
+    assert explain_speedup(results, "fedavg", "ssgd") == explain_speedup(results, "ssgd", "fedavg") == ""
+
+
 def test_terminal_prints_explanation(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_demo_results(tmp_path)
     comparison = compare_experiment(tmp_path / "demo")

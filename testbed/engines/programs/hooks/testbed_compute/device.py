@@ -46,7 +46,8 @@ class Device:
 
     def __init__(self) -> None:
         host = os.uname().nodename
-        schedule = _read_json("schedules", host) if SETTINGS else {}
+        is_enabled = bool(SETTINGS and os.environ.get("TESTBED_PACE"))  # not during the warm start
+        schedule = _read_json("schedules", host) if is_enabled else {}
         self.step_time: float = SETTINGS.get("step", 0.0)
         """Seconds per step at slowdown 1; 0 if there is no fixed step time."""
         self.flops: float | None = SETTINGS.get("flops")
@@ -55,7 +56,7 @@ class Device:
         """Size of the parameters of the latest step, if known."""
         self._factors: list[float] = schedule.get("factors", [0.0])
         self._phase_starts, self._phase_factors = zip(*schedule.get("slowdowns", [(0.0, 1.0)]))  # noqa: B905
-        self._spans_path = os.path.join(DIRECTORY, "spans", host) if SETTINGS else ""
+        self._spans_path = os.path.join(DIRECTORY, "spans", host) if is_enabled else ""
         self._step = self._count_recorded_steps() if len(self._factors) > 1 else 0
         self._pending = self._charged = self._start = self._end = self._overshoot = 0.0
         self._cpu_time = time.thread_time()
@@ -101,7 +102,7 @@ class Device:
         if not self._charged:
             self._start = self._end = _now()
         line, self._charged = f"{self._start!r} {self._end!r} {steps} {self._charged!r} {self.model_bytes}\n", 0.0
-        if self._spans_path and os.path.exists(self._spans_path):  # the warm-start process belongs to no host
+        if self._spans_path and os.path.exists(self._spans_path):  # absent if the program changed its host name
             with open(self._spans_path, "ab", buffering=0) as file:  # not kept open: daemons close all descriptors
                 file.write(line.encode())
 

@@ -1,0 +1,48 @@
+"""Tests that background traffic and failures apply to programs."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from testbed.record.results import load
+from tests.support.cli import run_cli
+
+EXPERIMENT = """
+network:
+  preset: star
+  workers: 3
+  links: {rate: 4 Mbit/s, rtt: 10 ms}
+  traffic: [{between: [w1, server], rate: 2 Mbit/s}]
+failures: {w2: 2.5 s, w3: {at: 1.5 s, duration: 2 s}}
+programs:
+  beat:
+    - {run: sh beat.sh, on: [w1, w2, w3]}
+    - {run: echo late, on: [w2, w3], after: 3 s}
+horizon: {time: 20 s, target: 80%}
+"""
+BEAT = """
+setsid sh -c 'sleep 3.2; echo daemon' &
+for second in 1 2 3 4; do sleep 1; echo $second; done
+"""
+
+
+def test_traffic_and_failures_apply(tmp_path: Path, kernel: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    (tmp_path / "beat.sh").write_text(BEAT)
+    result = run_cli(tmp_path, "run", "x.yaml")
+    assert result.returncode == 0, result.stdout + result.stderr
+    output = (tmp_path / "results/x/beat/seed=1/output.txt").read_text()
+    lines = {
+        host: sorted((round(float(time), 1), text) for time, text in re.findall(rf"(\S+) {host} .*\| (.+)", output))
+        for host in ("w1", "w2", "w3")
+    }
+    assert lines["w1"] == [(1, "1"), (2, "2"), (3, "3"), (3.2, "daemon"), (4, "4")]
+    assert lines["w2"] == [(1, "1"), (2, "2")]
+    assert lines["w3"] == [(1, "1"), (3.5, "late"), (4.5, "1"), (5.5, "2"), (6.5, "3"), (6.7, "daemon"), (7.5, "4")]
+    results = load(tmp_path / "results/x")
+    sent = results.links[results.links["port"] == "site1>hub"]["bytes"].max()
+    assert sent == pytest.approx(7.5 * 2e6 / 8 * 1514 / 1448, rel=0.05)
+    assert results.notes[results.notes["name"] == "steps charged"]["value"].tolist() == [0, 0, 0]
