@@ -83,6 +83,11 @@ def has_header(table: Table) -> bool:
     return not is_data or any(column.quantity and column.unit for column in columns)
 
 
+def is_summary(label: str) -> bool:
+    """Return whether a label marks a row or column that a spreadsheet computes from the others."""
+    return label.casefold().rstrip(":") in ("total", "grand total", "sum", "average", "avg", "mean", "median")
+
+
 def format_names(names: Iterable[str]) -> str:
     """Join names, abbreviating a long list."""
     names = list(names)
@@ -317,16 +322,11 @@ class ColumnReader:
         raise self.error(format_unknown(text, "a column", filter(None, self.header.cells)))
 
     def _filter_rows(self, rows: Sequence[Row]) -> Sequence[Row]:
-        """Drop repeated headers, footnotes and the rows that `where` excludes."""
-
-        def is_text(row: Row) -> bool:
-            is_footnote = len(row.cells) > 1 and not any(row.cells[1:]) and re.match(r"[^\W\d]", row.cells[0])
-            return bool(row.line and (is_footnote or (self.has_header and row.cells == self.header.cells)))
-
-        if text := [row for row in rows if is_text(row)]:
-            lines = format_names(str(row.line) for row in text)
-            self.notes.append(f"skipped text without measurements on line{'s' if text[1:] else ''} {lines}")
-            rows = [row for row in rows if not is_text(row)]
+        """Drop annotations and the rows that `where` excludes."""
+        if skipped := {row.line for row in rows if self._is_annotation(row)}:
+            lines = format_names(map(str, sorted(skipped)))
+            self.notes.append(f"skipped text or totals on line{'s' if len(skipped) > 1 else ''} {lines}")
+            rows = [row for row in rows if row.line not in skipped]
         for reference, value in self.mapping.where.items():
             column, total = self._find(reference), len(rows)
             choices = {row.cells[column.index] for row in rows}
@@ -336,6 +336,15 @@ class ColumnReader:
             self._filtered.add(column.index)
             self.notes.append(f"kept {len(rows):,} of {total:,} rows, where {format_column(column)} is {quote(value)}")
         return rows
+
+    def _is_annotation(self, row: Row) -> bool:
+        """Return whether a row is a footnote, a rule, a summary or a repetition of the header."""
+        first, *others = row.cells
+        if not row.line or not others or first[:1].isdigit():
+            return False
+        is_rule = not re.search(r"\w", "".join(row.cells))
+        is_footnote = not any(others) and not is_measurement(first) and not is_timestamp(first)
+        return is_rule or is_footnote or is_summary(first) or (self.has_header and row.cells == self.header.cells)
 
     def _select_mapped(self, quantities: Iterable[str]) -> Selection:
         return {name: column for name in quantities if (column := self.get_mapped(name))}
@@ -377,7 +386,8 @@ class ColumnReader:
 
     def _format_unknown_units(self, columns: Mapping[str, Column]) -> str:
         def describe(column: Column) -> str:
-            return f"{format_column(column)} (values up to {max(number for number, _ in self.sample(column)):f})"
+            largest = Decimal(f"{max(number for number, _ in self.sample(column)):.3g}")
+            return f"{format_column(column)} (values up to {largest:,f})"
 
         hint = self.mapping.suggest(units={name: self.suggest_unit(name, column) for name, column in columns.items()})
         choices = " (loss is in percent or a fraction)" if "loss" in columns else ""

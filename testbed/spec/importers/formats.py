@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from itertools import takewhile
 from pathlib import Path
 
 from testbed.spec.importers import iperf, ping
@@ -11,23 +12,43 @@ from testbed.spec.importers.json_table import convert_json, is_json, parse_docum
 from testbed.spec.parsing.csv_table import Row, Table, parse_table
 from testbed.spec.parsing.encoding import read_text
 
+_JSON_NOISE = re.compile(r"^(?:warning:|iperf3:|//|#|```).*", re.MULTILINE)
+"""Messages and comments in a file that is otherwise JSON."""
+_MARKDOWN_RULE = re.compile(r"[ |:]*--[ |:-]*")
+
 
 def read_measurement_table(path: Path, interval: float | None = None) -> Table:
-    """Read delimited text, JSON, or the output of iperf or ping. `interval` is the time between ping's probes.
+    """Read delimited text, Markdown, JSON, or the output of iperf or ping, whose probes are `interval` apart.
 
     Raises:
         SpecError: If the file is unreadable or malformed.
     """
     text = read_text(path)
-    if is_json(text):
-        documents = parse_documents(path, text)
+    if is_json(document := _JSON_NOISE.sub("", text)):
+        documents = parse_documents(path, document)
         return (iperf.convert_iperf_json if iperf.is_iperf_json(documents) else convert_json)(path, documents)
     data = "\n".join(line for line in text[:100_000].split("\n") if not line.startswith("#"))
     if iperf.is_iperf_text(data):
         return iperf.convert_iperf_text(path, text)
     if ping.is_ping_output(data):
         return ping.convert_ping(path, text, interval)
-    return _split_statistics(_split_integer_pairs(parse_table(path, text)))
+    return _split_statistics(_parse_markdown(path, text) or _split_integer_pairs(parse_table(path, text)))
+
+
+def _parse_markdown(path: Path, text: str) -> Table | None:
+    """Return the first Markdown table in `text`, if there is one."""
+    lines = text.split("\n") if "|" in text else []
+    rules = [index for index, line in enumerate(lines) if index and "|" in line and _MARKDOWN_RULE.fullmatch(line)]
+    if not rules:
+        return None
+    indices = [rules[0] - 1, *takewhile(lambda index: "|" in lines[index], range(rules[0] + 1, len(lines)))]
+    selected = [""] * len(lines)  # keeps the line numbers
+    for index in indices:
+        cells = lines[index].strip().removeprefix("|").removesuffix("|").split("|")
+        selected[index] = "\t".join(cell.strip(" \t*`") for cell in cells)
+    note = f"read the Markdown table on lines {indices[0] + 1} to {indices[-1] + 1}"
+    table = parse_table(path, "\n".join(selected))
+    return replace(table, notes=(note + (f", the first of {len(rules)}" if rules[1:] else ""), *table.notes))
 
 
 def _split_integer_pairs(table: Table) -> Table:

@@ -98,7 +98,7 @@ def read_nodes(
     """
     nodes = (data for _, data in graph.nodes(data=True))
     reader = _create_reader(path, graph, "node", nodes, replace(mapping, where={}), NODE_QUANTITIES)
-    axes, hidden = [], ["id", "label", "internal", "hyperedge"]
+    axes, hidden = [], ["id", "label", "name", "internal", "hyperedge"]
     for axis, names in _COORDINATES.items():
         mapped = reader.get_mapped(axis)
         columns = [mapped] if mapped else [c for name in names for c in reader.columns if c.heading.casefold() == name]

@@ -12,7 +12,7 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
-from xml.etree.ElementTree import ParseError
+from xml.etree import ElementTree
 
 from topohub.graph import haversine
 
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     import networkx as nx
 
 SUFFIXES = (".gml", ".graphml", ".xml")
+_GRAPHML_NAMESPACE = "http://graphml.graphdrawing.org/xmlns"
 _EMPTY_LABELS = ("", "None", "?")
 _MAX_LISTED = 5
 """Maximum number of nodes listed in a message."""
@@ -89,7 +90,7 @@ def load_graph(path: Path, mapping: ColumnMapping | None = None, default_delay: 
         tuple(names.values()),
         links,
         {names[key]: position for key, position in coords.items()},
-        aliases=build_aliases(labels, list(names.values())),
+        aliases=_build_id_aliases(names, nodes) | build_aliases(labels, list(names.values())),
         note=f"{path.name}: {node_notes[-1]}" if missing else "",
         host_rates={names[key]: rates for key, rates in host_rates.items() if key in names},
         notes=(
@@ -107,9 +108,9 @@ def _read(path: Path) -> nx.Graph[Any]:
     kind = "GML" if path.suffix.lower() == ".gml" else "GraphML"
     try:
         if kind == "GraphML":
-            return nx.read_graphml(path)
+            return nx.parse_graphml(_normalise_graphml(path))
         # The Zoo's files have parallel links without declaring a multigraph.
-        text = re.sub(r"(^|\s)graph\s*\[", r"\1graph [ multigraph 1 ", read_text(path), count=1)
+        text = re.sub(r"(^|\s)graph\s*\[", r"\1graph [ multigraph 1 ", read_text(path, "use a GML file"), count=1)
         if not text.isprintable() and re.search("[\udc80-\udcff]", text):
             raise file_error(path, None, "unknown encoding; save the file as UTF-8.")
         return nx.parse_gml(text.split("\n"), label="id")
@@ -117,8 +118,21 @@ def _read(path: Path) -> nx.Graph[Any]:
         raise
     except OSError as error:
         raise file_error(path, None, f"cannot read file: {error.strerror or error}.") from None
-    except (nx.NetworkXError, ParseError, ValueError, KeyError, TypeError, AttributeError) as error:
+    except (nx.NetworkXError, ElementTree.ParseError, ValueError, KeyError, TypeError, AttributeError) as error:
         raise file_error(path, None, f"invalid {kind}: {error}.") from None
+
+
+def _normalise_graphml(path: Path) -> bytes:
+    """Return a GraphML document in the strict form that NetworkX requires: one namespace, and a name for every key."""
+    root = ElementTree.parse(path).getroot()
+    own_namespace = root.tag.rpartition("}")[0]
+    for element in root.iter():
+        namespace, _, tag = element.tag.rpartition("}")
+        if namespace == own_namespace:
+            element.tag = f"{{{_GRAPHML_NAMESPACE}}}{tag}"
+            if tag == "key" and "yfiles.type" not in element.attrib:
+                element.attrib = {"attr.name": element.get("id", ""), "attr.type": "string", **element.attrib}
+    return bytes(ElementTree.tostring(root))
 
 
 def _has_attr(node: Node, key: str, value: str) -> bool:
@@ -186,8 +200,16 @@ def _build_links(edges: Edges, names: Mapping[Hashable, str], default_delay: flo
 
 
 def _get_name(key: Hashable, node: Node) -> str:
-    name = clean_name(str(node.get("label", "")))
-    return f"site{key}" if name in _EMPTY_LABELS else name
+    """Return a node's label, or else its name, or else its ID."""
+    names = (clean_name(str(node.get(attribute, ""))) for attribute in ("label", "name"))
+    default = clean_name(str(key)) if re.match(r"[^\W\d]{2}", str(key)) else f"site{key}"
+    return next((name for name in names if name not in _EMPTY_LABELS), default)
+
+
+def _build_id_aliases(names: Mapping[Hashable, str], nodes: Mapping[Hashable, Node]) -> dict[str, str]:
+    """Map `site` followed by the ID, which earlier versions called every node without a label, to the site."""
+    unlabelled = [key for key in names if clean_name(str(nodes[key].get("label", ""))) in _EMPTY_LABELS]
+    return {f"site{key}".casefold(): names[key] for key in unlabelled}
 
 
 def _format_nodes(keys: list[Hashable], nodes: Mapping[Hashable, Node]) -> str:

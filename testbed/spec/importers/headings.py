@@ -83,7 +83,9 @@ class Column:
             if pattern.search(self.name):
                 units = {"loss": ("%", "fraction"), "distance": ("km",)}.get(quantity, DURATION.units)
                 return quantity.replace("one way", "delay") if not self.unit or self.unit in units else ""
-        is_rate = _RATE.search(self.name) or (direction and " " not in self.name)
+        is_rate = _RATE.search(self.name) or (
+            direction and len(_WORD.findall(re.split(r"[(\[]", self.heading)[0])) == 1
+        )
         return direction or "bandwidth" if is_rate and (not self.unit or self.unit.endswith("bit")) else ""
 
     @property

@@ -106,6 +106,11 @@ def _iter_intervals(reports: Iterable[Any]) -> Iterator[_Interval]:
                 yield _Interval(start, end, rate, direction)
 
 
+def _drop_remainder(test: Sequence[_Interval]) -> list[_Interval]:
+    """Drop the fraction of an interval that a receiver reports at the end of a test, whose rate is arbitrary."""
+    return [item for item in test if item.end - item.start > (test[0].end - test[0].start) / 4]
+
+
 def _build(
     path: Path, kind: str, tests: Sequence[Sequence[_Interval]], datagram: int | None, notes: Iterable[str] = ()
 ) -> Table:
@@ -114,6 +119,7 @@ def _build(
     overhead = FRAME_SIZE / MSS if datagram is None else (payload + UDP_HEADERS) / payload
     records: dict[float, dict[str, float]] = {}
     offset = 0.0
+    tests = [_drop_remainder(test) for test in tests]
     for test in filter(None, tests):
         for interval in test:
             time = round(offset + interval.start - test[0].start, 6)

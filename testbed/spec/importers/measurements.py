@@ -23,7 +23,15 @@ from typing import TypeAlias
 
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
-from testbed.spec.importers.columns import ColumnReader, Selection, Values, format_names, has_header, pluralise
+from testbed.spec.importers.columns import (
+    ColumnReader,
+    Selection,
+    Values,
+    format_names,
+    has_header,
+    is_summary,
+    pluralise,
+)
 from testbed.spec.importers.formats import read_measurement_table
 from testbed.spec.importers.headings import DELAYS, LATENCY, RATES, Column
 from testbed.spec.importers.mapping import ColumnMapping
@@ -196,18 +204,21 @@ def _read_square(table: Table, mapping: ColumnMapping, has_default_delay: bool) 
         if quantity == "bandwidth":
             problem = f"the matrix has no latencies; add e.g. {mapping.suggest(default_delay='20 ms')}"
         raise file_error(table.path, header.line or None, f"{problem}.")
+    if totals := [site for site in names.values() if is_summary(site)]:
+        notes.append(f"ignored columns: {format_names(map(quote, totals))}")
     pairs = [
         Row(row.line, (row.cells[0], target, cell))
-        for row in rows if any(row.cells[1:])
+        for row in rows if any(cell.strip("-") for cell in row.cells[1:])
         for target, cell in zip(names.values(), row.cells[1:], strict=True)
-        if clean_name(row.cells[0]).casefold() != target.casefold()
+        if clean_name(row.cells[0]).casefold() != target.casefold() and target not in totals
     ]  # fmt: skip
     edge_list = replace(table, rows=(Row(header.line, ("source", "target", "value")), *pairs))
     reader = ColumnReader(edge_list, replace(mapping, columns={}))
     column = replace(column, heading=heading if column.quantity or column.unit else "cells")
     reader.resolve_units({quantity: column})
     values = reader.read(quantity, column, lambda row: f"column {quote(row.cells[1])}: ")
-    extra = dict.fromkeys(row.cells[0] for row in pairs if clean_name(row.cells[0]).casefold() not in names)
+    names = {key: site for key, site in names.items() if site not in totals}
+    extra = dict.fromkeys(row.cells[0] for row in reader.rows if clean_name(row.cells[0]).casefold() not in names)
     measurements = _collect(reader, (reader.columns[0], reader.columns[1]), {quantity: values}, names)
     notes += reader.describe(hidden=("source", "target"))
     return measurements, notes + ([f"rows without a column: {format_names(map(quote, extra))}"] if extra else [])

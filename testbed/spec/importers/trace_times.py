@@ -27,6 +27,10 @@ _TIME_NAME = re.compile(r"time|\b(?:t|ts|date|epoch|unix|elapsed|offset|start|ut
 _LENGTH_NAME = re.compile(r"\b(?:duration|interval|length)\b")
 _UNIX_RANGES = {"s": (1e9, 4e9), "ms": (1e12, 4e12), "us": (1e15, 4e15), "ns": (1e18, 4e18)}
 """Range of the Unix timestamps of this century in each unit."""
+TIME_UNITS = DURATION.units | {"days": Decimal(86_400)}
+"""Seconds per unit of a time column. Spreadsheets store dates as days."""
+_SERIAL_DATES = (36_526, 73_051)
+"""Range of this century in a spreadsheet's days."""
 _STEP_RANGE = (1e-3, 60)
 """Range of the typical difference between times without a unit for which seconds are assumed."""
 
@@ -78,9 +82,9 @@ def read_times(reader: ColumnReader, column: Column) -> tuple[list[Decimal], boo
     for row, cell in zip(reader.rows, cells, strict=True):
         try:
             number, cell_unit = reader.table.split_unit(cell, unit)
-            if cell_unit not in DURATION.units or not math.isfinite(number):
+            if cell_unit not in TIME_UNITS or not math.isfinite(number):
                 raise ValueError(format_expected("a time", cell))
-            times.append(number * DURATION.units[cell_unit])
+            times.append(number * TIME_UNITS[cell_unit])
         except ValueError as error:
             reader.report(row.line, str(error))
     return times, bool(unix_unit)
@@ -100,6 +104,9 @@ def _is_increasing(reader: ColumnReader, column: Column) -> bool:
 
 def _assume_seconds(reader: ColumnReader, column: Column) -> str:
     steps = [float(abs(b - a)) for (a, _), (b, _) in pairwise(reader.sample(column)) if a != b]
+    if steps and _SERIAL_DATES[0] < reader.sample(column)[0][0] < _SERIAL_DATES[1] and median(steps) < 0.05:
+        days, seconds = (reader.mapping.suggest(units={"time": unit}) for unit in ("days", "s"))
+        raise reader.error(f"{format_column(column)} looks like a spreadsheet's dates; add {days}, or else {seconds}.")
     names_other_unit = column.heading.endswith((")", "]")) and parse_heading(column.heading).unit
     if steps and (names_other_unit or not _STEP_RANGE[0] <= median(steps) <= _STEP_RANGE[1]):
         hint = reader.mapping.suggest(units={"time": "ms"})

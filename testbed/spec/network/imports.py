@@ -17,6 +17,7 @@ from pydantic import Field, ValidationInfo, field_validator
 
 from testbed.spec.importers.columns import EXAMPLE_UNITS, convert
 from testbed.spec.importers.mapping import ColumnMapping
+from testbed.spec.importers.trace_times import TIME_UNITS
 from testbed.spec.parsing.diagnostics import (
     Issue,
     field_error,
@@ -28,7 +29,6 @@ from testbed.spec.parsing.diagnostics import (
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.timestamps import is_date_format
-from testbed.spec.parsing.units import DURATION
 
 T = TypeVar("T")
 
@@ -66,7 +66,7 @@ class ImportKeys(Section):
             if name not in choices:
                 issues.append(((name,), _format_unknown_quantity(name, choices)))
             elif name == "time":
-                if unit not in DURATION.units and not is_date_format(unit):
+                if unit not in TIME_UNITS and not is_date_format(unit):
                     expected = 'a unit of time, "day first", "month first" or a format such as "%d.%m.%Y %H:%M"'
                     issues.append(((name,), format_expected(expected, unit)))
             else:

@@ -36,7 +36,7 @@ from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 
 YAML = (".yaml", ".yml")
-TABLES = (".csv", ".tsv", ".txt", ".dat", ".json", ".jsonl", ".xlsx", ".xls", ".ods")
+TABLES = (".csv", ".tsv", ".txt", ".dat", ".md", ".json", ".jsonl", ".xlsx", ".xls", ".ods")
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,7 @@ from testbed.spec.parsing.units import DURATION, RATE
 _IN_BRACKETS = re.compile(r"(.*?)\s*[(\[]\s*([^()\[\]]+?)\s*[)\]]")
 _PER = re.compile(r"[\s_]+per[\s_]+|(?<=bit)[\s_]+(?=s$)", re.IGNORECASE)
 _LOWERCASE_UNITS = {"kbps": "kbit/s", "mbps": "Mbit/s", "gbps": "Gbit/s"}
-"""Lower-case units in machine-generated headings. Only `tc` interprets these as bytes."""
+"""Units in machine-generated headings, in all lower or all upper case. Only `tc` interprets these as bytes."""
 _SEPARATOR = re.compile(r"[\s_,]+")
 _TRAILING_IN = re.compile(r"[\s_,]+in$", re.IGNORECASE)
 
@@ -52,4 +52,4 @@ def _match_unit(word: str) -> str:
     if unit in RATE.units or unit in DURATION.units:
         return unit
     times = (unit for unit in DURATION.units if unit.casefold() == word.casefold())
-    return next(times, _LOWERCASE_UNITS.get(word, ""))
+    return next(times, _LOWERCASE_UNITS.get(word.lower() if word.isupper() else word, ""))

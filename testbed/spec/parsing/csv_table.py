@@ -1,8 +1,8 @@
 """CSV reader with dialect detection.
 
-Cells may be quoted and separated by commas, semicolons, tabs or spaces; numbers may use a decimal comma. Empty rows and
-columns, title rows and `#` comments are ignored, and a row of units is merged into the header above it. Spreadsheet
-errors such as `#N/A` indicate missing data and are rejected, as is any ambiguous input.
+Cells may be quoted and separated by commas, semicolons, tabs, bars or spaces; numbers may use a decimal comma. Empty
+rows and columns, title rows and `#` comments are ignored, and a row of units is merged into the header above it.
+Spreadsheet errors such as `#N/A` indicate missing data and are rejected, as is any ambiguous input.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _ERROR = re.compile(
     r"#[^\sa-z]*[!?]|#[^\W\da-z]+/[^\W\da-z]+(?: N/A)?|#n/a|#(?:NV|YOK|HIÁNYZIK|GETTING_DATA|##+)|Err:\d{3}"
 )
 """Localised spreadsheet errors (#N/A, #DIV/0!, #NAME?) and the column overflow marker ###."""
-_SEPARATORS = "\t;,"
+_SEPARATORS = "\t;,|"
 """Delimiters in order of precedence: commas also occur in numbers, and semicolons in text."""
 _QUOTED_RE = re.compile(r'"[^"]*"')
 _EXCEL_SEP_LINE = re.compile(r'"?sep=(.)"?[,;\t]*', re.IGNORECASE)
@@ -181,16 +181,17 @@ def _repair_header(rows: list[Row], text: str) -> tuple[list[Row], tuple[str, ..
         lines = text.split("\n", data[0].line)[: data[0].line - 1]
         comments = [(line, cells.strip().lstrip("#")) for line, cells in enumerate(lines, 1) if _is_comment(cells)]
         if comments and (cells := _split_header(comments[-1][1], width)) and not any(map(is_measurement, cells)):
-            return [Row(comments[-1][0], cells), *data], (
-                f"took the header from the comment on line {comments[-1][0]}",
-            )
+            line = comments[-1][0]
+            return [Row(line, cells), *data], (f"took the header from the comment on line {line}",)
         return rows, ()
     last = above[-1]
     if _count_columns([last]) == 1 and (cells := _split_header(last.cells[0], width)) and any(map(_has_unit, cells)):
         return [*above[:-1], Row(last.line, cells), *data], ("the header and the rows have different delimiters",)
     if len(above) > 1 and _is_units_row(last, above[-2]):
         pairs = zip_longest(above[-2].cells, (cell.strip("()[] ") for cell in last.cells), fillvalue="")
-        cells = tuple(f"{name} ({unit})".strip() if _is_bare_unit(unit) else name for name, unit in pairs)
+        cells = tuple(
+            f"{name} ({unit})".strip() if _is_bare_unit(unit) and not _has_unit(name) else name for name, unit in pairs
+        )
         return [*above[:-2], Row(above[-2].line, cells), *data], (f"took the units from line {last.line}",)
     return rows, ()
 

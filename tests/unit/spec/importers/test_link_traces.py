@@ -52,6 +52,7 @@ def test_timestamp_notations(tmp_path: Path, times: tuple[str, ...]) -> None:
         "Drive test\ntime,rate\n[ms],[kbit/s]\n0,24000\n1000,6000\n3000,31000\nSource: our lab\n",
         "elapsedMs,throughputMbps\n0,20\n0,28\n1000,6\n2000,n/a\n3000,31\n5000,\n",
         "Date,Time,avg_mbps,max_mbps\n2025-03-02,0:00:02,31,99\n2025-03-02,0:00:00,6,99\n2025-03-01,23:59:59,24,99\n",
+        "TIME (S),DOWNLOAD (MBPS)\n-,-\n0,24\n1,6\n3,31\nAverage,20.3\n```\n",
         "duration_s,mbit_per_s\n1,24\n2,6\n2,31\n",
         '[{"t": 0, "link": {"mbps": 24}}, {"t": 1, "link": {"mbps": 6}}, {"t": 3, "link": {"mbps": 31}}]',
         '{"ts": 0, "rate": "24 Mbit/s"}\n{"ts": 1, "rate": "6 Mbit/s"}\n{"ts": 3, "rate": "0.031 Gbit/s"}\n',
@@ -73,6 +74,7 @@ def test_equivalent_layouts(tmp_path: Path, text: str) -> None:
         ("time_s,mbps\n1740823199000,24\n1740823200000,6\n1740823202000,31\n", RATES),
         ('t,"eth0: in, Mbit/s",wlan0_mbps\n0,24,1\n1,6,1\n3,31,1\n', RATES),
         ("run,time_s,mbps\na,0,24\na,1,6\na,3,31\nb,0,1\n", RATES),
+        ("date,mbps\n45717.5,24\n45717.5025,6\n", ((0, 24e6), (216, 6e6), (432, 0))),
         ("mbps\n24\n6\n", ((0, 24e6), (1, 6e6), (2, 0))),
         ("24.5\n6\n", ((0, 24.5e6), (1, 6e6), (2, 0))),
         ("date,mbps\n01/02/2025,24\n02/02/2025,6\n", ((0, 24e6), (86_400, 6e6), (172_800, 0))),
@@ -157,6 +159,7 @@ Connecting to host lima, port 5201
 [  7]   0.00-1.00   sec   732 KBytes  6.00 Mbits/sec    0    120 KBytes
 [SUM]   0.00-1.00   sec  1.91 MBytes  16.0 Mbits/sec    0
 [SUM]   1.00-2.00   sec   488 KBytes  4000 Kbits/sec    3
+[SUM]   2.00-2.00   sec  0.00 Bytes  0.00 bits/sec    0
 - - - - - - - - - - - - - - - - - - - - - - - - -
 [SUM]   0.00-2.00   sec  2.38 MBytes  10.0 Mbits/sec    3             sender
 """
@@ -170,7 +173,7 @@ IPERF2 = """\
 @pytest.mark.parametrize(
     "text",
     [
-        json.dumps({"start": {}, "intervals": INTERVALS, "end": {}}, indent="\t"),
+        "warning: low buffer\n" + json.dumps({"start": {}, "intervals": INTERVALS, "end": {}}, indent="\t"),
         "\n".join(json.dumps({"event": "interval", "data": interval}) for interval in INTERVALS),
         "".join(json.dumps({"start": {}, "intervals": [{"sum": make_interval(0, rate)}]}) for rate in (16e6, 4e6)),
         IPERF3,

@@ -60,6 +60,8 @@ def test_zero_is_not_a_measurement(tmp_path: Path) -> None:
         "from,to,timestamp,rtt_ms\nrome,oslo,10:00,38\nrome,oslo,11:00,900\nrome,oslo,12:00,40\nrome,oslo,13:00,-1\n",
         "Our report,,\n,,\nFrom,To,RTT\n,,us\nrome,oslo,40000\nMeasured in May,,\n",
         "Round-trip time (ms)\n,rome,oslo\nrome,,40\noslo,40,\n",
+        "# May\n\n| RTT (ms) | rome | oslo |\n|---|:-:|--:|\n| **rome** | | 40 |\n| **oslo** | 40 | |\n\nBy us, 2025\n",
+        "from|to|rtt_ms\nrome|oslo|40\n",
         '[{"src": "rome", "dst": "oslo", "rtt": {"min_ms": 38, "mean_ms": 40}}]',
         '{"rtt_ms": {"rome": {"oslo": 40}, "oslo": {"rome": 40}}}',
         '{"rome": {"oslo": {"rtt": 40}}, "oslo": {"rome": {"rtt": 40}}}',
@@ -67,6 +69,11 @@ def test_zero_is_not_a_measurement(tmp_path: Path) -> None:
 )
 def test_equivalent_layouts(tmp_path: Path, text: str) -> None:
     assert get_rtt(import_file(tmp_path, "matrix", text), "rome", "oslo") == 40
+
+
+def test_totals_are_not_sites(tmp_path: Path) -> None:
+    result = import_file(tmp_path, "matrix", "rtt_ms,rome,oslo,Mean\nrome,0,40,20\noslo,40,0,20\nTotal,40,40,40\n")
+    assert [site.name for site in result.network.sites] == ["rome", "oslo"]
 
 
 def test_repeated_rows_are_reported(tmp_path: Path) -> None:
@@ -161,3 +168,15 @@ def test_shadow_graphml_has_implicit_units(tmp_path: Path) -> None:
     network = import_file(tmp_path, "graph", f"{text}</graph></graphml>", name="topology.graphml.xml").network
     assert (network.links[0].forward.delay, network.links[0].forward.loss) == (0.05, 0.005)
     assert (network.sites[0].uplink.rate, network.sites[0].lan.rate) == (8 * 2**20, 16 * 2**20)
+
+
+@pytest.mark.parametrize("namespace", ["", ' xmlns="http://graphml.graphdrawing.org/xmlns/graphml"'])
+def test_handwritten_graphml(tmp_path: Path, namespace: str) -> None:
+    """Keys have only an ID, nodes are named by theirs, and one edge relies on a default."""
+    text = f"""<graphml{namespace}><key id="delay" for="edge"><default>30</default></key>
+        <graph edgedefault="undirected">
+        <node id="rome"/><node id="oslo"/><node id="bonn"/><edge source="rome" target="oslo"/>
+        <edge source="rome" target="bonn"><data key="delay">5</data></edge></graph></graphml>"""
+    result = import_file(tmp_path, "graph", text, "server: siteoslo", name="net.graphml")
+    assert (get_rtt(result, "rome", "oslo"), get_rtt(result, "rome", "bonn")) == (60, 10)
+    assert result.network.get_site("server").name == "oslo"
