@@ -6,6 +6,7 @@ Commands are forked from a server with preloaded modules, which saves about a se
 from __future__ import annotations
 
 import gc
+import importlib
 import json
 import os
 import runpy
@@ -23,6 +24,13 @@ VENV_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 """PATH with the current virtual environment activated."""
 TIMEOUT = 240
 """Timeout per command, in seconds."""
+PRELOADED_MODULES = (
+    "testbed.analysis.figures.comparison", "testbed.analysis.report.build", "testbed.cli",
+    "testbed.node.algorithm_loader", "testbed.runner.experiment", "testbed.spec.sweep", "testbed.terminal.listener",
+    "fontTools.subset", "matplotlib.backends.backend_agg", "matplotlib.backends.backend_pdf", "plotly.basedatatypes",
+    "plotly.io", "pyarrow.dataset", "pyarrow.pandas_compat",
+)  # fmt: skip
+"""Modules that most commands import, including those that the libraries import on first use."""
 
 
 def run_cli(cwd: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -55,12 +63,8 @@ def _get_server() -> subprocess.Popen[str]:
 
 
 def _serve() -> None:
-    import testbed.analysis.figures.comparison
-    import testbed.analysis.report.build
-    import testbed.cli
-    import testbed.node.algorithm_loader
-    import testbed.spec.sweep  # noqa: F401
-
+    for module in PRELOADED_MODULES:
+        importlib.import_module(module)
     gc.freeze()  # avoids a full garbage collection when each child exits
     for line in sys.stdin:
         pid = os.fork()
