@@ -46,7 +46,7 @@ def run(
     pooled with runs of another revision. Superseded runs are kept until `testbed clean --superseded`.
 
     The first emulated run builds the guest kernel if necessary. If this machine cannot emulate, the experiment runs on
-    the sim engine with a warning, unless --engine is given.
+    the sim engine with a warning, unless an engine is specified.
     """
     from testbed.runner.experiment import Options
     from testbed.runner.fallback import run_with_fallback

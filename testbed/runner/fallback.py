@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import EmulationUnavailableError, UserError
-from testbed.runner.experiment import Options, Outcome, run_experiment
+from testbed.runner import experiment
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
+    from testbed.runner.experiment import Options, Outcome
     from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
@@ -35,7 +36,7 @@ def run_with_fallback(
     """
     sweep = parse(engine)
     try:
-        return sweep, run_experiment(sweep, results, options, listener)
+        return sweep, experiment.run_experiment(sweep, results, options, listener)
     except EmulationUnavailableError as error:
         if engine is not None or options.cluster:
             raise
@@ -44,6 +45,6 @@ def run_with_fallback(
         except UserError as reason:
             raise UserError(f"{error}\nThe sim engine cannot run this experiment either: {reason}") from None
         log.warning("%s\nFalling back to the sim engine.", error)
-    outcome = run_experiment(sweep, results, options, listener)
+    outcome = experiment.run_experiment(sweep, results, options, listener)
     log.warning("%s is simulated, not emulated, because the virtual engine is unavailable.", results / sweep.name)
     return sweep, outcome

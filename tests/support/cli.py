@@ -24,6 +24,7 @@ VENV_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 """PATH with the current virtual environment activated."""
 TIMEOUT = 240
 """Timeout per command, in seconds."""
+SKIP_REPORT = "TESTS_SKIP_REPORT"
 PRELOADED_MODULES = (
     "testbed.analysis.figures.comparison", "testbed.analysis.report.build", "testbed.cli",
     "testbed.node.algorithm_loader", "testbed.runner.experiment", "testbed.spec.sweep", "testbed.terminal.listener",
@@ -50,6 +51,11 @@ def run_cli(cwd: Path, *arguments: str, **environment: str) -> subprocess.Comple
         out, err = ((Path(log_dir) / name).read_text() for name in ("out", "err"))
     assert code != -signal.SIGALRM, f"testbed {' '.join(arguments)} took more than {TIMEOUT} s\n{out}\n{err}"
     return subprocess.CompletedProcess(["testbed", *arguments], code, out, err)
+
+
+def run_without_report(cwd: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    """Run `testbed run` without drawing the figures and the report, which take longer than a small experiment."""
+    return run_cli(cwd, "run", *arguments, **environment, **{SKIP_REPORT: "1"})
 
 
 @cache
@@ -84,6 +90,8 @@ def _run_child(request: dict[str, Any]) -> None:
         fd = os.open(file, os.O_RDWR | os.O_CREAT)
         os.dup2(fd, target_fd)
         os.close(fd)
+    if SKIP_REPORT in os.environ:
+        sys.modules["testbed.runner.experiment"].write_report = lambda comparison: iter(())
     sys.path[:1] = [request["cwd"], str(ROOT)]
     sys.argv = ["testbed", *request["arguments"]]
     runpy.run_module("testbed", run_name="__main__", alter_sys=True)

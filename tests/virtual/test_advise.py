@@ -10,6 +10,8 @@ import pytest
 from testbed.runner.studies.advice import build_sections, read_sections
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 40 ms}}
 workload: {data: digits, model: softmax, batch: 8, lr: 0.1}

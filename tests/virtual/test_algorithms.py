@@ -18,6 +18,8 @@ from tests.support.expected_traffic import assert_expected_traffic
 from tests.support.heterogeneous import SETTINGS
 from tests.support.small_runs import make_small_run, run_virtual, star
 
+pytestmark = pytest.mark.exhaustive
+
 NAMES = list_algorithm_names()
 LINKS = [Channel(20e6, 0.005), Channel(20e6, 0.010), Channel(10e6, 0.010), Channel(5e6, 0.020)] * 2
 

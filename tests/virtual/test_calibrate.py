@@ -13,6 +13,8 @@ from testbed.record.calibration import Calibration, read_calibration
 from testbed.record.run_dir import RunDir
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network:
   preset: star

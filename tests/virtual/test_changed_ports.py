@@ -16,6 +16,8 @@ from testbed.spec.serialisation import serialise
 from tests.support.guest import SCRIPTS, boot
 from tests.support.small_networks import make_symmetric_link
 
+pytestmark = pytest.mark.exhaustive
+
 FRAME = 1514
 GSO_SIZE = 10 * FRAME
 """Size of a GSO packet in bytes."""

@@ -17,6 +17,8 @@ from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
 from tests.virtual.scenarios.ping_pong import NUM_PINGS
 
+pytestmark = pytest.mark.exhaustive
+
 QUEUE = 400_000
 NORMAL = Channel(8e6, 0.010, QUEUE)
 LINK = (("hub", "sitew1"),)

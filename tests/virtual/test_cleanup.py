@@ -11,6 +11,8 @@ from testbed.engines.host.workdirs import WorkDir
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.orphans import Command, assert_no_leaks
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}

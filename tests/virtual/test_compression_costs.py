@@ -17,6 +17,8 @@ from testbed.spec.run import Compute, Workload
 from testbed.spec.throughput import Compression
 from tests.support.small_runs import make_small_run, run_virtual, star
 
+pytestmark = pytest.mark.exhaustive
+
 WORKLOAD = Workload("digits", "softmax", 16, 0.1, clip=0.5, payload=4_000_000, payload_shapes=((1000, 1000),))
 """At rank 2, each factor of the payload model has 8,000 bytes. The trained model's have 80 and, with biases, 552."""
 

@@ -16,6 +16,8 @@ from tests.support.cli import run_cli
 from tests.support.image_archive import build_host_layer, build_layer, read_executables, read_libraries, write_archive
 from tests.support.small_runs import make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
 workers: {container: {image: images/test.tar, memory: 300 MB}}

@@ -7,6 +7,8 @@ import pytest
 from testbed.calibration.differential import generate_case
 from testbed.runner.differential import measure_case
 
+pytestmark = pytest.mark.exhaustive
+
 
 @pytest.mark.usefixtures("kernel")
 @pytest.mark.parametrize("seed", [0, 1, 2, 4, 6, 7])  # cheap cases that cover every topology and pattern

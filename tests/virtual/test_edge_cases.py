@@ -22,6 +22,8 @@ from tests.virtual.scenarios.exchanges import CASES
 from tests.virtual.scenarios.link_outage import OUTAGE_END, OUTAGE_START
 from tests.virtual.scenarios.messaging import CASES as MESSAGE_CASES
 
+pytestmark = pytest.mark.exhaustive
+
 
 def build_runs() -> dict[str, RunSpec]:
     slow = Channel(5e6, 0.040)

@@ -9,6 +9,8 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 
 @pytest.fixture(params=["sim", "virtual"])
 def run_metrics(request, kernel, tmp_path):

@@ -28,6 +28,8 @@ from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, find_processes, read_cmdline, wait_until
 from tests.support.small_runs import make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}

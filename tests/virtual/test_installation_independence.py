@@ -2,9 +2,13 @@
 
 import sys
 
+import pytest
+
 from testbed.spec.run import Container
 from tests.support.guest import assert_equal_records
 from tests.support.small_runs import make_small_run, run_virtual
+
+pytestmark = pytest.mark.exhaustive
 
 
 def test_extra_site_packages_do_not_change_results(kernel, tmp_path, monkeypatch):

@@ -10,6 +10,8 @@ from testbed.spec.run import Container
 from tests.support.cli import run_cli
 from tests.support.small_runs import make_scenario_run, make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 INSTALLED = Container("")
 
 

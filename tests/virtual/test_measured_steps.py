@@ -5,10 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import pandas as pd
+import pytest
 
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, run_virtual
+
+pytestmark = pytest.mark.exhaustive
 
 
 def test_measured_step_time_is_charged(kernel: Path, tmp_path: Path) -> None:

@@ -14,6 +14,8 @@ from testbed.network.model import Network
 from tests.support import small_networks
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
 
+pytestmark = pytest.mark.exhaustive
+
 RTT_TOLERANCE = 1e-4
 """Absolute RTT tolerance in seconds."""
 GOODPUT_TOLERANCE = 0.01

@@ -15,6 +15,8 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload
 from tests.support.small_runs import make_small_run, run_virtual, star
 
+pytestmark = pytest.mark.exhaustive
+
 PAYLOAD = 20_000_000
 RATE, DELAY = 40e6, 0.010
 SCALES = (1.0, 0.1, 0.025)

@@ -9,6 +9,8 @@ import pytest
 from testbed.record.results import load
 from tests.support.cli import VENV_PATH, run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
 programs:

@@ -20,6 +20,8 @@ from testbed.spec.run import RunSpec
 from tests.support.guest import assert_equal_records
 from tests.support.small_runs import LOSSY_STAR, make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 
 def _burn(stop: multiprocessing.synchronize.Event) -> None:
     block = b"x" * 65536

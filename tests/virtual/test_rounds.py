@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.run_checks import ROUNDS, SAMPLES, assert_round_limit, assert_sample_limit
 from tests.support.small_runs import run_virtual
+
+pytestmark = pytest.mark.exhaustive
 
 
 def test_stops_at_round_or_sample_limit(kernel: Path, tmp_path: Path) -> None:

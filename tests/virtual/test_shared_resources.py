@@ -21,6 +21,8 @@ from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, ProgramSp
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.small_runs import make_small_run, run_virtual, star
 
+pytestmark = pytest.mark.exhaustive
+
 WIRE_BITS = 8 * 1514 / 1448
 """Bits on the wire per byte of payload."""
 

@@ -14,6 +14,8 @@ from testbed.record.run_dir import RunDir
 from testbed.workload.layout import get_model_bytes
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 
+pytestmark = pytest.mark.exhaustive
+
 LOSSY = star(*[Channel(500e6, 0.005, loss=0.001)] * 2)
 """Network with a 20 ms RTT and 0.2% loss between workers: a window of sqrt(1.5 / 0.002) segments, or 16 Mbit/s."""
 

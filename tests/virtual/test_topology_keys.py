@@ -20,6 +20,8 @@ from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.yaml_loader import read_yaml
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 SITES = """
 name: places
 source: made up

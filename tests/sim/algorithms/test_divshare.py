@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import numpy as np
+import pytest
 
 from algorithms.divshare import DivShare, Hyper
 from testbed.network.model import Channel
@@ -25,6 +26,7 @@ def test_full_fanout_averages_with_previous_round() -> None:
             np.testing.assert_allclose(get_models(result, f"w{rank + 1}")[version], local[rank], rtol=1e-4, atol=1e-5)
 
 
+@pytest.mark.exhaustive
 def test_slow_link_sends_fresh_fragments_every_round() -> None:
     # In a 0.1 s round, 1 Mbit/s carries 12,500 bytes: about 30 of the 60 messages of 260 bytes plus headers.
     fast, slow = Channel(100e6, 0.001), Channel(1e6, 0.001)

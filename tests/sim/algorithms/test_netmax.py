@@ -249,6 +249,7 @@ def test_uniform_peer_selection() -> None:
     assert min(get_notes(result, "weight")) < 0.4 and max(get_notes(result, "weight")) == 0.5
 
 
+@pytest.mark.exhaustive
 def test_idle_links_are_probed() -> None:
     """Without probes, a recovery of the pruned link between w1 and w4 would go undetected."""
     fast, slow = Channel(None, 0.005), Channel(None, 2.0)

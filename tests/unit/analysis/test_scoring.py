@@ -80,6 +80,7 @@ def test_fastest_control_is_unranked_and_warns(tmp_path):
     assert finished == {path: path.stat().st_mtime_ns for path in tmp_path.rglob("DONE")}
 
 
+@pytest.mark.exhaustive
 def test_sweep_counts_combinations_solved_by_control(tmp_path):
     """A worker that holds four of ten classes cannot reach 80% alone."""
     matrix = {"workload.partition": {"iid": "iid", "non-iid": {"classes": 4}}}
@@ -92,6 +93,7 @@ def test_control_only_experiment_has_no_winner(tmp_path):
     assert run(tmp_path, algorithms=["local"]).answer.startswith("Only the control has finished runs")
 
 
+@pytest.mark.exhaustive
 def test_control_does_not_count_as_finalist(tmp_path):
     results = run(tmp_path, tune={"lr": [0.1, 0.2], "finalists": 1})
     assert list(results.summary["algorithm"]) == ["fedavg", "alone"]

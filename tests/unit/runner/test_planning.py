@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load
-from tests.support.cli import run_cli
+from tests.support.cli import run_cli, run_without_report
 
 SOURCE = '''"""Custom algorithm."""
 
@@ -57,7 +57,7 @@ def first_seed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (folder / "mine.py").write_text(SOURCE)
     (folder / "steps.py").write_text("SCALE = 0.1\n")
     (folder / "x.yaml").write_text(EXPERIMENT)
-    result = run_cli(folder, "run", "x.yaml")
+    result = run_without_report(folder, "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
     return folder
 
@@ -89,55 +89,57 @@ def fake_old_numpy(project: Path) -> None:
 
 def test_reruns_only_changed_algorithm(project: Path) -> None:
     edit(project / "mine.py", "SSGD with", "As SSGD, with")  # docstring-only edit
-    assert run_cli(project, "run", "x.yaml", "--dry-run").stderr == ""
+    assert run_without_report(project, "x.yaml", "--dry-run").stderr == ""
     edit(project / "steps.py", "0.1", "1.0")
     warning = "mine: produced by an earlier version of steps.py"
     assert warning in run_cli(project, "report", "x.yaml").stdout.splitlines()
     before = [get_mtime(project, label) for label in ("mine", "ssgd")]
-    result = run_cli(project, "run", "x.yaml")
+    result = run_without_report(project, "x.yaml")
     line = "results/x/mine/seed=1: repeating 1 run produced by an earlier version of steps.py\n"
     assert (result.returncode, result.stderr) == (0, line) and warning not in result.stdout
     assert [get_mtime(project, label) == time for label, time in zip(("mine", "ssgd"), before, strict=True)] == [
         False,
         True,
     ]
-    assert "all runs of x are already done" in run_cli(project, "run", "x.yaml").stdout
+    assert "all runs of x are already done" in run_without_report(project, "x.yaml").stdout
 
 
+@pytest.mark.exhaustive
 def test_retunes_changed_algorithm(project: Path) -> None:
     edit(project / "x.yaml", "seeds: [1]", "seeds: [1]\ntune: {lr: [0.05, 0.1]}\nname: tuned")
-    assert run_cli(project, "run", "x.yaml").returncode == 0
+    assert run_without_report(project, "x.yaml").returncode == 0
     edit(project / "steps.py", "0.1", "1.0")
     for source in ("x.yaml", "results/tuned"):  # reports reuse the stale trials
         result = run_cli(project, "report", source)
         assert (result.returncode, result.stderr) == (0, "")
         assert "mine: produced by an earlier version of steps.py" in result.stdout.splitlines()
-    planned = run_cli(project, "run", "x.yaml", "--dry-run").stdout
+    planned = run_without_report(project, "x.yaml", "--dry-run").stdout
     assert [line.split()[-1] for line in planned.splitlines()[:-1]].count("1001") == 2
     assert planned.count("mine") == 3 and "ssgd" not in planned
 
 
+@pytest.mark.exhaustive
 def test_diverging_algorithm_is_eliminated_until_fixed(project: Path) -> None:
     edit(project / "x.yaml", "seeds: [1]", "seeds: [1]\ntune: {lr: [0.05, 0.1], finalists: 2}\nname: tuned")
     edit(project / "steps.py", "0.1", "float('nan')")
-    result = run_cli(project, "run", "x.yaml")
+    result = run_without_report(project, "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
     assert load(project / "results" / "tuned").algorithms == ["ssgd"]
-    assert run_cli(project, "run", "x.yaml", "--dry-run").stdout.startswith("0 runs, ")
+    assert run_without_report(project, "x.yaml", "--dry-run").stdout.startswith("0 runs, ")
     edit(project / "steps.py", "float('nan')", "0.1")
     assert run_cli(project, "report", "x.yaml").returncode == 0  # reports reuse the stale trials
-    assert run_cli(project, "run", "x.yaml").returncode == 0
+    assert run_without_report(project, "x.yaml").returncode == 0
     assert load(project / "results" / "tuned").algorithms == ["mine", "ssgd"]
 
 
 def test_new_seed_reruns_stale_runs(project: Path) -> None:
     fake_old_numpy(project)
-    dry_run = run_cli(project, "run", "x.yaml", "--dry-run")
+    dry_run = run_without_report(project, "x.yaml", "--dry-run")
     assert dry_run.stdout.startswith("0 runs, ")
     warning = "results/x: keeping 2 runs produced by a different version (numpy 1.0 -> "
     assert dry_run.stderr.startswith(warning) and "); use --rerun-stale" in dry_run.stderr
     edit(project / "x.yaml", "[1]", "[1, 2]")
-    result = run_cli(project, "run", "x.yaml")
+    result = run_without_report(project, "x.yaml")
     assert result.returncode == 0 and result.stderr.startswith(warning.replace("keeping", "repeating"))
     assert result.stderr.endswith("); different versions cannot be pooled\n")
     results = load(project / "results" / "x")
@@ -161,14 +163,14 @@ def test_check_warns_about_conflicting_results(project: Path) -> None:
 
 def test_reruns_stale_runs_on_request(project: Path) -> None:
     fake_old_numpy(project)
-    result = run_cli(project, "run", "x.yaml", "--again", "--dry-run")
+    result = run_without_report(project, "x.yaml", "--again", "--dry-run")
     assert sorted(line.split()[-3] for line in result.stdout.splitlines()[:-1]) == ["mine", "ssgd"]
     assert result.stderr.startswith("results/x: repeating 2 runs ") and result.stderr.endswith(")\n")
 
 
 def test_changed_target_needs_no_rerun(project: Path) -> None:
     edit(project / "x.yaml", "60%", "50%")
-    result = run_cli(project, "run", "x.yaml")
+    result = run_without_report(project, "x.yaml")
     assert result.returncode == 0 and "all runs of x are already done" in result.stdout
     for output in (result, run_cli(project, "report", "results/x")):
         assert "x: time to 50% test accuracy" in output.stdout

@@ -22,7 +22,7 @@ from testbed.runner.tuning import apply_tuning, check_sweep_conflicts, select_be
 from testbed.runner.tuning_trials import TrialResult, build_trial_runs, build_trials, find_pending_trials
 from testbed.spec.claim import read_claims
 from testbed.spec.sweep import Sweep
-from tests.support.cli import run_cli
+from tests.support.cli import run_cli, run_without_report
 from tests.support.cli_cases import EXPERIMENT
 
 CLAIMS = EXPERIMENTS / "claims.yaml"
@@ -51,7 +51,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Directory with a tuned, completed experiment."""
     folder = tmp_path_factory.mktemp("finished")
     (folder / "x.yaml").write_text(EXPERIMENT.replace("1..3", "[1]") + TUNE)
-    result = run_cli(folder, "run", "x.yaml", "--engine", "sim")
+    result = run_without_report(folder, "x.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     return folder
 
@@ -61,7 +61,7 @@ def test_runs_use_selected_rates(finished: Path) -> None:
     assert chosen["ssgd"] == 0.3  # 10 s is far too short for lr = 0.01
     spec = (finished / "results" / "x-sim" / "ssgd" / "seed=1" / "spec.yaml").read_text()
     assert "lr: 0.3" in spec
-    rerun = run_cli(finished, "run", "x.yaml", "--engine", "sim")
+    rerun = run_without_report(finished, "x.yaml", "--engine", "sim")
     assert "all runs of x-sim are already done" in rerun.stdout
 
 
@@ -209,7 +209,7 @@ def test_diverging_rate_is_not_selected(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
         EXPERIMENT.replace("1..3", "[1]").replace("softmax", "mlp") + TUNE.replace("0.01", "1e6")
     )
-    result = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
+    result = run_without_report(tmp_path, "x.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     chosen = json.loads((tmp_path / "results" / "x-sim" / "learning_rates.json").read_text())["x-sim"]
     assert chosen == {"ssgd": 0.3, "fedavg": 0.3}
@@ -217,7 +217,7 @@ def test_diverging_rate_is_not_selected(tmp_path: Path) -> None:
         metadata = json.loads(file.read_text())
         metadata["code"]["numpy"] = "1.0"
         file.write_text(json.dumps(metadata))
-    rerun = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim", "--dry-run")
+    rerun = run_without_report(tmp_path, "x.yaml", "--engine", "sim", "--dry-run")
     assert rerun.stdout.startswith("0 runs, ")  # diverged trials count as complete
 
 
@@ -265,7 +265,7 @@ def test_rejects_claim_about_eliminated_algorithm(finished: Path, tmp_path: Path
     file = folder / "x.yaml"
     file.write_text(file.read_text().replace("seeds: [1001]", "seeds: [1001], finalists: 1"))
     shutil.rmtree(folder / "results" / "x-sim")
-    assert run_cli(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
+    assert run_without_report(folder, "x.yaml", "--engine", "sim").returncode == 0
     claim = "{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {fedavg: [1, 2]}}"
     (folder / "mine.yaml").write_text(f"claims: [{claim}]")
     failure = run_cli(folder, "claims", "mine.yaml", "--engine", "sim")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import apply_tuning
 from testbed.runner.tuning_trials import (
@@ -12,7 +14,7 @@ from testbed.runner.tuning_trials import (
     list_staged_trials,
     load_trial_results,
 )
-from tests.support.cli import run_cli
+from tests.support.cli import run_without_report
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 100 Mbit/s, rtt: 10 ms}}
@@ -26,12 +28,13 @@ engine: sim
 """
 
 
+@pytest.mark.exhaustive
 def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
     """An algorithm that has not reached the target when the runner-up does ranks third at best."""
     (tmp_path / "short.yaml").write_text(EXPERIMENT)
     (tmp_path / "whole.yaml").write_text(EXPERIMENT.replace(", finalists: 2", ""))
     for name in ("short", "whole"):
-        result = run_cli(tmp_path, "run", f"{name}.yaml")
+        result = run_without_report(tmp_path, f"{name}.yaml")
         assert result.returncode == 0, result.stderr
     results = tmp_path / "results"
     short, full = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
@@ -51,7 +54,7 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
 
 def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("80%", "99.9%").replace("64 s", "8 s"))
-    result = run_cli(tmp_path, "run", "x.yaml")
+    result = run_without_report(tmp_path, "x.yaml")
     assert result.returncode == 0, result.stderr
     sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"
     assert find_horizon_fractions(sweep, results) == {"x": 1.0}

@@ -66,6 +66,7 @@ def test_tensorboard(results: Path) -> None:
     assert EventAccumulator(str(root / "demo/comparison")).Reload().Images("comparison")[0].width > 100
 
 
+@pytest.mark.exhaustive
 def test_wandb(results: Path) -> None:
     pytest.importorskip("wandb")
     root = export_twice(results, "wandb")
@@ -108,6 +109,7 @@ def decode_items(items: Iterable[Any]) -> dict[str, Any]:
     return {item.key or "/".join(item.nested_key): json.loads(item.value_json) for item in items}
 
 
+@pytest.mark.exhaustive
 def test_mlflow(results: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("mlflow")
     pytest.importorskip("sqlalchemy")

@@ -97,6 +97,7 @@ def get_text_boxes(figure: Figure) -> list[tuple[Text, Bbox]]:
 
 @pytest.mark.parametrize("width", [3.3, 7.0])
 @pytest.mark.parametrize("count", [2, 11])
+@pytest.mark.exhaustive
 def test_text_and_legends_do_not_overlap_or_overflow(all_results: Results, count: int, width: float) -> None:
     subset = all_results.only([(label, seed) for label in LABELS[:count] for seed in (1, 2)])
     plots = EXPERIMENT_PLOTS | (RUN_PLOTS if count == 2 else {})

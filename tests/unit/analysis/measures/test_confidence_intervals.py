@@ -52,7 +52,7 @@ def sample_intervals(seeds: int, pairing: str, noise: str, condition: str, speed
 
 
 @pytest.mark.parametrize("pairing", ["shared noise", "independent noise", "different seeds"])
-@pytest.mark.parametrize("seeds", [3, 5, 10])
+@pytest.mark.parametrize("seeds", [3, *(pytest.param(count, marks=pytest.mark.exhaustive) for count in (5, 10))])
 def test_speedup_interval_has_nominal_coverage(seeds: int, pairing: str) -> None:
     coverage = {}
     for noise in NOISE:

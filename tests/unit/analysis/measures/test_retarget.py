@@ -47,6 +47,7 @@ def test_rejects_invalid_target(text: str, message: str) -> None:
         parse_target_option(text, "accuracy")
 
 
+@pytest.mark.exhaustive
 def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
     # fedavg is at 91, 92 and 93% after 100 s; ssgd ends at 81%.
     write_demo_results(tmp_path / "results")

@@ -21,6 +21,8 @@ from testbed.runner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 SUITE = """
 network: {preset: star, workers: 3, links: {rate: 50 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1, payload: 1 MB, scale: 1/20}
