@@ -31,6 +31,11 @@ def enter_netns(fd: int) -> None:
     _check_errno(_libc.setns(fd, CLONE_NEWNET), "entering a network namespace")
 
 
+def enter_namespace(fd: int) -> None:
+    """Move the calling thread into the namespace of any type that `fd` refers to."""
+    _check_errno(_libc.setns(fd, 0), "entering a namespace")
+
+
 def open_current_netns() -> int:
     """Return a new descriptor of the calling thread's network namespace."""
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)

@@ -6,6 +6,7 @@ reads the clock, so virtual runs stay deterministic.
 
 from __future__ import annotations
 
+import ctypes
 import os
 import socket
 import struct
@@ -45,6 +46,7 @@ _HOST_COUNTERS = {
     "TcpExt:TCPOFODrop": "tcp_receive_drops",
 }
 _LOG_PATTERNS = {"allocation_failures": b"page allocation failure", "oom_kills": b": Killed process "}
+_SYSLOG_ACTION_READ_ALL = 3
 _RTM_GETNEIGHTBL, _NDTA_STATS = 66, 7
 _TABLE_FULLS = struct.Struct("=80xQ")
 """The field `ndts_table_fulls` of `struct ndt_stats`."""
@@ -118,6 +120,13 @@ class ResourceMonitor:
             if statistics := parse_attrs(body[len(request) :]).get(_NDTA_STATS):
                 counts["neighbour_table_overflows"] += _TABLE_FULLS.unpack_from(statistics)[0]
         return counts
+
+
+def was_oom_killed(pid: int) -> bool:
+    """Return whether the kernel log reports that the OOM killer ended a process. Call this only in a guest."""
+    log = ctypes.create_string_buffer(1 << 20)
+    ctypes.CDLL(None).klogctl(_SYSLOG_ACTION_READ_ALL, log, len(log))
+    return _LOG_PATTERNS["oom_kills"] + f"{pid} ".encode() in log.raw
 
 
 class _KernelLog:

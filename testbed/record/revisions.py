@@ -32,6 +32,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.virtual.large_payload", "guests are sized for their socket buffers, which used to exhaust TCP memory"),
     ("engine.programs", "compute is charged per backward pass, and background traffic and failures apply"),
     ("parser", "link traces apply their latency and loss columns, which used to be ignored if they had no time unit"),
+    ("engine.programs", "hosts are isolated, ranks have their own random state, and polling threads wake on events"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

@@ -8,7 +8,6 @@ format, and class names are keys in `testbed/record/legacy_fields.json`.
 from __future__ import annotations
 
 import math
-import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -20,6 +19,7 @@ from testbed.network.traffic import Traffic, generate_transfers
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.rng import RngStream, make_rng
+from testbed.spec.shell import needs_shell, split_words
 from testbed.spec.throughput import Compression
 
 if TYPE_CHECKING:
@@ -212,8 +212,13 @@ class ProgramSpec:
 
     @property
     def argv(self) -> list[str]:
-        """Argument vector of the command."""
-        return shlex.split(self.run)
+        """Words of the command line."""
+        return split_words(self.run)
+
+    @property
+    def command(self) -> list[str]:
+        """Argument vector to execute, which starts a shell if the command line needs one."""
+        return ["sh", "-c", self.run] if needs_shell(self.run) else self.argv
 
 
 @dataclass(frozen=True)

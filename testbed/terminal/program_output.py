@@ -28,7 +28,9 @@ def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
 
 def format_outcome(outcome: ProgramResult) -> str:
     """Summarise the exit status, virtual time and traffic of the programs."""
-    failed = [f"{name} ({_format_exit_code(code)})" for name, code in outcome.exit_codes.items() if code]
+    causes = {name: _format_exit_code(code) for name, code in outcome.exit_codes.items() if code}
+    causes |= dict.fromkeys(outcome.out_of_memory, "out of memory")
+    failed = [f"{name} ({cause})" for name, cause in causes.items()]
     parts = [f"failed: {', '.join(failed)}"] if failed else []
     if outcome.running:
         parts.append(f"still running: {', '.join(outcome.running)}")

@@ -26,7 +26,7 @@ PROGRAMS = ("sh", "cat", "ls", "nsenter", "sleep", "unshare")
 SCRIPT = """
 read name </proc/sys/kernel/hostname
 echo $name $GREETING $(ulimit -d) $(cat /both) $(ls /upper /lower /mine 2>/dev/null)
-echo $name >/mine; echo $name >$name.txt; sleep 1
+echo $name >/mine; cat /proc/sys/kernel/random/boot_id >$name.boot; echo $name >$name.txt; sleep 1
 ssh w2 cat /mine
 """
 
@@ -52,6 +52,7 @@ def test_hosts_have_private_file_systems(workdir: Path) -> None:
             0, ["w1 | w1 hello 292968 upper /upper", "w2 | w2 hello 292968 upper /upper", "w1 | w2", "w2 | w2"],
         ), result.stderr  # fmt: skip
         assert (workdir / "w1.txt").read_text() == "w1\n"
+        assert (workdir / "w1.boot").read_text() != (workdir / "w2.boot").read_text()
     (root,) = (path for path in (workdir / "cache/wan-testbed/images").iterdir() if path.is_dir())
     assert {path.name for path in root.iterdir()} == {"bin", "both", "lib", "lib64", "upper"}
 

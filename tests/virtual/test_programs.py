@@ -104,8 +104,9 @@ def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
     )
     name = run("--on", "w1", "--", "python3", "-c", template.format("socket.getaddrinfo('nowhere.example', 80)"))
     assert name.stdout.endswith("Name or service not known True\n")
-    address = run("--on", "w1", "--", "python3", "-c", template.format("socket.socket(socket.AF_INET6)"))
-    assert address.stdout.endswith("Address family not supported by protocol True\n")
+    connect = "socket.create_connection(('2001:db8::1', 80))"
+    address = run("--on", "w1", "--", "python3", "-c", template.format(connect))
+    assert address.stdout.endswith("Network is unreachable True\n")
 
 
 def test_truncates_excessive_output(run: Run) -> None:

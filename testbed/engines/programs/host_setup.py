@@ -2,22 +2,36 @@
 
 from __future__ import annotations
 
+import json
 import os
 import resource
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 from testbed.emulation.build import get_namespace_fd
-from testbed.emulation.namespaces import bind, join_namespace, set_private_hostname
-from testbed.engines.programs.launch_env import HOSTFILE, Process
+from testbed.emulation.namespaces import bind, enter_namespace, isolate_process, join_namespace
+from testbed.engines.programs.isolation import (
+    BOOT_ID,
+    NAMESPACE_KINDS,
+    get_identity_files,
+    isolate_host,
+    override_files,
+)
+from testbed.engines.programs.launch_env import HOSTFILE, MASTER_PORT, Process, build_rank_env
 from testbed.engines.virtual.containers import NAMESPACE_DIR, get_namespaces, start_containers
 from testbed.network.plan import Plan
 
 SCRATCH_DIR = Path("/run/programs")
 """Scratch directory on the guest's tmpfs, which keeps the user's file system untouched."""
 NETNS_DIR = Path("/run/netns")
+"""Network namespaces by host name, as `ip netns` expects them."""
+LOCAL_DIR = SCRATCH_DIR / "local"
+"""Path at which each host sees its own private directories, for values that are computed once for all hosts."""
+PRIVATE_DIRS = {"HOME": "home", "TMPDIR": "tmp"}
+"""Variables that name a host's private directories, with the parents of these directories in `SCRATCH_DIR`."""
 HOOKS_DIR = SCRATCH_DIR / "python"
 """Mount point of the modules that run in the user's interpreter: `sitecustomize` and `warm_start`."""
 PRIORITY = 1
@@ -29,12 +43,14 @@ while [ "${{1#-}}" != "$1" ]; do
     shift
 done
 host=${{1#*@}}; shift
-ns={NAMESPACE_DIR}/$host
-[ ! -e "$ns" ] || exec nsenter --mount="$ns/mnt" --uts="$ns/uts" --ipc="$ns/ipc" --net="$ns/net" \
-    unshare --mount-proc sh -c 'cd "$0"; eval "$1"' "$PWD" "$*"
-[ -e {NETNS_DIR}/"$host" ] || {{ echo "ssh: unknown host $host" >&2; exit 255; }}
-exec nsenter --net={NETNS_DIR}/"$host" unshare --uts sh -c \
-    'echo "$0" >/proc/sys/kernel/hostname; eval "$1"' "$host" "$*"
+case $host in localhost | 127.*) exec sh -c "$*" ;; esac
+[ -f {SCRATCH_DIR}/ssh/"$host" ] || {{ echo "ssh: unknown host $host" >&2; exit 255; }}
+. {SCRATCH_DIR}/ssh/"$host"
+enter() {{ exec nsenter --mount="$ns/mnt" --uts="$ns/uts" --ipc="$ns/ipc" --net="$ns/net" "$@"; }}
+# The command keeps its PID namespace, so in a container it needs a matching /proc.
+[ -z "$boot_id" ] || enter unshare --mount-proc sh -c 'cd "$0"; mount --bind "$2" "$3" 2>/dev/null; eval "$1"' \
+    "$PWD" "$*" "$boot_id" {BOOT_ID}
+enter sh -c 'cd "$0"; eval "$1"' "$PWD" "$*"
 """
 
 
@@ -51,40 +67,110 @@ def set_priority(level: int) -> None:
 
 
 def set_up_hosts(net: Any, plan: Plan, workers: Sequence[str], image: str | None) -> None:
-    """Provide name resolution, an `ssh` shim and a hostfile, and start containers if `image` is given."""
+    """Separate the hosts, in containers if `image` is given, and provide name resolution, `ssh` and a hostfile."""
+    isolate_process()  # the session could not return to the namespaces in which it was started
     names = "".join(f"{host.address} {host.name}\n" for host in plan.hosts)
     files = {
-        "/etc/hosts": f"127.0.0.1 localhost\n{names}",
+        "/etc/hosts": f"127.0.0.1 localhost\n::1 ip6-localhost\n{names}",
         "/etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",  # avoid DNS timeouts
     }
-    for path, text in files.items():
-        _override_file(path, text)
+    override_files(files, ensure_dir("etc"))
     ssh = ensure_dir("bin") / "ssh"
     ssh.write_text(SSH_SHIM)
     ssh.chmod(0o755)
     Path(HOSTFILE).write_text("".join(f"{name}\n" for name in workers))
     bind(str(Path(__file__).parent / "hooks"), str(ensure_dir(HOOKS_DIR.name)))
+    hosts = [host.name for host in plan.hosts]
     if image is not None:
         mounts = {path: path for path in (str(SCRATCH_DIR), os.getcwd())}
-        start_containers(net, [host.name for host in plan.hosts], image, files, mounts)
-        return
-    NETNS_DIR.mkdir()
+        start_containers(net, hosts, image, files, mounts)
+    else:
+        _isolate_hosts(net, hosts)
     for host in plan.hosts:
-        (NETNS_DIR / host.name).touch()
-        bind(f"/proc/self/fd/{get_namespace_fd(net[host.name])}", str(NETNS_DIR / host.name))
+        with suppress(OSError):  # the live engine's kernel may lack IPv6
+            net[host.name].write_sysctl("net/ipv6/conf/lo/disable_ipv6", "0")
+        if image is not None:
+            _identify_container(host.name)
+        for name in (host.name, host.address):
+            (ensure_dir("ssh") / name).write_text(_build_login_script(host.name, workers))
+    if is_virtual_time():
+        _prioritise_softirqs()
+
+
+def _isolate_hosts(net: Any, hosts: Sequence[str]) -> None:
+    NETNS_DIR.mkdir()
+    for host in hosts:
+        (NETNS_DIR / host).touch()
+        bind(f"/proc/self/fd/{get_namespace_fd(net[host])}", str(NETNS_DIR / host))
+    for host in hosts:
+        mounts = {
+            str(ensure_dir(f"{LOCAL_DIR.name}/{name}")): str(ensure_dir(f"{name}/{host}"))
+            for name in PRIVATE_DIRS.values()
+        }
+        isolate_host(host, get_namespace_fd(net[host]), get_state_dir(host), ensure_dir(f"ns/{host}"), mounts)
+
+
+def _identify_container(host: str) -> None:
+    cwd, original = os.getcwd(), os.open("/proc/self/ns/mnt", os.O_RDONLY)
+    files = get_identity_files(host)  # this may import modules, which the container lacks
+    join_namespace(get_namespaces(host)[-1])
+    try:
+        override_files(files, get_state_dir(host))
+    finally:
+        enter_namespace(original)
+        os.close(original)
+        os.chdir(cwd)
+
+
+def _build_login_script(host: str, workers: Sequence[str]) -> str:
+    """Return the shell code with which `ssh` finds a host's namespaces and adapts the environment to it."""
+    if get_namespaces(host):
+        lines = [f"ns={NAMESPACE_DIR / host} boot_id={get_state_dir(host) / os.path.basename(BOOT_ID)}"]
+    else:
+        lines = [f"ns={SCRATCH_DIR}/ns/{host} boot_id="]
+        for variable, name in PRIVATE_DIRS.items():
+            lines.append(f"case ${variable} in {SCRATCH_DIR}/*) {variable}={SCRATCH_DIR}/{name}/{host} ;; esac")
+    if host in workers:
+        lines += [f"export {name}={value}" for name, value in build_rank_env(workers.index(host), len(workers)).items()]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _prioritise_softirqs() -> None:
+    """Run deferred packet processing ahead of programs. Its thread would otherwise wait until all of them block."""
+    for comm in Path("/proc").glob("[0-9]*/comm"):
+        if comm.read_text().startswith("ksoftirqd"):
+            os.sched_setscheduler(int(comm.parent.name), os.SCHED_FIFO, os.sched_param(PRIORITY + 1))
+
+
+def get_state_dir(host: str) -> Path:
+    """Return the directory that backs a host's private files."""
+    return ensure_dir(f"state/{host}")
 
 
 def get_host_namespaces(host: str) -> list[str]:
     """Return the namespace files of a host. The first is the PID namespace, or empty if that is shared."""
-    return get_namespaces(host) or ["", str(NETNS_DIR / host)]
+    return get_namespaces(host) or ["", *(f"{SCRATCH_DIR}/ns/{host}/{kind}" for kind in NAMESPACE_KINDS)]
 
 
-def build_host_env(host: str, path: str) -> dict[str, str]:
-    """Return the host-specific environment variables. `path` is the PATH of the user or the image."""
+def build_host_env(host: str, path: str, explicit: Container[str] = ()) -> dict[str, str]:
+    """Return the host-specific environment variables, except `explicit` ones. `path` is the user's or image's PATH."""
     env = {"PATH": f"{SCRATCH_DIR}/bin:{path}"}
     if get_namespaces(host):  # a container already has private directories
         return env
-    return env | {"HOME": str(ensure_dir(f"home/{host}")), "TMPDIR": str(ensure_dir(f"tmp/{host}"))}
+    return env | {key: str(ensure_dir(f"{name}/{host}")) for key, name in PRIVATE_DIRS.items() if key not in explicit}
+
+
+def configure_accelerate(host: str, env: Mapping[str, str]) -> None:
+    """Write the host's default configuration for `accelerate launch`, which overwrites ACCELERATE_USE_CPU."""
+    file = Path(ensure_dir(f"home/{host}"), ".cache/huggingface/accelerate/default_config.yaml")
+    if env.get("ACCELERATE_USE_CPU") == "true" and not file.exists():
+        config = {
+            "compute_environment": "LOCAL_MACHINE", "distributed_type": "MULTI_CPU", "use_cpu": True,
+            "mixed_precision": "no", "num_processes": 1, "main_process_ip": env["MASTER_ADDR"],
+            "main_process_port": int(MASTER_PORT),
+        }  # fmt: skip
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps(config))
 
 
 def ensure_dir(name: str) -> Path:
@@ -102,18 +188,8 @@ def make_preexec_fn(process: Process) -> Callable[[], None]:
         for namespace in ns_files:
             join_namespace(namespace)
         os.chdir(cwd)
-        set_private_hostname(process.host)
         if process.memory is not None:
             resource.setrlimit(resource.RLIMIT_DATA, (process.memory, process.memory))
         set_priority(PRIORITY)
 
     return preexec
-
-
-def _override_file(path: str, text: str) -> None:
-    """Override the contents of an existing file with a bind mount."""
-    if not os.path.exists(path):
-        return
-    override = ensure_dir("etc") / os.path.basename(path)
-    override.write_text(text)
-    bind(str(override), path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -20,7 +21,9 @@ CUDA_ENV = {"TESTBED_CUDA_AS_CPU": "1"}
 """Environment that enables `hooks/testbed_cuda.py`."""
 HOSTFILE = "/run/programs/hosts"
 """Guest path of the MPI hostfile, which lists one worker per line."""
-MPI_LAUNCHERS = ("mpirun", "mpiexec")
+MPI_LAUNCHERS = tuple(
+    name + suffix for name in ("mpirun", "mpiexec") for suffix in ("", ".openmpi", ".mpich", ".hydra")
+)
 """Launchers that start processes on all hosts themselves."""
 INHERITED_VARS = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "LANG")
 """Variables inherited from the user's shell to locate programs. Others are dropped for reproducibility."""
@@ -32,8 +35,10 @@ DEFAULT_ENV = {
     "OMP_NUM_THREADS": "1",
     "OPENBLAS_NUM_THREADS": "1",
     "MKL_NUM_THREADS": "1",
-    # Suppress the warnings about missing IPv6 support.
+    # Suppress the warnings about failed reverse lookups.
     "TORCH_CPP_LOG_LEVEL": "ERROR",
+    # Without a GPU, Accelerate and the Hugging Face Trainer otherwise ignore the other ranks.
+    "ACCELERATE_USE_CPU": "true",
     # Guests have no internet access.
     "FLWR_TELEMETRY_ENABLED": "0",
     "FLWR_DISABLE_UPDATE_CHECK": "1",
@@ -42,6 +47,10 @@ MPI_ENV = {
     # Open MPI: start processes through `ssh` and connect them by TCP.
     "OMPI_MCA_orte_default_hostfile": HOSTFILE,
     "OMPI_MCA_plm_rsh_agent": "ssh",
+    "PRTE_MCA_prte_default_hostfile": HOSTFILE,  # Open MPI 5
+    # The netlink components truncate interface indices to 16 bits, and then find no route.
+    "PRTE_MCA_prtereachable": "weighted",
+    "OMPI_MCA_reachable": "weighted",
     "OMPI_MCA_pml": "ob1",
     "OMPI_MCA_btl": "tcp,self",
     "OMPI_ALLOW_RUN_AS_ROOT": "1",  # root inside the guest only
@@ -49,6 +58,8 @@ MPI_ENV = {
     # MPICH and Intel MPI
     "HYDRA_HOST_FILE": HOSTFILE,
     "HYDRA_LAUNCHER": "ssh",
+    "MPIR_CVAR_NOLOCAL": "1",  # ranks on one host also use sockets, which wake a polling thread
+    "HYDRA_ENV": "none",  # `ssh` passes on the environment, adapted to the target host
 }
 
 
@@ -116,18 +127,22 @@ def build_schedule(host: str, run: RunSpec) -> StepSchedule | None:
 
 
 def _expand(arg: str, values: Mapping[str, str]) -> str:
-    for name, value in values.items():
-        arg = arg.replace(f"{{{name}}}", value)
-    return arg
+    return re.sub(r"(?<!\$)\{(\w+)\}", lambda match: values.get(match[1], match[0]), arg)  # ${rank} is the shell's
+
+
+def build_rank_env(rank: int, world: int) -> dict[str, str]:
+    """Return the variables that give a host's position among `world` hosts to PyTorch, Lightning and torchrun."""
+    ranks = dict.fromkeys(("RANK", "NODE_RANK", "PET_NODE_RANK"), str(rank))
+    return ranks | dict.fromkeys(("WORLD_SIZE", "PET_NNODES"), str(world)) | {"TESTBED_HOST_RANK": f"{rank}/{world}"}
 
 
 def _build_env(values: Mapping[str, str]) -> dict[str, str]:
-    rank, world, master = values["rank"], values["world"], values["first"]
+    master = values["first"]
     return {
         **DEFAULT_ENV,
         **MPI_ENV,
-        "RANK": rank, "WORLD_SIZE": world, "LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1",
-        "MASTER_ADDR": master, "MASTER_PORT": MASTER_PORT,
-        # torchrun reads the defaults of its options from these.
-        "PET_NNODES": world, "PET_NODE_RANK": rank, "PET_MASTER_ADDR": master, "PET_MASTER_PORT": MASTER_PORT,
+        **build_rank_env(int(values["rank"]), int(values["world"])),
+        "LOCAL_RANK": "0", "LOCAL_WORLD_SIZE": "1", "MASTER_ADDR": master, "MASTER_PORT": MASTER_PORT,
+        # torchrun reads the defaults of its options from the PET_ variables.
+        "PET_MASTER_ADDR": master, "PET_MASTER_PORT": MASTER_PORT,
     }  # fmt: skip

@@ -13,6 +13,7 @@ import re
 import subprocess
 from collections.abc import Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,7 +22,10 @@ from testbed.engines.programs import host_setup
 from testbed.engines.programs.charging import add_hook_env
 from testbed.engines.programs.host_setup import (
     HOOKS_DIR,
+    LOCAL_DIR,
+    PRIVATE_DIRS,
     build_host_env,
+    configure_accelerate,
     ensure_dir,
     get_host_namespaces,
     make_preexec_fn,
@@ -32,6 +36,8 @@ from testbed.images.symlinks import resolve_in_root, which
 
 LARGE_MODULES = ("numpy", "pandas", "scipy", "sklearn", "torch", "torchvision", "transformers")
 """Modules that are slow to import and do not read the rank or host name at import time."""
+IMPORT_SETTINGS = re.compile(r"environ(\[.*\] = |\.(setdefault|update)\()|putenv\(|load_dotenv\(|sys\.path\.insert\(")
+"""Code that may change how later imports behave."""
 LAUNCHER_MODULES = {
     "torchrun": ("torch", "torch.distributed.run"),
     "flower-superlink": ("numpy", "flwr.superlink.cli"),
@@ -51,10 +57,24 @@ class ChildProcess(NamedTuple):
 
 def start_processes(processes: Sequence[Process]) -> list[ChildProcess]:
     """Start each process on its host, such that they are scheduled in the given order."""
+    for process in processes:
+        configure_accelerate(process.host, process.environment)
+    processes = [replace(process, command=adapt_command(process)) for process in processes]
     command = resolve_command(processes[0])
     modules = find_preloads(command) if len(processes) > 1 or get_launcher_modules(command) else []
     reverse = processes[::-1]  # lowering a SCHED_FIFO priority moves a task to the front of its new queue
     return ((modules and _start_warm(reverse, modules)) or [_spawn(process) for process in reverse])[::-1]
+
+
+def adapt_command(process: Process) -> tuple[str, ...]:
+    """Return the command, with `--cpu` added to an `accelerate launch` that will not read the host's configuration."""
+    program, *arguments = process.command
+    env = process.environment
+    if os.path.basename(program) != "accelerate" or arguments[:1] != ["launch"] or env["ACCELERATE_USE_CPU"] != "true":
+        return process.command
+    if not {"HOME", "HF_HOME", "XDG_CACHE_HOME"} & set(env):
+        return process.command
+    return (program, "launch", "--cpu", "--main_process_ip", env["MASTER_ADDR"], *arguments[1:])
 
 
 def resolve_command(process: Process) -> Sequence[str]:
@@ -77,9 +97,31 @@ def find_preloads(command: Sequence[str]) -> list[str]:
         tree = ast.parse(b"\n".join(_read_source(script) for script in scripts))
     except (OSError, SyntaxError, ValueError):  # an option, or an error that Python will report
         return [*preloads]
+    if _configures_imports(tree):
+        return []
+    imported = _list_imports(tree)
+    script_dirs = [Path(script).parent for script in scripts]
+    if any((directory / name).with_suffix(".py").exists() for directory in script_dirs for name in LARGE_MODULES):
+        return []  # a local module shadows the installed one
+    return [*preloads, *(name for name in LARGE_MODULES if name in imported)]
+
+
+def _list_imports(tree: ast.AST) -> set[str]:
+    """Return the top-level packages that the code imports."""
     imports = [alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
     imports += [node.module for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) and node.module]
-    return [*preloads, *(name for name in LARGE_MODULES if name in {module.partition(".")[0] for module in imports})]
+    return {module.partition(".")[0] for module in imports}
+
+
+def _configures_imports(tree: ast.Module) -> bool:
+    """Return whether a script changes its environment or module search path before it imports a large module."""
+    changed = False
+    for statement in tree.body:
+        if not isinstance(statement, (ast.FunctionDef, ast.ClassDef)):
+            changed = changed or bool(IMPORT_SETTINGS.search(ast.unparse(statement)))
+        if changed and _list_imports(statement) & set(LARGE_MODULES):
+            return True
+    return False
 
 
 def _read_source(script: str) -> bytes:
@@ -124,8 +166,11 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
     is_launcher = bool(get_launcher_modules(command))
     config_path.write_text(json.dumps({"modules": modules, "launcher": is_launcher, "processes": entries}))
     first = processes[0]
+    env = _build_env(first)
+    if not get_namespaces(first.host):  # modules may store these paths when they are imported
+        env |= {key: str(LOCAL_DIR / name) for key, name in PRIVATE_DIRS.items() if key not in first.environment}
     result = subprocess.run(
-        [command[0], str(HOOKS_DIR / "warm_start.py"), str(config_path)], env=_build_env(first), pass_fds=write_fds,
+        [command[0], str(HOOKS_DIR / "warm_start.py"), str(config_path)], env=env, pass_fds=write_fds,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False,
         preexec_fn=make_chroot_fn(first.host),
     )  # fmt: skip
@@ -141,4 +186,5 @@ def _start_warm(processes: Sequence[Process], modules: list[str]) -> list[ChildP
 
 
 def _build_env(process: Process) -> dict[str, str]:
-    return add_hook_env(process.environment | build_host_env(process.host, process.environment["PATH"]))
+    env = process.environment
+    return add_hook_env(env | build_host_env(process.host, env["PATH"], env))

@@ -45,7 +45,7 @@ def prepare_programs(
     result: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
-        argv = program.argv
+        argv = program.command
         try:
             if argv[0] == CHARGE_COMMAND:
                 pass  # installed when the hosts start
@@ -54,11 +54,11 @@ def prepare_programs(
             else:
                 require_program(image, env["PATH"], argv[0])
             hosts = _resolve_hosts(program.on, run.network)
-            if not program.on and os.path.basename(argv[0]) in MPI_LAUNCHERS:
-                hosts = hosts[:1]
         except UserError as error:
             raise UserError(f"{file}: programs[{index}]: {error}" if file else str(error)) from None
         processes = build_processes(argv, hosts, run, {**env, **CUDA_ENV} if program.cuda_as_cpu else env)
+        if not program.on and any(os.path.basename(word) in MPI_LAUNCHERS for word in program.argv):
+            processes = processes[:1]
         if len(programs) > 1:
             processes = tuple(_assign_name(process, used_names) for process in processes)
         result.append(Program(processes, program.after, program.service))
@@ -109,5 +109,5 @@ def _require_executable(program: str, path: str, cwd: str) -> None:
     if os.path.isfile(file):
         hint = f"use: python {program}" if program.endswith(".py") else f"run: chmod +x {program}"
         raise UserError(f"{program} is not executable; {hint}")
-    hint = "remove the quotes" if " " in program else "give its path, or install it"
+    hint = "remove the quotes, or put sh -c before them" if " " in program else "give its path, or install it"
     raise UserError(f"{program or '(empty name)'}: command not found; {hint}")

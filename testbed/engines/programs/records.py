@@ -85,7 +85,11 @@ class ProgramRecords:
 
     def describe_failure(self, outcome: ProgramResult) -> str:
         """Return the failure reason, or an empty string. Reaching the virtual time limit is not a failure."""
-        exit_errors = [f"{name} exited with code {code}" for name, code in outcome.exit_codes.items() if code]
+        exit_errors = [
+            f"{name} ran out of memory" if name in outcome.out_of_memory else f"{name} exited with code {code}"
+            for name, code in outcome.exit_codes.items()
+            if code
+        ]
         session_errors = [outcome.error] if outcome.error and outcome.total_bytes is None else []
         hints = [f"{host} failed at {time:g} s as scheduled" for host, time in outcome.crash_times.items()]
         hints += [CUDA_HINT] if outcome.needs_cuda and not self._maps_cuda else []

@@ -9,6 +9,7 @@ import json
 import math
 import os
 import selectors
+import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -24,13 +25,15 @@ from testbed.emulation.build import build_network, raise_network_limits
 from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure_fidelity
 from testbed.emulation.probe import format_mismatches
 from testbed.emulation.shaping import apply_shaping
+from testbed.emulation.shared_resources import was_oom_killed
 from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import report_status
 from testbed.engines.host.pidfd import pidfd_open
 from testbed.engines.programs.charging import read_compute_spans, set_up_charging, sum_usage
 from testbed.engines.programs.conditions import Hosts, TrafficProcess
-from testbed.engines.programs.host_setup import PRIORITY, is_virtual_time, set_priority, set_up_hosts
+from testbed.engines.programs.host_setup import PRIORITY, get_state_dir, is_virtual_time, set_priority, set_up_hosts
+from testbed.engines.programs.isolation import find_discarded_paths
 from testbed.engines.programs.launch_env import METRIC_PREFIX, Process, Program
 from testbed.engines.programs.launcher import start_processes
 from testbed.network.plan import Plan
@@ -73,7 +76,8 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         traffic.start(start)
         journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
-        session = _Session(deserialise(list[Program], config["programs"]), run.failures, hosts.crash)
+        programs = deserialise(list[Program], config["programs"])
+        session = _Session(programs, run.failures, hosts.crash)
         running = session.supervise(start, _Schedule(run, ports, config["record"], sample), run.horizon.time)
         ports.sample(min(time.monotonic() - start, run.horizon.time))
         traffic.stop()
@@ -89,8 +93,17 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         totals = sum_usage([span for span in spans if span.host == host], sent_bytes)
         if host in session.used_hosts or totals.steps or totals.seconds or (sent_bytes or 0) > IDLE_BYTES:
             usage[host] = serialise(totals)
+    _warn_about_discarded_files(programs, end)
     not_started = session.list_pending()
     report_status("done", time=end, running=running, not_started=not_started, sent_bytes=ports.sent_bytes, usage=usage)
+
+
+def _warn_about_discarded_files(programs: Sequence[Program], now: float) -> None:
+    """Warn if a process has written to a private temporary path that its command line names."""
+    for process in (process for program in programs for process in program.processes):
+        for path in find_discarded_paths(get_state_dir(process.host), process.command[1:]):
+            text = f"warning: {path} is private to this host and was discarded; use the working directory to keep it"
+            report_status("output", time=now, name=process.name, stderr=True, text=text)
 
 
 def _iter_sample_times() -> Iterator[float]:
@@ -274,4 +287,5 @@ class _ExitWatcher:
             yield from stream.drain()
         code = self.process.reap()
         if not self.process.has_crashed:
-            yield {"state": "exited", "name": self.process.name, "code": code}
+            is_oom = code == -signal.SIGKILL and is_virtual_time() and was_oom_killed(self.process.pid)
+            yield {"state": "exited", "name": self.process.name, "code": code, "out_of_memory": is_oom}

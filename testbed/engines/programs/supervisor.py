@@ -81,6 +81,8 @@ class ProgramResult:
     """Time of each scheduled host failure that occurred. The processes that it killed have no exit code."""
     usage: dict[str, HostUsage] = field(default_factory=dict)
     """Totals of each host that took part; empty if the session was aborted."""
+    out_of_memory: list[str] = field(default_factory=list)
+    """Processes that the guest's OOM killer ended."""
     needs_cuda: bool = False
     """Whether the output contains an error about a missing GPU."""
 
@@ -172,6 +174,7 @@ def _handle_report(report: dict[str, Any], outcome: ProgramResult, on_line: Line
     elif state == "exited":
         outcome.exit_codes[report["name"]] = report["code"]
         outcome.exit_times[report["name"]] = report["time"]
+        outcome.out_of_memory += [report["name"]] if report.get("out_of_memory") else []
     elif state == "progress":
         outcome.time, outcome.sent_bytes = report["time"], report["sent_bytes"]
     elif state == "done":

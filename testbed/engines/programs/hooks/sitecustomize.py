@@ -18,6 +18,13 @@ SCHEDULE_ENV_VAR = "TESTBED_PACE"
 """Environment variable with the directory of the compute model; see `testbed_compute.device`."""
 CUDA_ENV_VAR = "TESTBED_CUDA_AS_CPU"
 """Environment variable that enables `testbed_cuda`."""
+HOST_RANK_ENV_VAR = "TESTBED_HOST_RANK"
+"""Environment variable with the values of RANK and WORLD_SIZE that the testbed has set."""
+MPI_RANK_VARS = (
+    ("OMPI_COMM_WORLD_RANK", "OMPI_COMM_WORLD_SIZE", "OMPI_COMM_WORLD_LOCAL_RANK", "OMPI_COMM_WORLD_LOCAL_SIZE"),
+    ("PMI_RANK", "PMI_SIZE", "MPI_LOCALRANKID", "MPI_LOCALNRANKS"),
+)
+"""Global and local rank and size in Open MPI and in MPICH."""
 
 
 class TorchImportHook:
@@ -62,6 +69,18 @@ def install_hooks() -> None:
         sys.meta_path.insert(0, TorchImportHook(hooks))
 
 
+def adopt_mpi_rank() -> None:
+    """Under an MPI launcher, replace the host's rank with that of the process, unless the program has set its own."""
+    env = os.environ
+    if env.get(HOST_RANK_ENV_VAR) != f"{env.get('RANK')}/{env.get('WORLD_SIZE')}":
+        return
+    for names in MPI_RANK_VARS:
+        if all(name in env for name in names):
+            env["RANK"], env["WORLD_SIZE"], env["LOCAL_RANK"], env["LOCAL_WORLD_SIZE"] = (env[name] for name in names)
+            del env[HOST_RANK_ENV_VAR]  # a launcher in this process assigns the ranks of its children
+            return
+
+
 def run_shadowed_module() -> None:
     """Run the `sitecustomize` module that this one shadows, if any."""
     hook_dir = os.path.dirname(os.path.abspath(__file__))
@@ -71,5 +90,6 @@ def run_shadowed_module() -> None:
         spec.loader.exec_module(importlib.util.module_from_spec(spec))
 
 
+adopt_mpi_rank()
 install_hooks()
 run_shadowed_module()

@@ -7,30 +7,35 @@ written to standard output.
 
 from __future__ import annotations
 
+import builtins
 import contextlib
 import ctypes
 import gc
 import importlib
+import importlib.machinery
 import json
 import os
 import resource
-import runpy
-import socket
 import sys
+import types
 from typing import Any
 
 import forked_scripts  # type: ignore[import-not-found]  # sibling of this standalone script
 
-CLONE_NEWUTS = 0x04000000
 LIBC = ctypes.CDLL(None, use_errno=True)
-LAUNCHER_FILES = (__file__, forked_scripts.__file__, runpy.__file__, "<frozen runpy>")
+LAUNCHER_FILES = (__file__, forked_scripts.__file__)
 SUBMODULES = {"torch": ("torch.distributed", "torch.nn.parallel")}
 """Commonly used submodules to preload as well."""
+HOST_CACHES = (("platform", "_uname_cache"), ("tempfile", "tempdir"), ("uuid", "_node"))
+"""Module attributes that cache a property of the host."""
+REPLACED_MODULES: list[types.ModuleType] = []
+"""Former `__main__` modules, whose functions are still running."""
 
 
 def main(path: str) -> None:
     with open(path) as file:
         config = json.load(file)
+    inherited = dict(os.environ)
     for name in config["modules"]:
         for module in (name, *SUBMODULES.get(name, ())):
             with contextlib.suppress(Exception):  # the program's own import will report the error
@@ -39,6 +44,7 @@ def main(path: str) -> None:
     if "torch" in sys.modules:
         with contextlib.suppress(Exception):
             train_once(sys.modules["torch"])
+    set_by_imports = {name: value for name, value in os.environ.items() if inherited.get(name) != value}
     gc.collect()
     gc.freeze()  # avoid copy-on-write faults in each child's first collection
     children = []
@@ -49,6 +55,7 @@ def main(path: str) -> None:
         pid = os.fork()
         if pid == 0:
             set_up_child(process)
+            os.environ.update(set_by_imports)
             if config["launcher"]:
                 forked_scripts.fork_scripts(run)
             return run(process["command"])
@@ -58,13 +65,11 @@ def main(path: str) -> None:
 
 
 def train_once(torch: Any) -> None:
-    """Run one training step to trigger lazy imports, which cost as much as torch itself. Preserve the RNG state."""
-    state = torch.get_rng_state()
+    """Run one training step to trigger lazy imports, which cost as much as torch itself."""
     model = torch.nn.Linear(2, 2)
     optimiser = torch.optim.SGD(model.parameters(), lr=0.1)
     torch.nn.functional.cross_entropy(model(torch.randn(2, 2)), torch.tensor([0, 1])).backward()
     optimiser.step()
-    torch.set_rng_state(state)
 
 
 def set_up_child(process: dict[str, Any]) -> None:
@@ -73,9 +78,6 @@ def set_up_child(process: dict[str, Any]) -> None:
     for namespace in process["namespaces"][1:]:
         enter_namespace(namespace)
     os.chdir(cwd)  # entering a mount namespace resets the working directory
-    if LIBC.unshare(CLONE_NEWUTS):
-        raise OSError(ctypes.get_errno(), "unshare(CLONE_NEWUTS) failed")
-    socket.sethostname(process["host"])
     if process["memory"] is not None:
         resource.setrlimit(resource.RLIMIT_DATA, (process["memory"], process["memory"]))
     if process["priority"]:
@@ -98,12 +100,33 @@ def enter_namespace(namespace: str) -> None:
 
 def run(command: list[str]) -> None:
     """Run a script as `python SCRIPT ARGUMENTS` does."""
-    if "numpy" in sys.modules:  # reseed, so that forked processes do not share an RNG state
-        sys.modules["numpy"].random.seed()
-    script = command[0]
-    sys.argv[:], sys.path[0] = command, os.path.dirname(os.path.abspath(script))
+    reset_process_state()
+    script = os.path.join(os.getcwd(), command[0])
+    sys.argv[:], sys.path[0] = command, os.path.dirname(os.path.realpath(script))
+    sys.orig_argv = [sys.executable, *command]
     sys.excepthook = hide_launcher_frames(sys.excepthook)
-    runpy.run_path(script, run_name="__main__")
+    loader = importlib.machinery.SourceFileLoader("__main__", script)
+    module = types.ModuleType("__main__")
+    vars(module).update(__file__=script, __cached__=None, __loader__=loader, __builtins__=builtins, __annotations__={})
+    REPLACED_MODULES.append(sys.modules["__main__"])
+    sys.modules["__main__"] = module
+    if "__mp_main__" in sys.modules:  # the name of the script in processes that multiprocessing spawns
+        sys.modules["__mp_main__"] = module
+    exec(compile(loader.get_data(script), script, "exec", dont_inherit=True), vars(module))
+
+
+def reset_process_state() -> None:
+    """Discard the random state and the facts about the host that a new interpreter would not have inherited."""
+    modules: dict[str, Any] = sys.modules
+    if "numpy.random" in modules:
+        modules["numpy.random"].seed()
+    if "torch" in modules:
+        modules["torch"].default_generator.seed()
+    if "multiprocessing.process" in modules:
+        modules["multiprocessing.process"].current_process().authkey = os.urandom(32)
+    for name, cache in HOST_CACHES:
+        if name in modules:
+            setattr(modules[name], cache, None)
 
 
 def hide_launcher_frames(hook: Any) -> Any:
