@@ -61,7 +61,7 @@ def create_screen_figure(
 
 
 def _wrap(lines: Sequence[str], width: float, per_inch: float) -> list[str]:
-    return [sanitise_text(row) for line in lines for row in textwrap.wrap(line, int((width - 0.2) * per_inch))]
+    return [row for line in lines for row in textwrap.wrap(sanitise_text(line), int((width - 0.2) * per_inch))]
 
 
 def _get_height(lines: Sequence[str], size: float) -> float:
