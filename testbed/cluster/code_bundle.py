@@ -42,22 +42,24 @@ def pack(run: RunSpec) -> list[CodeBundle]:
     """Bundle all user code that a run needs."""
     workload, algorithm = run.workload, run.algorithm.file
     names = {algorithm: algorithm} if algorithm else {}
-    for name in (workload.data, workload.model):
+    for name in (workload.data, *workload.functions.values()):
         if is_user_code(name):
             location = name.rpartition(":")[0]
             names[name] = location if location.endswith(USER_FILE_SUFFIXES) else ""
-    return [
+    bundles = [
         CodeBundle(name, path, read_with_imports(Path(path)) if path else read_function_sources(name), _hash_name(name))
         for name, path in names.items()
     ]
+    if path := workload.checkpoint:
+        bundles.append(CodeBundle(path, path, {Path(path).name: Path(path).read_bytes()}, _hash_name(path)))
+    return bundles
 
 
 def unpack(run: RunSpec, bundles: Sequence[CodeBundle]) -> RunSpec:
     """Write the bundles to the local cache and return `run` with its paths pointing to them."""
     local = {bundle.name: _extract(bundle) for bundle in bundles}
-    data, model = (local.get(name, name) for name in (run.workload.data, run.workload.model))
     algorithm = replace(run.algorithm, file=local.get(run.algorithm.file, ""))
-    return replace(run, workload=replace(run.workload, data=data, model=model), algorithm=algorithm)
+    return replace(run, workload=run.workload.map_paths(lambda name: local.get(name, name)), algorithm=algorithm)
 
 
 def _hash_name(name: str) -> str:

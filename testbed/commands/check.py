@@ -25,6 +25,7 @@ def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("r
     from testbed.runner.smoke_test import run_smoke_tests
     from testbed.runner.tuning import apply_stored_rates, assume_finalists
     from testbed.runner.tuning_trials import build_trials
+    from testbed.workload.checks import describe_workload
 
     sweep = read_experiment(file, engine)
     require_programs(sweep.runs)
@@ -39,6 +40,8 @@ def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("r
         f"{file}: {format_count(num_runs, 'run')} of {labels} over {format_count(len(experiment.seeds), 'seed')}, "
         f"{workers}, {times} {unit} each, on the {experiment.engine} engine"
     )
+    for line in describe_workload(runs[0]):
+        echo(line)
     if sweep.has_matrix:
         axes = {
             axis: dict.fromkeys(config.values[axis] for config in sweep.configs) for axis in sweep.configs[0].values

@@ -50,8 +50,8 @@ def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
         UserError: If either is unavailable, or they are incompatible.
     """
     from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
+    from testbed.workload.checks import check_model
     from testbed.workload.datasets.registry import DATASETS, get_dataset_info
-    from testbed.workload.layout import check_model
     from testbed.workload.models.registry import MODELS
 
     if not is_user_code(model) and model not in MODELS:

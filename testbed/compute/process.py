@@ -23,13 +23,16 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import NoReturn
 
+from testbed.compute.final_model import FinalModel
 from testbed.compute.jobs import run_job
 from testbed.compute.replicas import Replicas, evaluate_submission
+from testbed.compute.service import MAX_PACKET_BYTES
 from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim_files, consume_file
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise
+from testbed.spec.user_code import UserCodeError
 from testbed.workload.objective import Objective
 
 
@@ -44,6 +47,7 @@ class Guest:
     response_fd: int
     spool: Path | None
     """Spool directory of a real-time run. Each request signals new files."""
+    final_model: FinalModel | None = None
 
 
 class ComputeProcess:
@@ -77,27 +81,30 @@ class ComputeProcess:
 
     def _add_guest(self) -> bool:
         """Register a new guest. Return False if the control socket is closed."""
-        raw, fds, _, _ = socket.recv_fds(self._control, 65536, 3)
+        raw, fds, _, _ = socket.recv_fds(self._control, MAX_PACKET_BYTES, 3)
         if not raw:
             return False
         config = json.loads(raw)
         memory_fd, request_fd, response_fd = fds
         try:
             workload = deserialise(Workload, config["workload"])
-            objective = Objective(workload, len(config["sites"]), config["seed"], config["sites"], config["device"])
+            sites = config["sites"]
+            objective = Objective(workload, len(sites), config["seed"], sites, config["device"], config["locations"])
             if config["measured"]:
                 objective.warm_up()
             slots = SlotLayout(**config["slots"]).map(memory_fd)
         except Exception as error:  # fail this guest only
             os.close(request_fd)
             os.close(response_fd)
-            self._send(guest=config["guest"], failed=f"{type(error).__name__}: {error}")
+            self._send(guest=config["guest"], failed=_describe(error))
             return True
         finally:
             os.close(memory_fd)
         os.set_blocking(request_fd, False)
         spool = None if config["spool"] is None else Path(config["spool"])
         guest = self._guests[config["guest"]] = Guest(config["guest"], objective, slots, request_fd, response_fd, spool)
+        if config["run_dir"] is not None:
+            guest.final_model = FinalModel(objective, Path(config["run_dir"]), config["time_limit"])
         self._selector.register(request_fd, selectors.EVENT_READ, guest)
         return True
 
@@ -141,7 +148,10 @@ class ComputeProcess:
                 snapshot = consume_file(item) if isinstance(item, Path) else item
             except FileNotFoundError:
                 return  # the run failed and its spool was removed
-            self._current = name, evaluate_submission(self._guests[name].objective, snapshot)
+            guest = self._guests[name]
+            if guest.final_model is not None:
+                guest.final_model.update(snapshot)
+            self._current = name, evaluate_submission(guest.objective, snapshot)
         if self._current is None:
             return
         name, rows = self._current
@@ -152,7 +162,7 @@ class ComputeProcess:
             self._send(guest=name, evaluated=True)
         except Exception as error:  # fail this run only
             self._current = None
-            self._send(guest=name, failed=f"evaluation failed: {type(error).__name__}: {error}")
+            self._send(guest=name, failed=f"evaluation failed: {_describe(error)}")
         else:
             if row is not None:
                 self._send(guest=name, **asdict(row))
@@ -163,8 +173,16 @@ class ComputeProcess:
             return
         for name in self._disconnected - {name for name, _ in self._pending}:
             self._disconnected.discard(name)
-            del self._guests[name]
+            try:
+                if (final_model := self._guests.pop(name).final_model) is not None:
+                    final_model.save()
+            except Exception as error:  # fail this run only
+                self._send(guest=name, failed=f"saving the model failed: {_describe(error)}")
             self._send(guest=name, finished=True)
+
+
+def _describe(error: Exception) -> str:
+    return str(error) if isinstance(error, UserCodeError) else f"{type(error).__name__}: {error}"
 
 
 def serve(control: socket.socket) -> None:

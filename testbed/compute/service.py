@@ -23,6 +23,7 @@ from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 
 IDLE_PREFIX = ("chrt", "--idle", "0")
+MAX_PACKET_BYTES = 2**18
 
 
 class ComputeServiceError(Exception):
@@ -79,11 +80,13 @@ class ComputeService:
             self._leader.wait()
 
     def add_guest(
-        self, guest: str, run: RunSpec, shm_path: Path, layout: SlotLayout, spool: Path | None = None
-    ) -> ServiceHandles:
+        self, guest: str, run: RunSpec, shm_path: Path, layout: SlotLayout, spool: Path | None = None,
+        run_dir: Path | None = None,
+    ) -> ServiceHandles:  # fmt: skip
         """Create the shared-memory file `shm_path` and register a guest with every process.
 
         If `spool` is given, the guest trains locally and submits models for evaluation through that directory.
+        `run_dir` receives the final model, if the workload saves it.
         """
         with shm_path.open("w+b") as file:
             if spool is None:
@@ -95,7 +98,9 @@ class ComputeService:
             config = {
                 "guest": guest, "workload": serialise(run.workload), "sites": run.sites, "device": run.torch.device,
                 "measured": run.compute.measured, "seed": run.seed, "slots": serialise(layout),
-                "spool": None if spool is None else str(spool),
+                "spool": None if spool is None else str(spool), "time_limit": run.horizon.time,
+                "locations": run.locations if run.workload.partition == "natural" else (),
+                "run_dir": None if run_dir is None else str(run_dir.resolve()),
             }  # fmt: skip
             packet = json.dumps(config).encode()
             try:
@@ -118,7 +123,7 @@ class ComputeService:
             ComputeServiceError: If the process has exited.
         """
         try:
-            raw = sock.recv(65536)
+            raw = sock.recv(MAX_PACKET_BYTES)
         except ConnectionResetError:
             raw = b""
         if not raw:

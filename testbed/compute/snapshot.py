@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from testbed.api import Vector
 from testbed.workload.objective import Objective
@@ -44,6 +44,10 @@ class Evaluation:
     """Distance from the mean of all replicas. See `testbed.compute.replicas`."""
     by_worker: tuple[tuple[float, float | None], ...] = ()
     """Loss and accuracy in rank order."""
+    metrics: dict[str, float] = field(default_factory=dict)
+    """Additional metrics by name."""
+    worker_metrics: tuple[dict[str, float], ...] = ()
+    """Additional metrics on each worker's test groups, in rank order. Empty if the test set has no groups."""
 
 
 def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | None]:
@@ -56,8 +60,9 @@ def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | 
     for start in range(EVAL_CHUNK_SIZE, total, EVAL_CHUNK_SIZE):
         sums += objective.evaluate(model, start, min(start + EVAL_CHUNK_SIZE, total), statistics)
         yield None
-    scores = objective.strata.compute_scores(sums)
+    scores = objective.compute_scores(sums)
+    metrics, worker_metrics = objective.compute_metrics(sums)
     yield Evaluation(
         snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy,
-        scores.min_accuracy, by_worker=scores.by_worker,
+        scores.min_accuracy, by_worker=scores.by_worker, metrics=metrics, worker_metrics=worker_metrics,
     )  # fmt: skip

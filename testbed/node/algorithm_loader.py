@@ -55,14 +55,17 @@ def make_algorithm(config: AlgorithmConfig) -> Algorithm[Any]:
 
 def build_catalogue() -> Catalogue:
     """Build the catalogue of algorithms, datasets and models available to experiment files."""
+    from testbed.workload import checks
     from testbed.workload.datasets.registry import DATASETS, check_custom_dataset
-    from testbed.workload.layout import check_model, get_model_bytes, list_shapes
+    from testbed.workload.layout import check_built_in_model, get_model_bytes, list_shapes
     from testbed.workload.models.registry import MODELS
     from testbed.workload.partition.class_counts import check_metric, check_partition
 
     return Catalogue(
-        _BuiltinAlgorithms(), DATASETS, MODELS, check_partition, check_custom_dataset, check_model, check_metric,
-        get_model_bytes, load=lambda path: _make_schema(load_algorithm_file(path)), model_shapes=list_shapes,
+        _BuiltinAlgorithms(), DATASETS, MODELS, check_partition, check_custom_dataset, check_built_in_model,
+        check_metric, get_model_bytes, load=lambda path: _make_schema(load_algorithm_file(path)),
+        model_shapes=list_shapes, check_workload=checks.check_workload, is_per_site=checks.is_per_site,
+        check_workload_metric=checks.check_workload_metric, check_placement=checks.check_placement,
     )  # fmt: skip
 
 

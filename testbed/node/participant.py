@@ -68,6 +68,8 @@ def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes,
     code = 1
     try:
         setns()
+        if context.run.algorithm.file:  # relative paths in a custom algorithm refer to the run directory
+            os.chdir(context.records_dir.parent)
         gc.freeze()
         loop = context.loop_class()
         asyncio.set_event_loop(loop)

@@ -12,7 +12,7 @@ import pyarrow.parquet as pq
 
 from testbed.record.provenance.pooling import FinishedRun, find_unpoolable, list_pooling_warnings
 from testbed.record.run_dir import RunDir
-from testbed.record.tables import get_schema
+from testbed.record.tables import METRIC_TABLES, get_schema
 from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
@@ -123,6 +123,8 @@ def read_table(folder: RunDir, name: str) -> pa.Table:
     """
     path, columns = folder.table_path(name), get_schema(name)
     try:
+        if name in METRIC_TABLES and path.exists():
+            columns = get_schema(name, [field.name for field in pq.read_schema(path) if field.type == pa.float64()])
         table = pq.read_table(path, schema=columns) if path.exists() else columns.empty_table()
         if invalid := [column.name for column in columns if not column.nullable and table[column.name].null_count]:
             raise ValueError(f"column {invalid[0]} has missing values")

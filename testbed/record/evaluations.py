@@ -59,6 +59,8 @@ class Evaluations:
     def add(self, evaluation: Row) -> None:
         """Add a `testbed.compute.snapshot.Evaluation`, given as a dict, unless it repeats the previous one."""
         by_worker = evaluation.pop("by_worker")
+        worker_metrics = evaluation.pop("worker_metrics", ()) or [{}] * len(by_worker)
+        evaluation.update(evaluation.pop("metrics", {}))
         if self.metrics and all(self.metrics[-1][key] == evaluation[key] for key in ("time", "node", "version")):
             return
         self.metrics.append(evaluation)
@@ -73,8 +75,8 @@ class Evaluations:
         if not (score_per_worker and node == MEAN):
             self._record_score(node, time, score, trained=bool(evaluation["version"]))
         self.by_worker += [
-            {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy}
-            for worker, (loss, accuracy) in zip(self._workers, by_worker, strict=True)
+            {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy, **metrics}
+            for worker, (loss, accuracy), metrics in zip(self._workers, by_worker, worker_metrics, strict=True)
         ]
 
     def _record_score(self, node: str, time: float, score: float, trained: bool) -> None:

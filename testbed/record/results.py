@@ -258,7 +258,8 @@ def _concat_runs(parts: list[RunTable], table: str) -> pd.DataFrame:
     """Return the rows of all runs, with columns for their algorithm and seed."""
     labels, seeds, tables = zip(*parts, strict=True) if parts else ((), (), ())
     lengths = [rows.num_rows for rows in tables]
-    frame: pd.DataFrame = pa.concat_tables([get_schema(table).empty_table(), *tables]).to_pandas()
+    merged = pa.concat_tables([get_schema(table).empty_table(), *tables], promote_options="default")
+    frame: pd.DataFrame = merged.to_pandas()
     frame.insert(0, "algorithm", pd.Series(np.repeat(np.array(labels, dtype=object), lengths), dtype="str"))
     frame.insert(1, "seed", np.repeat(np.array(seeds, dtype=np.int64), lengths))
     return frame

@@ -33,6 +33,8 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs", "compute is charged per backward pass, and background traffic and failures apply"),
     ("parser", "link traces apply their latency and loss columns, which used to be ignored if they had no time unit"),
     ("engine.programs", "hosts are isolated, ranks have their own random state, and polling threads wake on events"),
+    ("model.custom", "frozen batch norm keeps its statistics, and other buffers are reset at every step"),
+    ("partition.natural.custom", "groups that are named after sites or workers stay there"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -83,6 +85,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
             or run.algorithm.hyper.get("bits")
         )
     ),
+    "partition.natural.custom": lambda run: run.workload.partition == "natural" and is_user_code(run.workload.data),
     "workload.scale": lambda run: run.workload.scale != 1,
     "workload.validation": lambda run: run.workload.validation,
 }

@@ -16,6 +16,7 @@
         changes.parquet    time, port, rate, delay, queue, loss, jitter, discipline: link changes
         classes.parquet    node, label, samples: class counts of each worker's training data
         notes.parquet      time, node, name, peer, value: values that an algorithm recorded
+        final_model.pt, final_model.json   the final model and its row in `metrics`, with `workload.save_model`
         DONE | FAILED      marks the end of the run; FAILED contains the reason
 
 `testbed.record.superseded` describes how a finished run is replaced.

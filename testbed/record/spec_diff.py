@@ -66,7 +66,13 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     old, new = align_site_names(old, new), align_paths(new, old)
     if _is_no_stricter(new, old):
         new = replace(new, fidelity=old.fidelity)
+    if set(new.workload.metrics) <= set(old.workload.metrics):  # the stored run has all the requested outputs
+        new = replace(new, workload=replace(new.workload, metrics=old.workload.metrics))
+    if not new.workload.save_model:
+        new = replace(new, workload=replace(new.workload, save_model=old.workload.save_model))
     before, after = (serialise(_normalise(run)) for run in (old, new))
+    for spec, run in ((before, old), (after, new)):
+        spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
         del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]
@@ -172,7 +178,7 @@ def _format_key(path: tuple[str, ...]) -> str:
 
 def _format_value(value: Any, path: tuple[str, ...]) -> str:
     """Format a value in experiment file notation."""
-    if value is None:
+    if value is None or (value == "" and path[0] == "workload"):
         return "unset"
     if isinstance(value, bool):
         return str(value).lower()

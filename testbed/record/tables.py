@@ -10,7 +10,7 @@ Arrow is imported lazily.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -72,6 +72,9 @@ TABLES: dict[str, dict[str, str]] = {
 }
 """Columns of every table, in file order, and their Arrow types."""
 
+METRIC_TABLES = ("metrics", "by_worker")
+"""Tables with an additional float column for each entry of `workload.metrics`."""
+
 EXIT_CODE = "exit code"
 """Name of the `notes` row that records a program's exit code and time."""
 
@@ -112,12 +115,16 @@ class ConversionStats:
     """Number of truncated final lines left by a killed run, at most one per part."""
 
 
-def get_schema(table: str) -> Any:
+def get_schema(table: str, metrics: Sequence[str] = ()) -> Any:
     """Return the `pyarrow.Schema` of a table. Only floats are nullable, e.g. `arrived` of an undelivered message."""
     import pyarrow as pa
 
-    columns = TABLES[table].items()
+    columns = _get_columns(table, metrics).items()
     return pa.schema([pa.field(name, pa.type_for_alias(dtype), nullable=dtype == "float64") for name, dtype in columns])
+
+
+def _get_columns(table: str, metrics: Sequence[str]) -> dict[str, str]:
+    return TABLES[table] | {name: "float64" for name in metrics if table in METRIC_TABLES and name not in TABLES[table]}
 
 
 def find_parts(run_dir: Path, table: str) -> list[Path]:
@@ -145,8 +152,10 @@ def jsonl_to_parquet(run_dir: Path, table: str) -> ConversionStats:
     return ConversionStats(num_rows=num_rows, num_dropped=len(truncated_parts))
 
 
-def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int:
+def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]], metrics: Sequence[str] = ()) -> int:
     """Sort rows, write them atomically to a Parquet file and return the row count.
+
+    `metrics` names the additional columns of `METRIC_TABLES`.
 
     Raises:
         ValueError: If a row does not match the table's schema.
@@ -154,8 +163,8 @@ def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]]) -> int
     import pyarrow as pa
     import pyarrow.parquet as pq
 
-    batches = [_to_arrow(table, batch) for batch in _split_batches(rows)]
-    merged = pa.Table.from_batches(batches, get_schema(table)).combine_chunks()
+    batches = [_to_arrow(table, batch, metrics) for batch in _split_batches(rows)]
+    merged = pa.Table.from_batches(batches, get_schema(table, metrics)).combine_chunks()
     order = [*SORT_KEYS[table], *(name for name in TABLES[table] if name not in SORT_KEYS[table])]
     merged = merged.sort_by([(name, "ascending") for name in order])
     with replace_atomically(path) as temp_path:
@@ -198,18 +207,18 @@ def _split_batches(rows: Iterable[Mapping[str, Any]]) -> Iterator[list[Mapping[s
         yield batch
 
 
-def _to_arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
+def _to_arrow(table: str, rows: list[Mapping[str, Any]], metrics: Sequence[str]) -> Any:
     """Convert rows to an Arrow batch, checking the table's columns and types."""
     import pyarrow as pa
 
-    names = TABLES[table]
-    required = {name for name in names if (table, name) not in COLUMN_DEFAULTS}
+    names, schema = _get_columns(table, metrics), get_schema(table, metrics)
+    required = {name for name in TABLES[table] if (table, name) not in COLUMN_DEFAULTS}
     for row in rows:
         if not required <= row.keys() <= names.keys():
             missing, unknown = sorted(required - row.keys()), sorted(row.keys() - names.keys())
             raise ValueError(f"invalid {table} row: missing columns {missing}, unknown columns {unknown}: {dict(row)}")
     arrays = []
-    for field in get_schema(table):
+    for field in schema:
         values = [row.get(field.name, COLUMN_DEFAULTS.get((table, field.name))) for row in rows]
         try:
             array = pa.array(values, field.type)
@@ -219,4 +228,4 @@ def _to_arrow(table: str, rows: list[Mapping[str, Any]]) -> Any:
             row = dict(rows[array.is_null().index(True).as_py()])
             raise ValueError(f"{table}.{field.name} must not be null: {row}")
         arrays.append(array)
-    return pa.RecordBatch.from_arrays(arrays, schema=get_schema(table))
+    return pa.RecordBatch.from_arrays(arrays, schema=schema)

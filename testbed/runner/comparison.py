@@ -183,8 +183,9 @@ def retarget_comparison(comparison: Comparison, target: str) -> Comparison:
     from testbed.spec.sections.target import parse_target_option
 
     horizon = comparison.configs[0][1].horizon
+    recorded = [metric for run in comparison.configs[0][1].specs.values() for metric in run.workload.metrics]
     try:
-        metric, value = parse_target_option(target, horizon.metric)
+        metric, value = parse_target_option(target, horizon.metric, recorded)
     except ValueError as error:
         raise UserError(f"--target: {error}") from None
     slug = re.sub(r"[^\w.]+", "-", METRICS[metric].format_target(value)).strip("-")  # a "%" begins a comment in LaTeX

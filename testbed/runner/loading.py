@@ -47,14 +47,18 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
 
 
 def warn_about_ignored_settings(sweep: Sweep) -> None:
-    """Log how each measurement file was read, and a warning for each container setting that the engine ignores."""
+    """Log how measurement files were read, ignored container settings, and adjustments to the data or the model."""
     from testbed.spec.expand import list_container_warnings
+    from testbed.workload.checks import list_workload_warnings
 
-    for warning in dict.fromkeys(
+    warnings = [
         text
         for config in sweep.configs
         for text in (*config.experiment.network.format_imports(), *list_container_warnings(config.experiment))
-    ):
+    ]
+    first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
+    warnings += [text for run in first_runs.values() for text in list_workload_warnings(run)]
+    for warning in dict.fromkeys(warnings):
         logging.getLogger(__name__).warning(warning)
 
 

@@ -11,8 +11,10 @@ import pickle
 import signal
 import sys
 from collections.abc import Sequence
+from contextlib import chdir
 from dataclasses import asdict, replace
 from statistics import fmean
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from testbed.api import Vector
@@ -109,7 +111,9 @@ def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
         num_seen = len(messages)
         return remaining <= 0 or num_seen >= MAX_MESSAGES or objective.num_gradients >= max_gradients
 
-    simulate(run, lambda: make_algorithm(run.algorithm), objective, lambda _: None, attach, finished=is_finished)
+    make_algorithm(run.algorithm)  # import its file before the working directory changes
+    with TemporaryDirectory() as scratch, chdir(scratch):  # discard any files that the algorithm writes
+        simulate(run, lambda: make_algorithm(run.algorithm), objective, lambda _: None, attach, finished=is_finished)
     return messages
 
 

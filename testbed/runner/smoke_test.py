@@ -5,6 +5,7 @@ from __future__ import annotations
 import pickle
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
@@ -30,7 +31,10 @@ def run_smoke_tests(runs: Iterable[RunSpec]) -> None:
         return
     command, request = [sys.executable, "-m", "testbed.runner.smoke_test_main"], pickle.dumps([*custom.values()])
     try:
-        result = subprocess.run(command, input=request, capture_output=True, timeout=TIMEOUT, check=False)
+        with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+            result = subprocess.run(
+                [*command, scratch], input=request, capture_output=True, timeout=TIMEOUT, check=False
+            )
     except subprocess.TimeoutExpired:
         return
     if errors := result.stdout.decode(errors="replace").splitlines():

@@ -1,7 +1,7 @@
 """Smoke test subprocess: reads pickled runs from stdin and prints one line per failing algorithm.
 
 The test uses the experiment's network, workers and hyperparameters. Gradients are synthetic to keep the test fast,
-and failure injection is disabled.
+and failure injection is disabled. Files that an algorithm writes go to the scratch directory given as the argument.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import os
 import pickle
 import signal
 import sys
+import tempfile
 import time
 import traceback
 from contextlib import suppress
@@ -104,6 +105,7 @@ def main() -> None:
             continue
         with suppress(Exception):  # reported by the test below
             make_algorithm(run.algorithm)  # importing PyTorch must not count towards the timeout
+        os.chdir(tempfile.mkdtemp(dir=sys.argv[1]))
         signal.setitimer(signal.ITIMER_REAL, TIMEOUT)
         if message := find_error(run):
             print(message, file=output, flush=True)

@@ -97,9 +97,13 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
 
 def _check_partition(experiment: Experiment, fraction: float) -> None:
     from testbed.workload.partition.class_counts import check_partition
+    from testbed.workload.partition.shards import find_placement
 
     workload = experiment.workload
-    num_shards, max_sharing = workload.count_partitions(experiment.network.network)
+    network = experiment.network.network
+    num_shards, max_sharing = workload.count_partitions(network)
+    if find_placement(workload.to_workload(), [(worker, network.get_site(worker).name) for worker in network.workers]):
+        num_shards = max_sharing = 1  # the workers of a site share its group
     if problem := check_partition(workload.data, workload.partition, num_shards, max_sharing, fraction):
         context = f"{experiment.name}: tune holds out {100 * fraction:g}% of the training data; in the remainder"
         raise UserError(f"{context}, {problem}")

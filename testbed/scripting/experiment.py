@@ -19,8 +19,8 @@ HEADER = "# Written by testbed.Experiment.\n"
 class Experiment:
     """The Python equivalent of an experiment file.
 
-    Each keyword argument is a section of the file, with the same keys, units and validation. Algorithm classes and
-    functions that return a dataset or a model can be passed in place of file paths.
+    Each keyword argument is a section of the file, with the same keys, units and validation. Algorithm classes, loss
+    and metric functions, and functions that return a dataset or a model can be passed in place of file paths.
 
     Args:
         name: Name of the experiment and of its results directory.

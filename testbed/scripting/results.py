@@ -7,13 +7,15 @@ from collections.abc import Callable
 from functools import cached_property
 from io import BytesIO
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
 from testbed.analysis.measures.energy import build_energy_frame
 from testbed.analysis.measures.sweep import get_axis_column
+from testbed.errors import UserError
 from testbed.record.results import Results as Records
+from testbed.record.saved_model import list_saved_models
 from testbed.terminal.console import render_plain
 from testbed.terminal.listener import format_tables
 
@@ -54,7 +56,7 @@ class Results:
 
     @cached_property
     def metrics(self) -> pd.DataFrame:
-        """Model evaluations: time in virtual seconds, node, version, samples, loss, accuracy."""
+        """Model evaluations: time in virtual seconds, node, version, samples, loss, accuracy and additional metrics."""
         return self._get_table("metrics")
 
     @cached_property
@@ -112,6 +114,39 @@ class Results:
         Empty unless the experiment specifies power parameters.
         """
         return self._concat(build_energy_frame)
+
+    @cached_property
+    def models(self) -> pd.DataFrame:
+        """Final models saved with `save_model`: the node, time and version of their row in `metrics`, and the path."""
+        return self._concat(list_saved_models)
+
+    def state_dict(self, algorithm: str | None = None, seed: int | None = None) -> dict[str, Any]:
+        """Load the final model of a run, for `torch.nn.Module.load_state_dict`.
+
+        Args:
+            algorithm: Algorithm label. May be omitted if there is only one.
+            seed: Seed of the run. May be omitted if there is only one.
+
+        Returns:
+            The model's tensors by name, on the CPU.
+
+        Raises:
+            UserError: If the arguments do not select exactly one saved model.
+        """
+        import torch
+
+        rows = models = self.models
+        if models.empty:
+            raise UserError(f'{self.folder} has no saved models; add "save_model: true" to the workload and rerun it')
+        for column, value in (("algorithm", algorithm), ("seed", seed)):
+            rows = rows if value is None else rows[rows[column] == value]
+        if len(rows) != 1:
+            labels, seeds = (", ".join(map(str, models[column].unique())) for column in ("algorithm", "seed"))
+            hint = f"specify an algorithm ({labels}) and a seed ({seeds})"
+            hint += ", and load a single combination of the matrix" if len(self._configs) > 1 else ""
+            raise UserError(f"{len(rows)} saved models match; {hint}")
+        state: dict[str, Any] = torch.load(rows["path"].iloc[0], weights_only=True)
+        return state
 
     @property
     def records(self) -> Records:

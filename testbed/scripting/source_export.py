@@ -29,22 +29,30 @@ _HINT = "define it in a file and pass the path, e.g. ./custom.py"
 
 
 def export_definition(value: Any) -> str:
-    """Return the experiment file reference for an algorithm class, or for a dataset or model function.
+    """Return the experiment file reference for an algorithm class, or for a dataset, model, loss or metric.
 
     Raises:
         UserError: If the value has another type or cannot be exported.
     """
     if not isinstance(value, (type, FunctionType)):
+        if _is_torch_object(type(value)):
+            problem = f"a {type(value).__name__} object cannot be sent to other processes"
+            hint = "pass a function that builds the model, returns the data or computes the loss"
+            raise UserError(f"{problem}; {hint}")
         raise UserError(f"{value!r} cannot be used in an experiment; use a string, a number, a list or a mapping")
     if not value.__name__.isidentifier():
         raise UserError("a lambda cannot be used in an experiment, as it has no name; define the function with def")
-    if isinstance(value, type):
+    if isinstance(value, type) and not _is_torch_object(value):
         if not issubclass(value, Algorithm):
             raise UserError(f"{value.__name__} is not a subclass of testbed.Algorithm")
         return str(_find_source_file(value) or _write_source(value))
     if "." in value.__module__:  # import by module name, so that intra-package imports work
         return f"{value.__module__}:{value.__name__}"
     return f"{_find_source_file(value) or _write_source(value)}:{value.__name__}"
+
+
+def _is_torch_object(cls: type) -> bool:
+    return any(base.__module__.startswith(("torch.nn.", "torch.utils.data.")) for base in cls.__mro__)
 
 
 def _find_source_file(value: Definition) -> Path | None:
@@ -57,7 +65,7 @@ def _find_source_file(value: Definition) -> Path | None:
         member for member in vars(module).values()
         if isinstance(member, type) and issubclass(member, Algorithm) and member.__module__ == module.__name__
     ]  # fmt: skip
-    return None if isinstance(value, type) and len(algorithms) > 1 else Path(file).resolve()
+    return None if value in algorithms and len(algorithms) > 1 else Path(file).resolve()
 
 
 def _write_source(value: Definition) -> Path:

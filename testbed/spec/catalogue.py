@@ -5,12 +5,12 @@ The caller supplies the catalogue, so this package does not import algorithms or
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from testbed.spec.run import AlgorithmConfig, Partition
+from testbed.spec.run import AlgorithmConfig, Partition, Workload
 
 if TYPE_CHECKING:  # guests import this module, and importing pydantic is slow in a guest
     from pydantic import ValidationInfo
@@ -59,6 +59,20 @@ class Catalogue:
     """Load an algorithm from an absolute path, raising `ValueError` if the file is invalid."""
     model_shapes: Callable[[str], tuple[tuple[int, ...], ...]] = lambda model: ()
     """Return the tensor shapes of a built-in model on its default dataset."""
+    check_workload: Callable[[Workload], tuple[str, str] | None] = lambda workload: None
+    """Try a workload's custom parts on a few samples. Return the key and the message of the first error, if any."""
+    check_workload_metric: Callable[[Workload, str], str] | None = None
+    """Check that a built-in metric is defined for a workload's outputs. Takes precedence over `check_metric`."""
+    is_per_site: Callable[[str], bool] = lambda data: False
+    """Return whether a dataset consists of one file or dataset per site."""
+    check_placement: Callable[[Workload, Sequence[tuple[str, str]]], str | None] = lambda workload, locations: None
+    """Check the assignment of named groups to (worker, site) pairs. Return None if groups are not assigned by name."""
+
+    def find_metric_error(self, workload: Workload, metric: str) -> str:
+        """Return an error message if a built-in metric is undefined for a workload, otherwise an empty string."""
+        if self.check_workload_metric is None:
+            return self.check_metric(workload.data, metric)
+        return self.check_workload_metric(workload, metric)
 
     def lookup(self, algorithm: AlgorithmConfig) -> AlgorithmSchema:
         """Return the metadata of a built-in or custom algorithm."""

@@ -22,7 +22,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
 
     Runs are ordered by seed, so an interrupted experiment still yields complete comparisons.
     """
-    workload, topology = experiment.workload.to_workload(), experiment.network
+    workload, topology = experiment.workload.to_workload(experiment.horizon.target[0]), experiment.network
     network, tcp, events, traffic = topology.network, topology.tcp, topology.events, topology.traffic
     if workload.scale != 1:
         tcp = scale_tcp(tcp, workload.scale)

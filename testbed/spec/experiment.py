@@ -20,6 +20,7 @@ from testbed.spec.catalogue import Catalogue, Context
 from testbed.spec.directory_names import is_valid_name
 from testbed.spec.horizon import TIME_RTOL, Horizon
 from testbed.spec.matrix import KEY as MATRIX
+from testbed.spec.metric import METRICS
 from testbed.spec.network.presets import LINK_EXAMPLE
 from testbed.spec.network.topology import Topology, parse_topology
 from testbed.spec.parsing.diagnostics import Issue, field_error, find_closest, format_unknown, quote, raise_issues
@@ -175,7 +176,11 @@ class Experiment(Section):
         if "network" in info.data:
             num_parts, group_size = workload.count_partitions(info.data["network"].network)
             catalogue, partition = Context.get(info).catalogue, workload.partition
-            if problem := catalogue.check_partition(workload.data, partition, num_parts, group_size):
+            network = info.data["network"].network
+            locations = [(worker, network.get_site(worker).name) for worker in network.workers]
+            if (problem := catalogue.check_placement(workload.to_workload(), locations)) is None:
+                problem = catalogue.check_partition(workload.data, partition, num_parts, group_size)
+            if problem:
                 raise field_error(problem, "partition", *(partition if isinstance(partition, dict) else ()))
         return workload
 
@@ -205,11 +210,26 @@ class Experiment(Section):
         )
         return entries
 
+    @field_validator("horizon", mode="before")
+    @classmethod
+    def _resolve_custom_target(cls, horizon: Any, info: ValidationInfo) -> Any:
+        if not isinstance(horizon, dict) or not isinstance(target := horizon.get("target"), dict):
+            return horizon
+        if "workload" in info.data:
+            keys = {metric.name: metric.key for metric in info.data["workload"].metrics}
+        else:  # the workload is invalid, so any name may be one of its metrics
+            keys = {name: f"{name}:max" for name in target if name not in METRICS and not find_closest(name, METRICS)}
+        return {**horizon, "target": {keys.get(name, name): value for name, value in target.items()}}
+
     @field_validator("horizon")
     @classmethod
     def _check_metric(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
         metric, workload = horizon.target[0], info.data.get("workload")
-        if workload is not None and (problem := Context.get(info).catalogue.check_metric(workload.data, metric)):
+        if workload is None or metric in (config.key for config in workload.metrics):
+            return horizon
+        if METRICS[metric].custom:
+            raise field_error(f"{quote(METRICS[metric].name)} is not listed in workload.metrics; add it.", "target")
+        if problem := Context.get(info).catalogue.find_metric_error(workload.to_workload(), metric):
             raise field_error(problem, "target")
         return horizon
 

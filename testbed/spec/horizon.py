@@ -25,7 +25,7 @@ class Horizon:
     target: float
     """Target value of the metric; accuracies are fractions in [0, 1]."""
     metric: str = "accuracy"
-    """One of `testbed.spec.metric.METRICS`."""
+    """Key in `testbed.spec.metric.METRICS`."""
     until_target: bool = False
     """Whether the run stops early once `sustain` consecutive evaluations meet the target."""
     rounds: int | None = None

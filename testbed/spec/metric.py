@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import math
+import re
 from dataclasses import dataclass
 from typing import Any
+
+CUSTOM_KEY = re.compile(r"([^\W\d]\w*):(max|min)")
+"""Key of a custom metric. It includes the direction, so that results can be analysed without the user's code."""
 
 
 @dataclass(frozen=True)
@@ -17,15 +21,27 @@ class Metric:
     column: str
     """Source column in the `metrics` table."""
     higher_is_better: bool
+    custom: bool = False
+    """Whether the metric is user-defined, so that its range is unknown."""
+
+    @property
+    def is_fraction(self) -> bool:
+        """Whether values range from 0 (worst) to 1 (best)."""
+        return self.higher_is_better and not self.custom
+
+    @property
+    def is_percentage(self) -> bool:
+        """Whether values are displayed as percentages."""
+        return self.name in ("accuracy", "worst")
 
     @property
     def worst_value(self) -> float:
         """Worst possible value, used as a substitute for NaN."""
-        return 0.0 if self.higher_is_better else math.inf
+        return 0.0 if self.is_fraction else -math.inf if self.higher_is_better else math.inf
 
     def extract(self, rows: Any) -> Any:
         """Extract the metric from a row or a data frame, preserving missing values."""
-        values = rows[self.column]
+        values = rows[self.column] if self.column in rows else rows["time"] * math.nan
         if self.name != "perplexity":
             return values
         import numpy as np  # keep this module cheap to import
@@ -39,21 +55,57 @@ class Metric:
 
     def format_value(self, value: float, digits: int | None = None) -> str:
         """Format a value, such as "80%" or "0.512". `digits` is the number of decimals of a percentage."""
-        if not self.higher_is_better:
+        if not self.is_percentage:
             return f"{value:.4g}"
         return f"{value * 100:.6g}%" if digits is None else f"{value * 100:.{digits}f}%"
 
     def format_target(self, value: float) -> str:
         """Format a target, such as "80%", "80% for every worker" or "loss 0.5"."""
-        if self.higher_is_better:
+        if self.is_percentage:
             return self.format_value(value) + (" for every worker" if self.name == "worst" else "")
-        return f"{self.name} {self.format_value(value)}"
+        return f"{self.label.removeprefix('test ')} {self.format_value(value)}"
+
+
+@dataclass(frozen=True)
+class MetricConfig:
+    """Metric that is computed at every evaluation, in addition to the loss and the accuracy."""
+
+    name: str
+    function: str = ""
+    """Reference to a custom function; empty for one of `OPTIONAL_METRICS`."""
+    direction: str = ""
+    """Either max or min for a custom function."""
+
+    @property
+    def key(self) -> str:
+        """Key in `METRICS`."""
+        return f"{self.name}:{self.direction}" if self.function else self.name
+
+
+class _MetricRegistry(dict[str, Metric]):
+    """Built-in metrics by name. Lookups also accept the key of any custom metric."""
+
+    def __missing__(self, key: str) -> Metric:
+        if (match := CUSTOM_KEY.fullmatch(key)) is None:
+            raise KeyError(key)
+        return Metric(match[1], f"test {match[1]}", match[1], higher_is_better=match[2] == "max", custom=True)
+
+    def __contains__(self, key: object) -> bool:
+        return super().__contains__(key) or (isinstance(key, str) and CUSTOM_KEY.fullmatch(key) is not None)
 
 
 ACCURACY = Metric("accuracy", "test accuracy", "accuracy", higher_is_better=True)
-METRICS = {
-    "accuracy": ACCURACY,
-    "worst": Metric("worst", "worst-worker test accuracy", "worst", higher_is_better=True),
-    "loss": Metric("loss", "test loss", "loss", higher_is_better=False),
-    "perplexity": Metric("perplexity", "test perplexity", "loss", higher_is_better=False),
-}
+METRICS = _MetricRegistry(
+    accuracy=ACCURACY,
+    worst=Metric("worst", "worst-worker test accuracy", "worst", higher_is_better=True),
+    loss=Metric("loss", "test loss", "loss", higher_is_better=False),
+    perplexity=Metric("perplexity", "test perplexity", "loss", higher_is_better=False),
+    auc=Metric("auc", "test AUC", "auc", higher_is_better=True),
+    f1=Metric("f1", "test F1", "f1", higher_is_better=True),
+    dice=Metric("dice", "test Dice", "dice", higher_is_better=True),
+    mae=Metric("mae", "test MAE", "mae", higher_is_better=False),
+    rmse=Metric("rmse", "test RMSE", "rmse", higher_is_better=False),
+)
+CLASSIFICATION_METRICS, REGRESSION_METRICS = ("auc", "f1", "dice"), ("mae", "rmse")
+OPTIONAL_METRICS = (*CLASSIFICATION_METRICS, *REGRESSION_METRICS)
+"""Built-in metrics that are computed only if they are listed in `workload.metrics` or are the target."""

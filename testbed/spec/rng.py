@@ -20,6 +20,7 @@ class RngStream(IntEnum):
     TRAFFIC = 5
     STRAGGLERS = 6
     VALIDATION = 7
+    STEP = 8
 
 
 def make_rng(seed: int, stream: RngStream, *indices: int) -> np.random.Generator:

@@ -8,8 +8,8 @@ format, and class names are keys in `testbed/record/legacy_fields.json`.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -18,6 +18,7 @@ from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, generate_transfers
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import WORKERS, Horizon
+from testbed.spec.metric import MetricConfig
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.shell import needs_shell, split_words
 from testbed.spec.throughput import Compression
@@ -36,6 +37,10 @@ CONTROL = "local"
 """Name of the no-communication baseline algorithm."""
 ADAPTIVE_OPTIMISERS = ("adam", "adamw")
 """Optimisers with per-parameter step sizes, configured by `betas` instead of `momentum`."""
+LOSSES = ("cross_entropy", "binary_cross_entropy", "mse", "mae")
+"""Built-in loss functions."""
+IGNORE_INDEX = -100
+"""Default label that is excluded from the loss and the metrics, as in PyTorch."""
 
 
 @dataclass(frozen=True)
@@ -73,6 +78,34 @@ class Workload:
     payload_shapes: tuple[tuple[int, ...], ...] | None = None
     """Tensor shapes of the payload model. Empty if the payload is specified in bytes; None if there is no payload or
     the run predates this field."""
+    loss: str = ""
+    """One of `LOSSES` or a custom function. If empty, it is the model's own or follows from the labels."""
+    ignore_index: int = IGNORE_INDEX
+    metrics: tuple[MetricConfig, ...] = ()
+    normalise: bool | None = None
+    """Whether to standardise the inputs; None does so only for arrays of uint8 images."""
+    checkpoint: str = ""
+    """Absolute path of a `state_dict` with the initial weights."""
+    save_model: str = ""
+    """Tensors of the final model to save: `all`, `trainable`, or empty for none."""
+
+    @property
+    def metric_names(self) -> list[str]:
+        """Names of the additional columns of the `metrics` and `by_worker` tables."""
+        return [metric.name for metric in self.metrics]
+
+    @property
+    def functions(self) -> dict[str, str]:
+        """References to the user-defined model, loss and metrics, by role. PyTorch's own functions are omitted."""
+        names = {"model": self.model, "loss": self.loss}
+        names |= {f"metric-{metric.name}": metric.function for metric in self.metrics}
+        return {role: name for role, name in names.items() if ":" in name and not name.startswith("torch.")}
+
+    def map_paths(self, convert: Callable[[str], str]) -> Workload:
+        """Return a copy with `convert` applied to every setting that may contain a path."""
+        metrics = tuple(replace(metric, function=convert(metric.function)) for metric in self.metrics)
+        data, model, loss, checkpoint = map(convert, (self.data, self.model, self.loss, self.checkpoint))
+        return replace(self, data=data, model=model, loss=loss, checkpoint=checkpoint, metrics=metrics)
 
     @property
     def batch_size(self) -> int:
@@ -339,6 +372,12 @@ class RunSpec:
         """Site index of each worker, in rank order."""
         indices = {host: index for index, site in enumerate(self.network.sites) for host in site.hosts}
         return tuple(indices.get(worker, 0) for worker in self.network.workers)
+
+    @property
+    def locations(self) -> tuple[tuple[str, str], ...]:
+        """Host name and site name of each worker, in rank order."""
+        names = {host: site.name for site in self.network.sites for host in site.hosts}
+        return tuple((worker, names.get(worker, "")) for worker in self.network.workers)
 
     @property
     def can_stop_early(self) -> bool:

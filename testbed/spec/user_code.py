@@ -20,6 +20,7 @@ from types import ModuleType
 from typing import Any
 
 from testbed.errors import UserError
+from testbed.spec.table_reference import TABLE_SUFFIXES, is_table
 
 USER_FILE_SUFFIXES = (".py", ".txt")
 """File suffixes allowed in a reference."""
@@ -44,6 +45,8 @@ def format_unknown_name(name: str, kind: str, choices: Iterable[str]) -> str:
         return f"{quote(name)} is not {kind}; add the function name, e.g. {name}:function."
     if name.endswith(".txt"):
         return f"{quote(name)} is not {kind}; to load a text file as a dataset, use {name}:characters."
+    if name.lower().endswith(TABLE_SUFFIXES):
+        return f"{quote(name)} is not {kind}; to load a table, name its label column: {{files: {name}, label: COLUMN}}."
     if "/" in name or name.startswith("."):
         return f"{quote(name)} is not {kind}; specify a file and a function, e.g. ./custom.py:function."
     return format_unknown(name, kind, choices)
@@ -52,7 +55,8 @@ def format_unknown_name(name: str, kind: str, choices: Iterable[str]) -> str:
 def resolve_reference(name: str, base_dir: Path) -> str:
     """Resolve the file of a reference against `base_dir`. Module references are returned unchanged."""
     source, _, function = name.rpartition(":")
-    return f"{(base_dir / source).resolve()}:{function}" if source.endswith(USER_FILE_SUFFIXES) else name
+    is_file = source.endswith(USER_FILE_SUFFIXES) or is_table(name)
+    return f"{(base_dir / source).resolve()}:{function}" if is_file else name
 
 
 def find_source_files(name: str) -> list[Path]:
@@ -60,6 +64,8 @@ def find_source_files(name: str) -> list[Path]:
     source = name.rpartition(":")[0]
     if source.endswith(USER_FILE_SUFFIXES):
         return [Path(source)]
+    if is_table(name):
+        return []
     try:
         spec, package = (importlib.util.find_spec(module) for module in (source, source.partition(".")[0]))
     except (Exception, SystemExit):  # find_spec imports the parent package, which may raise anything

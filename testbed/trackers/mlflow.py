@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
-from testbed.trackers.tracked_run import CURVES, TrackedRun
+from testbed.trackers.tracked_run import TrackedRun, list_curves
 
 if TYPE_CHECKING:
     from mlflow.tracking import MlflowClient
@@ -75,8 +75,7 @@ def _write_run(run: TrackedRun, client: MlflowClient, experiment_id: str) -> Non
     run_id = client.create_run(experiment_id, start_ms, tags, run.name).info.run_id
     metrics = [
         Metric(name, point[name], round(start_ms + 1000 * point["time"]), int(point["samples"]))
-        for name in CURVES
-        if name in run.curve
+        for name in list_curves(run.curve)
         for point in run.curve.to_dict("records")
     ]
     metrics += [Metric(name, value, end_ms, 0) for name, value in run.results.items()]

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.trackers.tracked_run import CURVES, TrackedRun
+from testbed.trackers.tracked_run import TrackedRun, list_curves
 
 if TYPE_CHECKING:
     from torch.utils.tensorboard import SummaryWriter
@@ -30,10 +30,9 @@ def _write_run(run: TrackedRun, out_dir: Path) -> None:
     from torch.utils.tensorboard.summary import hparams
 
     with _open_writer(out_dir) as writer:
-        for name in CURVES:
-            if name in run.curve:
-                for point in run.curve.to_dict("records"):
-                    writer.add_scalar(name, point[name], int(point["samples"]), run.start_time + point["time"])
+        for name in list_curves(run.curve):
+            for point in run.curve.to_dict("records"):
+                writer.add_scalar(name, point[name], int(point["samples"]), run.start_time + point["time"])
         results = {f"results/{name}": value for name, value in run.results.items()}
         for tag, value in results.items():
             writer.add_scalar(tag, value, 0, run.end_time)

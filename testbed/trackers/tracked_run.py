@@ -70,7 +70,7 @@ def build_tracked_runs(
         costs = target_costs.loc[(label, seed)]
         results = {f"{quantity}_to_target": float(costs[quantity]) for quantity in QUANTITIES}
         results |= {"time_per_epoch": float(costs[EPOCH_TIME])} if EPOCH_TIME in costs else {}
-        results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in CURVES if name in curve}
+        results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in list_curves(curve)}
         tags = {"degraded": run["degraded"]} if run["degraded"] else {}
         tags |= {f"matrix.{axis}": value for axis, value in values.items()}
         files = (run_dir.path / "spec.yaml", figure)
@@ -82,15 +82,23 @@ def build_tracked_runs(
         )  # fmt: skip
 
 
+def list_curves(curve: pd.DataFrame) -> list[str]:
+    """Return the metrics in a run's curve."""
+    return [name for name in curve.columns if name not in (*RUN_KEY, *AXES)]
+
+
 def _build_curves(records: Results) -> pd.DataFrame:
     """Return the curves of all runs, with a column for each of `AXES`."""
-    accuracy, loss = (
-        compute_scores(records.metrics, metric=METRICS[name], score=records.horizon.score) for name in CURVES
-    )
-    accuracy, loss = accuracy.rename(columns={"score": "accuracy"}), loss.rename(columns={"score": "loss"})
-    curves = accuracy.merge(loss, on=["algorithm", "seed", "time"])
+    keys = [*CURVES, *(metric.key for run in records.specs.values() for metric in run.workload.metrics)]
+    frames = {
+        metric.name: compute_scores(records.metrics, metric=metric, score=records.horizon.score)
+        for metric in map(METRICS.__getitem__, dict.fromkeys(keys))
+        if metric.column in records.metrics
+    }
+    curves = pd.DataFrame({name: frame.set_index([*RUN_KEY, "time"])["score"] for name, frame in frames.items()})
+    curves = curves.reset_index()
     runs = pd.MultiIndex.from_frame(curves[RUN_KEY])
-    for name in CURVES:  # regression tasks have no accuracy, and programs may not report a loss
+    for name in frames:  # regression tasks have no accuracy, and programs may not report a loss
         recorded = pd.MultiIndex.from_frame(records.metrics.dropna(subset=[name])[RUN_KEY])
         curves[name] = curves[name].where(runs.isin(recorded))
     return add_bytes_sent(add_progress(curves, records.metrics), get_network_messages(records))

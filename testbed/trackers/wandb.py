@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from testbed.trackers.tracked_run import CURVES, TrackedRun
+from testbed.trackers.tracked_run import TrackedRun, list_curves
 
 
 def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
@@ -30,7 +30,7 @@ def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
             id=run_id, dir=out_dir, project=re.sub(r"[/\\#?%:]", "-", run.experiment), group=run.algorithm,
             name=run.name, config=run.parameters, settings=settings,
         ) as wandb_run:  # fmt: skip
-            for name in CURVES:
+            for name in list_curves(run.curve):
                 wandb_run.define_metric(name, step_metric="time")
             for point in run.curve.to_dict("records"):
                 wandb_run.log(point)

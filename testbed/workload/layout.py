@@ -1,30 +1,32 @@
 """Layout of a model's tensors in the flat parameter vector.
 
 Layouts are cached on disk so that shared memory can be allocated and a guest booted while PyTorch is still being
-imported. On a cache miss, a subprocess builds the model. It also validates custom models, so a cached layout implies a
-trainable model.
+imported. On a cache miss, a subprocess builds the model. Frozen parameters are not part of the vector.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
+import math
 import subprocess
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from testbed.api import Tensor
 from testbed.atomic_write import write_atomically
 from testbed.paths import get_cache_dir
+from testbed.spec.run import Workload
 from testbed.spec.user_code import UserCodeError, find_source_files, is_user_code, read_sources
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, get_mlp_layout
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.cache import ensure_writable
-from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.datasets.registry import get_dataset_info, load_dataset
 from testbed.workload.models.registry import MODELS, build_model
 
-BUILD_TIMEOUT = 120.0
-"""Timeout for importing PyTorch and building a model, in seconds."""
+BUILD_TIMEOUT = 1800.0
+"""Timeout for importing PyTorch and building a model, which may involve a download, in seconds."""
 EXIT_USER_ERROR = 3
 """Subprocess exit code indicating that the last line of stderr is a user-facing error message."""
 _PUBLIC_NAMES = {
@@ -34,16 +36,9 @@ _PUBLIC_NAMES = {
 """Submodule names of the built-in models as exposed in `Tensor.name`, frozen because algorithms may match on them."""
 
 
-def check_model(model: str, data: str, batch_size: int = 2) -> str:
-    """Return an error message if a model does not support the dataset or batch size, otherwise an empty string.
-
-    A custom model is built and validated unless its layout is already cached.
-    """
+def check_built_in_model(model: str, data: str, batch_size: int = 2) -> str:
+    """Return an error message if a built-in model does not support the dataset or batch size, else an empty string."""
     if is_user_code(model):
-        try:
-            get_layout(model, data)
-        except UserCodeError as error:
-            return str(error)
         return ""
     info = get_dataset_info(data)
     if batch_size < 2 and MODELS[model].batch_norm:
@@ -91,6 +86,7 @@ def get_layout_path(model: str, data: str) -> Path:
     """Return the layout's cache path, keyed by the model's source and the dataset's metadata."""
     info = get_dataset_info(data)
     key = repr((model, info.kind, info.shape, info.num_classes, info.num_samples, info.num_groups)).encode()
+    key += repr((info.label_shape, info.feature_names)).encode() if info.label_shape or info.feature_names else b""
     name = model.rpartition(":")[2]
     digest = hashlib.sha256(key + read_sources(_list_sources(model))).hexdigest()[:16]
     return get_cache_dir() / "layouts" / f"{name}-{digest}.json"
@@ -119,21 +115,32 @@ def _compute_in_subprocess(model: str, data: str, path: Path) -> None:
 
 
 def _compute_layout(model: str, data: str, path: Path) -> None:
-    import torch
+    from torch.nn.parameter import is_lazy
+
+    from testbed.workload.backends.pytorch import TorchBackend
+    from testbed.workload.batch_reader import BatchReader
+    from testbed.workload.models.custom import check_parameters, prepare_precision
+    from testbed.workload.seeding import seed_global_rngs
 
     info = get_dataset_info(data)
+    with seed_global_rngs(0):
+        net = build_model(model, info)
+        prepare_precision(net)
+        check_parameters(model, net)
+        if any(map(is_lazy, net.parameters())):
+            sample = BatchReader(Workload(data, model, 2, lr=0.1), info, load_dataset(data)).read_sample()
+            net = TorchBackend(model, info, 0, sample=sample).module
+    store_layout(model, {name: tuple(p.shape) for name, p in net.named_parameters() if p.requires_grad}, path)
+
+
+def store_layout(model: str, shapes: Mapping[str, tuple[int, ...]], path: Path) -> None:
+    """Cache a layout at `path`, given the shapes of the trainable parameters by name."""
     layout: list[tuple[str, tuple[int, ...], int, int]] = []
     start = 0
-    with torch.random.fork_rng(devices=()):  # weight initialisation advances the global RNG
-        net = build_model(model, info)
-        if is_user_code(model):
-            from testbed.workload.models.custom import check_trainable
-
-            check_trainable(model, net, info)
-    for name, parameter in net.named_parameters():
+    for name, shape in shapes.items():
         public_name = name if is_user_code(model) else ".".join(_PUBLIC_NAMES.get(key, key) for key in name.split("."))
-        layout.append((public_name, tuple(parameter.shape), start, start + parameter.numel()))
-        start += parameter.numel()
+        layout.append((public_name, shape, start, start + math.prod(shape)))
+        start += math.prod(shape)
     with ensure_writable(path.parent):
         write_atomically(path, json.dumps(layout))
 

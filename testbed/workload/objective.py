@@ -4,28 +4,36 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
+from functools import cached_property, reduce
+from operator import add
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import numpy.typing as npt
 
 from testbed.api import Vector
 from testbed.spec.run import RunSpec, Workload
-from testbed.workload.backends.base import make_model_backend
-from testbed.workload.datasets.base import Array, Dataset, Modality
-from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.backends.base import ModelBackend, is_customised, make_model_backend, uses_numpy
+from testbed.workload.batch_reader import BatchReader
+from testbed.workload.datasets.base import Dataset
+from testbed.workload.datasets.registry import get_dataset_info, get_partition_info
 from testbed.workload.layout import get_layout, get_layout_path
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition.iid_sampling import BatchSampler
+from testbed.workload.partition.placement import Locations
 from testbed.workload.partition.shards import partition_dataset
-from testbed.workload.per_worker_eval import ScoreSums, Strata
+from testbed.workload.per_worker_eval import Scores, ScoreSums, Strata
+from testbed.workload.seeding import get_step_seed, seed_global_rngs
 from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set
+
+if TYPE_CHECKING:
+    from testbed.workload.backends.pytorch import TorchBackend
 
 BN_SAMPLES = 1000
 """Number of evenly spaced training samples used to recompute BatchNorm statistics."""
 BN_BATCH_SIZE = 100
-MAX_CACHE_BYTES = 100_000_000
-"""Maximum size of the preprocessed test inputs that are cached between evaluations."""
 
 
 class NonFiniteError(Exception):
@@ -40,8 +48,9 @@ class Objective:
     """Loss function of a workload whose data is partitioned across workers."""
 
     def __init__(
-        self, workload: Workload, workers: int, seed: int, sites: Sequence[int] = (), device: str = "cpu"
-    ) -> None:
+        self, workload: Workload, workers: int, seed: int, sites: Sequence[int] = (), device: str = "cpu",
+        locations: Locations = (),
+    ) -> None:  # fmt: skip
         """Load the dataset, build the model and partition the data.
 
         Args:
@@ -50,13 +59,22 @@ class Objective:
             seed: Seed for the initial weights, the partition and the sample order.
             sites: Site index of each worker in rank order, for partitioning by site.
             device: PyTorch device.
+            locations: Host and site name of each worker, for placing data that is named after them.
         """
-        self.workload = workload
-        dataset = load_dataset(workload.data)
+        self.workload, self._seed, self._device = workload, seed, device
+        partition_info = get_partition_info(workload.data, workload.partition)
+        dataset = partition_info.load()
         self.data: Dataset = subsample_test_set(replace_test_set(dataset, select_validation(workload, dataset, seed)))
         """Dataset. In a tuning trial, the validation split replaces the test set."""
         self._info = get_dataset_info(workload.data)
-        self._net = make_model_backend(workload.model, self._info, seed, device)
+        self.reader = BatchReader(workload, self._info, self.data)
+        self._is_customised, self._uses_numpy = (
+            is_customised(workload, self._info),
+            uses_numpy(workload, self._info, device),
+        )
+        self._net: ModelBackend = (
+            make_model_backend(workload.model, self._info, seed, device) if self._uses_numpy else self._torch_net
+        )
         self.initial: Vector = self._net.initial
         self.dimension = len(self.initial)
         self.tensors = get_layout(workload.model, workload.data)
@@ -64,38 +82,35 @@ class Objective:
             get_layout_path(workload.model, workload.data).unlink(missing_ok=True)
             message = f"{workload.model} now has {self.dimension} parameters instead of {self.tensors[-1].stop}"
             raise ValueError(f"{message}; the stale layout was deleted, so rerun the command")
-        self.parts = partition_dataset(workload, self.data, sites or range(workers), seed)
+        self.parts = partition_dataset(workload, self.data, sites or range(workers), seed, locations)
         self._batches = [BatchSampler(shard, workload.batch_size, seed, i) for i, shard in enumerate(self.parts)]
-        self.strata = Strata(workload.partition, self._info, self.data, self.parts)
-        self._mean = np.array(self.data.mean, np.float32).reshape(-1, 1, 1)
-        self._std = np.array(self.data.std, np.float32).reshape(-1, 1, 1)
-        self._test_cache: Array | None = None
+        self.strata = Strata(workload.partition, partition_info, self.data, self.parts)
 
     @classmethod
     def from_run(cls, run: RunSpec) -> Objective:
         """Create the objective of a run."""
-        return cls(run.workload, len(run.network.workers), run.seed, run.sites, run.torch.device)
+        return cls(run.workload, len(run.network.workers), run.seed, run.sites, run.torch.device, run.locations)
 
-    # Preprocessing
+    @cached_property
+    def _torch_net(self) -> TorchBackend:
+        """The PyTorch model. If NumPy trains the model, it is built only for additional metrics and for export."""
+        from testbed.workload.backends.pytorch import TorchBackend
 
-    def _preprocess(self, raw: Array) -> Array:
-        """Convert raw samples to model inputs, normalising images."""
-        if self._info.kind is Modality.TEXT:
-            return raw.astype(np.int64)
-        inputs = raw.astype(np.float32).reshape(-1, *self._info.shape)
-        if self._info.kind is Modality.IMAGE:
-            inputs /= np.float32(self.data.scale)
-            inputs -= self._mean
-            inputs /= self._std
-        return inputs
+        workload = self.workload
+        with self._seed_evaluation(0):
+            sample = self.reader.read_sample() if self._is_customised else None
+        return TorchBackend(
+            workload.model, self._info, self._seed, self._device, loss=workload.loss,
+            ignore_index=workload.ignore_index, checkpoint=workload.checkpoint, sample=sample,
+        )  # fmt: skip
 
-    def _get_test_inputs(self, start: int, stop: int) -> Array:
-        raw = self.data.test_inputs
-        if 4 * raw.size > MAX_CACHE_BYTES:
-            return self._preprocess(raw[start:stop])
-        if self._test_cache is None:
-            self._test_cache = self._preprocess(raw)
-        return self._test_cache[start:stop]
+    def _seed_step(self, rank: int, start: int) -> AbstractContextManager[None]:
+        """Seed custom code by worker and step, so that its results do not depend on the process that runs it."""
+        return seed_global_rngs(get_step_seed(self._seed, rank, start)) if self._is_customised else nullcontext()
+
+    def _seed_evaluation(self, start: int) -> AbstractContextManager[None]:
+        """Seed custom code identically for every evaluation."""
+        return seed_global_rngs(start) if self._is_customised or self.workload.metrics else nullcontext()
 
     # Training
 
@@ -116,8 +131,7 @@ class Objective:
             NonFiniteError: If the loss is NaN or infinite.
         """
         workload = self.workload
-        inputs, labels = self._preprocess(self.data.train_inputs[indices]), self.data.train_labels[indices]
-        gradient, loss = self._net.compute_gradient(model, inputs, labels)
+        gradient, loss = self._net.compute_gradient(model, *self.reader.read_train(indices))
         if not np.isfinite(loss):
             raise NonFiniteError(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
         if raw:
@@ -127,7 +141,8 @@ class Objective:
 
     def raw_gradient(self, model: Vector, rank: int, start: int, batch_size: int) -> tuple[Vector, float]:
         """Compute `gradient` without clipping or the L2 penalty."""
-        return self.compute_gradient(model, self._batches[rank].take(start, batch_size), raw=True)
+        with self._seed_step(rank, start):
+            return self.compute_gradient(model, self._batches[rank].take(start, batch_size), raw=True)
 
     def gradient(self, model: Vector, rank: int, start: int, batch_size: int | None = None) -> tuple[Vector, float]:
         """Compute the mean gradient and loss on a worker's mini-batch.
@@ -141,7 +156,8 @@ class Objective:
         Returns:
             The gradient, which is valid until the next call, and the loss.
         """
-        return self.compute_gradient(model, self._batches[rank].take(start, batch_size or self.workload.batch_size))
+        with self._seed_step(rank, start):
+            return self.compute_gradient(model, self._batches[rank].take(start, batch_size or self.workload.batch_size))
 
     def train(
         self, model: Vector, rank: int, start: int, steps: int, batch_size: int | None = None,
@@ -178,21 +194,59 @@ class Objective:
 
     def recalibrate(self, model: Vector) -> list[Any]:
         """Recompute the model's BatchNorm statistics. The result is empty if it has no such layers."""
-        return self._net.recalibrate(model, self._iter_calibration_batches())
+        with self._seed_evaluation(0):
+            return self._net.recalibrate(model, self._iter_calibration_batches())
 
-    def _iter_calibration_batches(self) -> Iterator[Array]:
-        """Yield batches of training inputs from all workers."""
+    def _iter_calibration_batches(self) -> Iterator[tuple[Any, Any]]:
+        """Yield training batches from all workers."""
         samples = np.sort(np.concatenate(self.parts))
         indices = samples[np.linspace(0, len(samples) - 1, min(BN_SAMPLES, len(samples))).astype(np.int64)]
         shuffled = np.random.default_rng(0).permutation(indices)  # datasets are often sorted by label
-        for batch in np.array_split(shuffled, max(1, len(shuffled) // BN_BATCH_SIZE)):
-            yield self._preprocess(self.data.train_inputs[batch])
+        size = min(BN_BATCH_SIZE, max(2, self.workload.batch_size)) if self._info.lazy else BN_BATCH_SIZE
+        for batch in np.array_split(shuffled, max(1, len(shuffled) // size)):
+            yield self.reader.read_train(batch)
 
     def evaluate(self, model: Vector, start: int, stop: int, statistics: Sequence[Any] = ()) -> ScoreSums:
         """Sum the losses and correct predictions over the test samples in [start, stop).
 
         `statistics` is the result of `recalibrate` for this model.
         """
-        labels = self.data.test_labels[start:stop]
-        losses, correct = self._net.evaluate(model, self._get_test_inputs(start, stop), labels, statistics)
-        return self.strata.accumulate(losses.astype(np.float64), correct.astype(np.float64), start)
+        if self._uses_numpy and not self.workload.metrics:
+            losses, correct = self._net.evaluate(model, *self.reader.read_test(start, stop), statistics)
+            return self.strata.accumulate(losses.astype(np.float64), correct.astype(np.float64), start)
+        net, strata, sums = self._torch_net, self.strata, []
+        size = self.workload.batch_size if self._info.lazy else net.get_eval_batch_size(stop - start)
+        ranges = [(first, min(first + size, stop)) for first in range(start, stop, size)]
+        batches = ((*self.reader.read_test(first, last), strata.test_ids[first:last]) for first, last in ranges)
+        with self._seed_evaluation(start):
+            for batch, (first, _) in zip(net.score(model, batches, statistics), ranges, strict=True):
+                weighted = strata.accumulate(batch.losses * batch.weights, batch.correct * batch.weights, first)
+                weights = strata.accumulate(batch.weights, batch.weights, first).losses
+                kept = (batch,) if self.workload.metrics else ()
+                sums.append(replace(weighted, weights=weights, total_loss=batch.loss_sum, batches=kept))
+        return reduce(add, sums)
+
+    def compute_scores(self, sums: ScoreSums) -> Scores:
+        """Compute the scores from the sums over the whole test set."""
+        return self.strata.compute_scores(sums, self._torch_net.has_accuracy if self._is_customised else None)
+
+    def compute_metrics(self, sums: ScoreSums) -> tuple[dict[str, float], tuple[dict[str, float], ...]]:
+        """Compute the additional metrics on the whole test set and, if it has groups, on each worker's groups."""
+        if not self.workload.metrics:
+            return {}, ()
+        from testbed.workload.metrics import TestOutputs
+
+        outputs, multi_label = (
+            TestOutputs(sums.batches, self.workload.metrics, self.workload.ignore_index),
+            self._info.multi_label,
+        )
+        with self._seed_evaluation(0):
+            by_worker = (
+                outputs.compute(multi_label=multi_label, rows=rows) for rows in self.strata.list_worker_rows() or ()
+            )
+            return outputs.compute(multi_label=multi_label), tuple(by_worker)
+
+    def export_state(self, model: Vector) -> dict[str, Any]:
+        """Return the `state_dict` of a model, with the BatchNorm statistics that its evaluation uses."""
+        trainable_only = self.workload.save_model == "trainable"
+        return self._torch_net.export(model, self.recalibrate(model), trainable_only=trainable_only)

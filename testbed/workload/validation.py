@@ -13,7 +13,7 @@ import numpy as np
 
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Partition, Workload
-from testbed.workload.datasets.base import Dataset, DatasetInfo, Modality, get_class_labels
+from testbed.workload.datasets.base import Dataset, DatasetInfo, get_class_labels
 from testbed.workload.partition.iid_sampling import Indices
 
 MAX_TEST_SEQUENCES = 1000
@@ -33,7 +33,7 @@ def select_validation(workload: Workload, data: Dataset, seed: int) -> Indices:
     strata = get_class_labels(data) if groups is None else groups
     rng = make_rng(seed, RngStream.VALIDATION)
     count = _get_split_size(len(strata), workload.validation)
-    if data.train_labels.ndim == 2 and data.train_groups is None:
+    if data.is_text and data.train_groups is None:
         return int(rng.integers(len(strata) - count + 1)) + np.arange(count)
     order = rng.permutation(len(strata))
     order = order[np.argsort(strata[order], kind="stable")]
@@ -58,7 +58,7 @@ def subsample_test_set(data: Dataset) -> Dataset:
 
     Each sequence has one prediction per character, so the subsample's mean is within about 0.01 of the full mean.
     """
-    if data.test_labels.ndim < 2 or len(data.test_labels) <= MAX_TEST_SEQUENCES:
+    if not data.is_text or len(data.test_labels) <= MAX_TEST_SEQUENCES:
         return data
     rows = np.linspace(0, len(data.test_labels) - 1, MAX_TEST_SEQUENCES).astype(np.int64)
     groups = None if data.test_groups is None else data.test_groups[rows]
@@ -67,7 +67,7 @@ def subsample_test_set(data: Dataset) -> Dataset:
 
 def subtract_validation(info: DatasetInfo, partition: Partition, fraction: float) -> DatasetInfo:
     """Return the metadata of the remaining training set, with `num_samples` set to 0 if the split is infeasible."""
-    num_classes = 1 if info.kind is Modality.TEXT else max(1, info.num_classes)
+    num_classes = info.num_classes if info.has_class_labels else 1
     num_eligible = info.num_samples - (info.num_groups if partition == "natural" else num_classes)
     count = _get_split_size(info.num_samples, fraction)
     if count > num_eligible:

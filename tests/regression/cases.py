@@ -117,6 +117,8 @@ CASES: dict[str, Case] = {
     },
     "partition.contiguous": {"workload": {"partition": "contiguous"}},
     "partition.natural": {"workload": {"data": "linear", "model": "softmax", "partition": "natural"}},
+    "model.custom.frozen": use_model("./custom.py:frozen_norm", "./custom.py:images"),
+    "partition.natural.custom": {"workload": {"data": "./custom.py:sites", "model": "softmax", "partition": "natural"}},
     "compute.lognormal": {"compute": {"jitter": {"lognormal": 0.3}}},
     "compute.pareto": {"compute": {"jitter": {"pareto": 2}}},
     "compute.trace": {"compute": {"jitter": {"trace": "./steps.csv"}}},

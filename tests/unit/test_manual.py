@@ -148,7 +148,10 @@ def iter_sections(base: type[Section] = Section) -> Iterator[type[Section]]:
 def test_every_key_is_documented(section: type[Section]) -> None:
     words = set(
         re.findall(
-            r"\w+", extract_code("experiments.md", "networks.md", "data.md", "sweeps.md", "energy.md", "programs.md")
+            r"\w+",
+            extract_code(
+                "experiments.md", "networks.md", "data.md", "custom.md", "sweeps.md", "energy.md", "programs.md"
+            ),
         )
     )
     assert not section.model_fields.keys() - words

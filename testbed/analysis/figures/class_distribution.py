@@ -52,7 +52,10 @@ def plot_class_distribution(results: Results) -> Figure | None:
     partition = describe_partition(run.workload.partition, run.workload.partition_by)
     title = f"Data partition: {strip_directory(run.workload.data)}, {partition}"
     figure.text(0.015, 0.97, title, fontsize=11.5, fontweight="bold", color=BLACK, va="top")
-    suffix = "; the partition varies by seed" if results.done["seed"].nunique() > 1 else ""
+    is_fixed = run.workload.partition == "natural" and len(
+        results.classes[["node", "label", "samples"]].drop_duplicates()
+    ) == len(rows)
+    suffix = "; the partition varies by seed" if results.done["seed"].nunique() > 1 and not is_fixed else ""
     text = f"{results.experiment}, seed {seed}{suffix}."
     if len(counts) > 1:
         text += f" Bubble area is proportional to the sample count (maximum {counts.to_numpy().max():,})."

@@ -22,7 +22,11 @@ def get_score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tupl
     scores = steps["score"]
     controls = _get_final_scores(steps[steps["is_control"]]).to_list() if "is_control" in steps else []
     best = float(scores.max() if metric.higher_is_better else scores.min())
-    return compute_limits(_get_final_scores(steps), best, _get_initial_loss(steps), metric, target, controls)
+    worst = _get_initial_loss(steps)
+    if metric.custom:
+        initial = steps.groupby(["algorithm", "seed"], sort=False)["score"].first().to_numpy(float)
+        worst = float((np.min if metric.higher_is_better else np.max)(initial[np.isfinite(initial)], initial=target))
+    return compute_limits(_get_final_scores(steps), best, worst, metric, target, controls)
 
 
 def compute_limits(
@@ -31,8 +35,13 @@ def compute_limits(
     """Return the axis limits for algorithms with the final scores `finals`.
 
     The axis starts at twice the target error (60% for a target of 80%) and extends to include lower final scores.
-    Scores below half the target are off scale unless they are in `controls`.
+    Scores below half the target are off scale unless they are in `controls`. A custom metric has no known range, so
+    its axis covers all of the given scores.
     """
+    if metric.custom:
+        values = [value for value in (*finals, *controls, best, worst, target) if np.isfinite(value)]
+        margin = MARGIN * (max(values) - min(values) or abs(target) or 1.0)
+        return min(values) - margin, max(values) + margin
     if metric.higher_is_better:
         best = max(best, target)
         near = [final for final in finals if final >= target / 2] + list(controls)
@@ -47,10 +56,10 @@ def compute_limits(
 
 def set_score_axis(axes: Axes, steps: pd.DataFrame, metric: Metric, target: float) -> None:
     """Set the limits and tick format of the y-axis."""
-    if metric.higher_is_better:
+    if metric.is_percentage:
         axes.yaxis.set_major_locator(MaxNLocator(8, steps=[1, 2, 5, 10]))
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{round(100 * value, 2):g}%"))
-    elif _get_initial_loss(steps) > LOG_LOSS_RATIO * target:
+    elif not (metric.higher_is_better or metric.custom) and _get_initial_loss(steps) > LOG_LOSS_RATIO * target:
         axes.set_yscale("log")
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
         axes.yaxis.set_minor_formatter(NullFormatter())

@@ -16,7 +16,7 @@ def retarget(results: Results, metric: str, target: float) -> Results:
         ValueError: If the runs did not record `metric`, or may have stopped before reaching `target`.
     """
     requested = METRICS[metric]
-    if len(results.metrics) and results.metrics[requested.column].isna().all():
+    if len(results.metrics) and requested.extract(results.metrics).isna().all():
         raise ValueError(f"{results.experiment}: runs did not record {requested.label}")
     for run in results.specs.values():
         original = METRICS[run.horizon.metric]

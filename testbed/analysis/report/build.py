@@ -140,7 +140,7 @@ def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
 
     table = format_comparison(results, summary.baseline).set_index("algorithm")
     table = table.loc[[result.algorithm for result in summary.algorithms]]
-    table[f"final {summary.metric.name}{' (%)' if summary.metric.higher_is_better else ''}"] = [
+    table[f"final {summary.metric.name}{' (%)' if summary.metric.is_percentage else ''}"] = [
         MISSING if result.final is None else format_interval(astuple(result.final), format_value, MISSING)
         for result in summary.algorithms
     ]

@@ -56,8 +56,9 @@ def _plot_score(steps: pd.DataFrame, column: str, results: Results, summary: Sum
     if column == "time":
         traces += _build_target_markers(results, summary)
     metric, wide = summary.metric, column == "time"
-    y: dict[str, Any] = {"tickformat": ".0%"} if metric.higher_is_better else {}
-    if not metric.higher_is_better and steps["score"].replace(math.inf, 0).max() > LOG_SCALE_RATIO * summary.target:
+    y: dict[str, Any] = {"tickformat": ".0%"} if metric.is_percentage else {}
+    is_loss = not (metric.higher_is_better or metric.custom)
+    if is_loss and steps["score"].replace(math.inf, 0).max() > LOG_SCALE_RATIO * summary.target:
         y["type"] = "log"
     else:
         y["range"] = get_score_limits(steps, metric, summary.target)
@@ -100,7 +101,7 @@ def _build_traces(curve: pd.DataFrame, column: str, label: str, style: tuple[str
             go.Scatter(y=low, **edge),
             go.Scatter(y=high, fill="tonexty", fillcolor=f"rgba({red}, {green}, {blue}, 0.15)", **edge),
         ]
-    fmt = ":.1%" if summary.metric.higher_is_better else ":.4g"
+    fmt = ":.1%" if summary.metric.is_percentage else ":.4g"
     spread = f" (%{{customdata[0]{fmt}}} to %{{customdata[1]{fmt}}})" if band else ""
     template = f"%{{y{fmt}}}{spread}<br>at %{{x:,.4~g}}"
     line = {"color": colour, "dash": dash, "width": 2, "shape": "hv"}

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
+from urllib.parse import unquote
 
 from testbed.spec.run import Partition, Workload
+from testbed.spec.table_reference import is_table
 
 PARTITIONS = {
     "dirichlet": "Dirichlet {:g}",
@@ -32,7 +34,11 @@ def describe_partition(partition: Partition, by: str = "worker") -> str:
 
 def strip_directory(name: str) -> str:
     """Strip the directory from the name of a custom dataset or model."""
-    return name.rpartition("/")[2]
+    *directories, name = name.split("/")
+    if is_table(name):  # omit the reading options, and keep the directory of a pattern
+        name = unquote(name.rpartition("?")[0] if "?" in name.rpartition(":")[2] else name)
+        return "/".join([*directories[-1:], name]) if name.startswith("*") else name
+    return name
 
 
 def format_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str:
@@ -70,6 +76,8 @@ def describe_training(workload: Workload, rates: Mapping[str, float] = MappingPr
     text += f", momentum {workload.momentum:g}" if workload.momentum else ""
     text += f", weight decay {workload.weight_decay:g}" if workload.weight_decay else ""
     text += f", gradients clipped at {workload.clip:g}" if workload.clip else ""
+    text += f", loss {strip_directory(workload.loss)}" if workload.loss else ""
+    text += f", starting from {strip_directory(workload.checkpoint)}" if workload.checkpoint else ""
     percent = f"{100 * workload.validation:g}%"
     return text + (f"; evaluated on a held-out {percent} of the training data" if workload.validation else "")
 

@@ -69,7 +69,7 @@ class SupervisedRun(RunHandle):
         layout = get_layout(run.workload.model, run.workload.data)
         slots = SlotLayout(len(self._placements), layout[-1].stop, run.workload.has_state)
         shm_path, plan = self.process.workdir / "slots", self.process.plan_network(run)
-        handles = self._service.add_guest(self.process.name, run, shm_path, slots, self.process.spool)
+        handles = self._service.add_guest(self.process.name, run, shm_path, slots, self.process.spool, run_dir.path)
         try:
             self._live_status = LiveStatus(shm_path, slots, run.network.workers, [port.name for port in plan.ports])
             config = {
@@ -144,7 +144,7 @@ class SupervisedRun(RunHandle):
     def _write_tables(self) -> list[str]:
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
         for name, rows in {**self._evaluations.tables, "classes": count_classes(self.run)}.items():
-            write_rows(self.run_dir.table_path(name), name, rows)
+            write_rows(self.run_dir.table_path(name), name, rows, self.run.workload.metric_names)
         return [table for table in TABLES if jsonl_to_parquet(self.run_dir.path, table).num_dropped]
 
     def _write_results(self) -> None:

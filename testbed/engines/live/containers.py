@@ -28,8 +28,9 @@ LABEL = "wan-testbed.folder"
 """Container label that holds the run's working directory."""
 PROJECT_DIR, CACHE_DIR = "/run/testbed/project", "/run/testbed/cache"
 """Mount points of the project and the dataset cache."""
-WORKDIR, RECORDS_DIR = "/run/testbed/session", "/run/testbed/records"
-"""Mount points of the working directory and the run's records."""
+WORKDIR, RUN_DIR = "/run/testbed/session", "/run/testbed/results"
+"""Mount points of the working directory and the run directory."""
+RECORDS_DIR = f"{RUN_DIR}/records"
 TIMEOUT = 30
 """Timeout of Docker API calls, in seconds."""
 SHORT_PERIOD, LONG_PERIOD, MIN_QUOTA = 10_000, 100_000, 1000
@@ -166,6 +167,8 @@ class Containers:
         readonly |= {f"{CACHE_DIR}/{get_cache_dir().name}": get_cache_dir()}
         readonly |= {str(file): file for file in find_user_files(self._run).values()}
         writable = {WORKDIR: self._workdir, RECORDS_DIR: self._run_dir / "records"}
+        if self._run.algorithm.file:  # a custom algorithm may write files
+            writable[RUN_DIR] = self._run_dir
         mounts = [docker.types.Mount("/tmp", None, type="tmpfs")]  # listed here so that it hides no mounts below /tmp
         for target, source in (readonly | writable).items():
             mounts.append(docker.types.Mount(target, str(source), type="bind", read_only=target in readonly))

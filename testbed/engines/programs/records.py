@@ -33,6 +33,7 @@ class ProgramRecords:
     def __init__(self, run: RunSpec, run_dir: RunDir) -> None:
         self._metric, self._run_dir = METRICS[run.horizon.metric], run_dir
         self._maps_cuda = all(program.cuda_as_cpu for program in run.algorithm.programs)
+        self._metric_names = run.workload.metric_names
         self._lines: list[str] = []
         self._metrics: list[dict[str, Any]] = []
         self._scalars: list[dict[str, Any]] = []
@@ -72,8 +73,8 @@ class ProgramRecords:
                 raise ValueError(f'"{name}" must be a non-negative integer')
         reserved_keys: tuple[str, ...] = COUNTER_KEYS
         if self._metric.column in values:  # a training loss alone must not add a point to an accuracy curve
-            reserved_keys = (*COUNTER_KEYS, *CURVE_KEYS)
-            row = {name: values.get(name) for name in CURVE_KEYS}
+            reserved_keys = (*COUNTER_KEYS, *CURVE_KEYS, *self._metric_names)
+            row = {name: values.get(name) for name in (*CURVE_KEYS, *self._metric_names)}
             row.update(version=int(values.get("round", len(self._metrics) + 1)), samples=int(values.get("samples", 0)))
             self._metrics.append({"time": line.time, "node": line.name, **row, "distance": None})
         extras = {name: value for name, value in values.items() if name not in reserved_keys}
@@ -110,7 +111,7 @@ class ProgramRecords:
             for field, name in USAGE_NOTES.items()
             if (value := getattr(usage, field)) is not None
         ]
-        write_rows(self._run_dir.table_path("metrics"), "metrics", self._metrics)
+        write_rows(self._run_dir.table_path("metrics"), "metrics", self._metrics, self._metric_names)
         write_rows(self._run_dir.table_path("notes"), "notes", [*self._scalars, *exits, *totals])
         for table in TABLES:
             jsonl_to_parquet(self._run_dir.path, table)

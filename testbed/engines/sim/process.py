@@ -8,6 +8,7 @@ import select
 import signal
 import traceback
 from collections.abc import Callable
+from contextlib import chdir
 from dataclasses import asdict
 from functools import partial
 from multiprocessing.connection import Connection
@@ -51,14 +52,17 @@ def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
 
 def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None:
     # Imported lazily, so that the parent never loads PyTorch.
+    from testbed.compute.final_model import FinalModel
     from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_submission
     from testbed.compute.snapshot import Snapshot
     from testbed.engines.sim.simulate import SimulationResult, simulate
-    from testbed.node.algorithm_loader import make_algorithm
+    from testbed.node.algorithm_loader import find_algorithm, make_algorithm
     from testbed.workload.objective import Objective
     from testbed.workload.partition.class_counts import count_classes
 
+    run_dir = RunDir(run_dir.path.resolve())
     objective = Objective.from_run(run)
+    final_model = FinalModel(objective, run_dir.path, run.horizon.time)
     if run.compute.measured:
         objective.warm_up()
     evaluations = Evaluations(run)
@@ -66,6 +70,7 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
     last_capture: Replicas | None = None
 
     def evaluate(models: Snapshot | Replicas) -> None:
+        final_model.update(models)
         for row in evaluate_submission(objective, models):
             if row is not None:
                 evaluations.add(asdict(row))
@@ -92,7 +97,7 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
     def write(result: SimulationResult) -> None:
         rows = {**result.rows, **evaluations.tables, "classes": count_classes(run)}
         for table in TABLES:
-            write_rows(run_dir.table_path(table), table, rows.get(table, []))
+            write_rows(run_dir.table_path(table), table, rows.get(table, []), run.workload.metric_names)
         run_dir.remove_records()
 
     def get_score() -> dict[str, object]:
@@ -107,7 +112,10 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
         return run.stops_at_target and evaluations.target_reached
 
     factory = partial(make_algorithm, run.algorithm)
-    result = simulate(run, factory, objective, on_snapshot, report, evaluate_replicas, should_stop)
+    find_algorithm(run.algorithm)  # import its file before the working directory changes
+    with chdir(run_dir.path if run.algorithm.file else "."):
+        result = simulate(run, factory, objective, on_snapshot, report, evaluate_replicas, should_stop)
     evaluate_final_replicas(result.end_time, result.num_samples)
     pipe.send(get_score())  # the last report predates the final model
     write(result)
+    final_model.save()

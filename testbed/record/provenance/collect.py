@@ -23,6 +23,7 @@ from testbed.record.provenance.ast_digest import hash_code
 from testbed.record.provenance.input_files import hash_inputs
 from testbed.record.provenance.user_code import (
     BUILT_IN_PACKAGES,
+    find_function_files,
     find_imports,
     find_program_files,
     find_user_files,
@@ -33,7 +34,6 @@ from testbed.record.provenance.user_code import (
 from testbed.record.revisions import CORE, VERSIONED_ALGORITHMS, find_algorithm_component, get_revision, list_components
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-from testbed.spec.user_code import is_user_code
 
 Provenance: TypeAlias = Mapping[str, str]
 """Mapping from stable identifiers to revisions, versions or digests. `format_key` returns display names."""
@@ -52,8 +52,8 @@ def compute_provenance(run: RunSpec, environment: Mapping[str, Any]) -> Provenan
 def serialise_provenance(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, Any]:
     """Return the provenance entries of `env.json` for a new run."""
     sources = _read_algorithm_sources(run)
-    if is_user_code(run.workload.model):
-        for name, text in read_function_sources(run.workload.model).items():
+    for function in run.workload.functions.values():
+        for name, text in read_function_sources(function).items():
             sources.setdefault(name, text)
     components = _list_all_components(run, filter(None, map(find_algorithm_component, sources)))
     digests = {name: hash_code(text) for name, text in sources.items() if not find_algorithm_component(name)}
@@ -85,13 +85,13 @@ def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
 
 
 def hash_user_files(run: RunSpec) -> Provenance:
-    """Return the digests of a run's custom algorithm, model and input files.
+    """Return the digests of a run's custom algorithm, model, loss, metrics and input files.
 
     Unlike an upgrade of the testbed or a library, an edit to these files is assumed to change the results.
     """
-    model_file, sources = run.workload.model.rpartition(":")[0], _read_algorithm_sources(run)
-    if model_file.endswith(".py") and Path(model_file).is_file():
-        sources = read_with_imports(Path(model_file)) | sources
+    sources = _read_algorithm_sources(run)
+    for file in find_function_files(run):
+        sources = read_with_imports(file) | sources
     digests = {name: hash_code(text) for name, text in sources.items() if not find_algorithm_component(name)}
     return digests | hash_inputs(run)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.record.provenance.ast_digest import DIGEST_LENGTH, hash_code
-from testbed.record.provenance.user_code import find_program_files, read_with_imports
+from testbed.record.provenance.user_code import find_function_files, find_program_files, read_with_imports
 from testbed.spec.file_references import SYSTEM_DIRS, get_file_stamp, list_literals
 from testbed.spec.run import RunSpec
 
@@ -21,15 +21,16 @@ INPUT_PREFIX = "input:"
 
 def find_inputs(run: RunSpec) -> dict[str, Path]:
     """Return the paths referenced by program arguments and by string literals in scripts, by provenance key."""
-    model = Path(run.workload.model.rpartition(":")[0])
     if run.algorithm.programs:
         root, scripts = Path(run.algorithm.folder), find_program_files(run.algorithm)
     else:
-        root, scripts = model.parent, [model] if model.suffix == ".py" and model.is_file() else []
+        scripts = find_function_files(run)
+        root = scripts[0].parent if scripts else Path()
     arguments = [token for program in run.algorithm.programs for token in program.argv]
     sources = [source for script in scripts for source in read_with_imports(script).items()]
     literals = [text for source in sources for text in list_literals(*source)]
-    inputs = {}
+    checkpoint = Path(run.workload.checkpoint)
+    inputs = {f"{INPUT_PREFIX}{checkpoint.name}": checkpoint} if checkpoint.is_file() else {}
     for token in (*arguments, *literals):
         for name in (token, token.partition("=")[2]):
             path = Path(os.path.normpath(root / name))

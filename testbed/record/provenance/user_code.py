@@ -27,10 +27,16 @@ def find_user_files(run: RunSpec) -> dict[str, Path]:
     """Return a run's user files, keyed by the name of their copy in the run directory."""
     copies = {"algorithm.py": Path(run.algorithm.file)} if run.algorithm.file else {}
     copies |= {f"program-{file.name}": file for file in find_program_files(run.algorithm)}
-    for copy_name, name in {"data.py": run.workload.data, "model.py": run.workload.model}.items():
+    for role, name in {"data": run.workload.data, **run.workload.functions}.items():
         if is_user_code(name) and (files := find_source_files(name)) and files[0].suffix == ".py":
-            copies[copy_name] = files[0]
+            copies[f"{role}.py"] = files[0]
     return copies
+
+
+def find_function_files(run: RunSpec) -> list[Path]:
+    """Return the existing files that define a run's model, loss and metrics."""
+    files = dict.fromkeys(Path(name.rpartition(":")[0]) for name in run.workload.functions.values())
+    return [file for file in files if file.suffix == ".py" and file.is_file()]
 
 
 def find_program_files(config: AlgorithmConfig) -> list[Path]:
@@ -50,8 +56,11 @@ def align_paths(run: RunSpec, reference: RunSpec) -> RunSpec:
         image = _relocate(run.container.image, reference.container.image)
         run = replace(run, container=replace(run.container, image=image))
     workload, other = run.workload, reference.workload
-    data, model = _relocate(workload.data, other.data), _relocate(workload.model, other.model)
-    return replace(run, workload=replace(workload, data=data, model=model))
+    names, originals = (
+        {"data": item.data, "checkpoint": item.checkpoint, **item.functions} for item in (workload, other)
+    )
+    paths = {name: _relocate(name, originals.get(role, name)) for role, name in names.items()}
+    return replace(run, workload=workload.map_paths(lambda name: paths.get(name, name)))
 
 
 def _relocate(name: str, other: str) -> str:

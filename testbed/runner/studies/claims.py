@@ -101,8 +101,10 @@ def _check_score_claim(claim: QualityClaim, sweep: Sweep, file: Path) -> None:
         raise UserError(f"{file}: {claim.experiment} has a matrix; use an experiment without one")
     metric = METRICS[sweep.first.horizon.target[0]]
     lowest, highest = min(claim.final.values()), max(claim.final.values())
-    if metric.higher_is_better and highest > 1:
-        raise UserError(f'{file}: accuracy must be at most 1, got {highest:g}; use e.g. "{min(highest, 100):g}%"')
+    if metric.is_fraction and highest > 1:
+        raise UserError(
+            f'{file}: {metric.column} must be at most 1, got {highest:g}; use e.g. "{min(highest, 100):g}%"'
+        )
     if metric.name == "perplexity" and lowest < 1:
         raise UserError(f"{file}: {claim.experiment} measures perplexity, which must be at least 1, got {lowest:g}")
     _require_labels(claim.final, sweep.first, claim.experiment, file)

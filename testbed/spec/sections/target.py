@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import math
 import re
+from collections.abc import Iterable
 from decimal import Decimal, InvalidOperation
 from typing import Annotated, Any, ClassVar, TypeAlias
 
-from pydantic import Field, PlainValidator, ValidationError
+from pydantic import BeforeValidator, Field, PlainValidator, ValidationError
 
-from testbed.spec.metric import METRICS
-from testbed.spec.parsing.diagnostics import format_unknown, quote, value_error
+from testbed.spec.metric import CUSTOM_KEY, METRICS, MetricConfig
+from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import PERCENTAGE, Percent, parse_quantity
+
+
+def _parse_fraction(value: Any) -> Any:
+    return parse_quantity(value, PERCENTAGE) if isinstance(value, str) else value
+
+
+Fraction: TypeAlias = Annotated[float, BeforeValidator(_parse_fraction), Field(gt=0, le=1, examples=["0.9"])]
 
 
 class _TargetSection(Section):
@@ -22,6 +31,15 @@ class _TargetSection(Section):
     """Lowest per-worker accuracy."""
     loss: Annotated[float, Field(gt=0, examples=["0.5"])] = 0.0
     perplexity: Annotated[float, Field(gt=1, examples=["6"])] = 0.0
+    auc: Fraction = 0.0
+    f1: Fraction = 0.0
+    dice: Fraction = 0.0
+    mae: Annotated[float, Field(gt=0, examples=["0.5"])] = 0.0
+    rmse: Annotated[float, Field(gt=0, examples=["0.5"])] = 0.0
+
+    @classmethod
+    def format_unknown_key(cls, key: str) -> str:
+        return f"{super().format_unknown_key(key)} Custom metrics must be listed in workload.metrics."
 
 
 def _parse_target(value: Any) -> tuple[str, float]:
@@ -33,27 +51,35 @@ def _parse_target(value: Any) -> tuple[str, float]:
         return "accuracy", accuracy
     if len(value) != 1:
         raise value_error('a single target such as "80%" or {loss: 0.5}', value)
+    ((key, target),) = value.items()
+    if match := CUSTOM_KEY.fullmatch(key):
+        if isinstance(target, str) and target.endswith("%"):
+            target = parse_quantity(target, PERCENTAGE)
+        if type(target) not in (int, float) or not math.isfinite(target):
+            raise field_error(f"expected a number, got {quote(target)}.", match[1])
+        return key, float(target)
     ((metric, target),) = _TargetSection.model_validate(value).model_dump(exclude_unset=True).items()
     return metric, target
 
 
 TargetKey: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80%"])]
 
-_METRIC_AND_VALUE = re.compile(r"\{?\s*([A-Za-z_]+)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
+_METRIC_AND_VALUE = re.compile(r"\{?\s*([^\W\d]\w*)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
 
 
-def parse_target_option(text: str, metric: str) -> tuple[str, float]:
+def parse_target_option(text: str, metric: str, recorded: Iterable[MetricConfig] = ()) -> tuple[str, float]:
     """Parse a command-line target such as "75%", "0.75", "loss 0.5" or "perplexity: 6".
 
-    `metric` is the default if the text does not name one.
+    `metric` is the default if the text does not name one. `recorded` holds the runs' additional metrics.
 
     Raises:
         ValueError: If the metric or the value is invalid.
     """
     match = _METRIC_AND_VALUE.fullmatch(text.strip())
     name, value = (match[1], match[2]) if match else (metric, text.strip())
-    if name not in METRICS:
-        raise ValueError(format_unknown(name, "a metric", METRICS))
+    keys = {name: name for name in METRICS} | {config.name: config.key for config in recorded}
+    if (name := keys.get(name, keys.get(name.lower(), name))) not in METRICS:
+        raise ValueError(format_unknown(name, "a metric", keys))
     if not match and value.endswith("%") and not METRICS[name].higher_is_better:
         name = "accuracy"
     try:
@@ -61,8 +87,8 @@ def parse_target_option(text: str, metric: str) -> tuple[str, float]:
     except InvalidOperation:
         target: Any = value
     else:
-        is_fraction = METRICS[name].higher_is_better and number.is_finite() and 0 < number < 1
-        target = f"{100 * number:f}%" if is_fraction else value if METRICS[name].higher_is_better else float(number)
+        is_fraction = METRICS[name].is_percentage and number.is_finite() and 0 < number < 1
+        target = f"{100 * number:f}%" if is_fraction else value if METRICS[name].is_percentage else float(number)
     try:
         return _parse_target({name: target})
     except ValidationError as error:

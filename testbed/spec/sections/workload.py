@@ -3,6 +3,7 @@
     workload:
       data: fashion-mnist             see `testbed data list`, or a custom dataset: ./custom.py:load
       model: lenet                    see `testbed models`, or a custom model: ./custom.py:net
+      loss: ./custom.py:loss          optional, as are `metrics`, `checkpoint` and `save_model`
       batch_size: 32
       lr: 0.1
       partition: {dirichlet: 0.1}     see `testbed.spec.sections.partition`; `partition_by: site` splits by site
@@ -15,6 +16,7 @@ Learning rate schedules use the global sample count, so they are the same for ev
 
 from __future__ import annotations
 
+import os
 import re
 from collections import Counter
 from typing import Annotated, Any, Literal, Self
@@ -23,12 +25,15 @@ from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, Validatio
 
 from testbed.network.model import Network
 from testbed.spec.catalogue import Context
-from testbed.spec.parsing.diagnostics import field_error, format_unknown, value_error
+from testbed.spec.metric import OPTIONAL_METRICS, MetricConfig
+from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import SIZE, parse_quantity
-from testbed.spec.run import ADAPTIVE_OPTIMISERS, Workload
+from testbed.spec.run import ADAPTIVE_OPTIMISERS, IGNORE_INDEX, LOSSES, Workload
 from testbed.spec.sections.lr_schedule import LrDrops
+from testbed.spec.sections.metrics import MetricsKey
 from testbed.spec.sections.partition import PartitionKey
+from testbed.spec.sections.table import TableSection
 from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
 
 MAX_SAMPLES = 10**15
@@ -64,6 +69,14 @@ def _parse_betas(value: Any) -> tuple[float, float]:
     raise ValueError("expected a list of two numbers in [0, 1), e.g. [0.9, 0.999].")
 
 
+def _parse_save_model(value: Any) -> str:
+    if isinstance(value, bool):
+        return "all" if value else ""
+    if value in ("all", "trainable"):
+        return str(value)
+    raise value_error('true, false or "trainable"', value)
+
+
 class WorkloadSection(Section):
     """Dataset, model and training settings; see `Workload` for the meaning of each field."""
 
@@ -83,16 +96,54 @@ class WorkloadSection(Section):
     partition_by: Annotated[Literal["worker", "site"], Field(examples=["site"])] = "worker"
     payload: Annotated[int | None, PlainValidator(_parse_payload), Field(examples=["44.7 MB"])] = None
     scale: Annotated[float, PlainValidator(_parse_scale), Field(examples=["1/100"])] = 1.0
+    loss: Annotated[str, Field(examples=["./custom.py:loss"])] = ""
+    ignore_index: Annotated[int, Field(ge=-(2**31), lt=2**31, examples=["255"])] = IGNORE_INDEX
+    metrics: MetricsKey = Field(default_factory=list)
+    normalise: Annotated[bool | None, Field(examples=["true"])] = None
+    checkpoint: Annotated[str, Field(examples=["./weights.pt"])] = ""
+    save_model: Annotated[str, PlainValidator(_parse_save_model), Field(examples=["true"])] = ""
     _payload_shapes: tuple[tuple[int, ...], ...] | None = None
 
     @model_validator(mode="wrap")
     @classmethod
     def _record_payload_shapes(cls, value: Any, handler: ModelWrapValidatorHandler[Self], info: ValidationInfo) -> Self:
         section = handler(value)
+        if "partition" not in section.model_fields_set and Context.get(info).catalogue.is_per_site(section.data):
+            section = section.model_copy(update={"partition": "natural"})
         if isinstance(value, dict) and section.payload is not None:
             catalogue, name = Context.get(info).catalogue, value["payload"]
             section._payload_shapes = catalogue.model_shapes(name) if name in catalogue.models else ()
         return section
+
+    @field_validator("data", mode="before")
+    @classmethod
+    def _parse_table(cls, value: Any, info: ValidationInfo) -> Any:
+        if not isinstance(value, dict):
+            return value
+        return str(TableSection.model_validate(value).to_reference(Context.get(info).base_dir))
+
+    @field_validator("loss")
+    @classmethod
+    def _resolve_loss(cls, name: str, info: ValidationInfo) -> str:
+        if not is_user_code(name) and name not in LOSSES:
+            raise ValueError(format_unknown_name(name, "a loss", LOSSES))
+        return resolve_reference(name, Context.get(info).base_dir)
+
+    @field_validator("metrics")
+    @classmethod
+    def _check_metric_names(cls, metrics: list[MetricConfig]) -> list[MetricConfig]:
+        names = [metric.name for metric in metrics]
+        if duplicates := [name for name in names if names.count(name) > 1]:
+            raise ValueError(f'duplicate metric {quote(duplicates[0])}; remove one, or give it another "name".')
+        return metrics
+
+    @field_validator("checkpoint")
+    @classmethod
+    def _resolve_checkpoint(cls, name: str, info: ValidationInfo) -> str:
+        base_dir = Context.get(info).base_dir.resolve()
+        if not os.path.isfile(path := os.path.abspath(base_dir / os.path.expanduser(name))):
+            raise ValueError(f"no such file: {quote(name)}; expected a saved state_dict, relative to {base_dir}.")
+        return path
 
     @field_validator("data", "model")
     @classmethod
@@ -113,6 +164,12 @@ class WorkloadSection(Section):
         catalogue = Context.get(info).catalogue
         if problem := catalogue.check_model(self.model, self.data, self.batch):
             raise field_error(problem, "model")
+        workload = self.to_workload()
+        if error := catalogue.check_workload(workload):
+            raise field_error(error[1], error[0])
+        for metric in self.metrics:
+            if not metric.function and (problem := catalogue.find_metric_error(workload, metric.name)):
+                raise field_error(problem, "metrics")
         if self.optimiser == "nesterov" and not self.momentum:
             raise field_error('required by nesterov; add e.g. "momentum: 0.9".', "momentum")
         if self.optimiser in ADAPTIVE_OPTIMISERS and self.momentum:
@@ -139,6 +196,9 @@ class WorkloadSection(Section):
         counts = Counter(network.get_site(worker).name for worker in network.workers)
         return len(counts), max(counts.values())
 
-    def to_workload(self) -> Workload:
-        """Convert the section to a `Workload`."""
-        return Workload(**self.model_dump(), payload_shapes=self._payload_shapes)
+    def to_workload(self, target: str = "") -> Workload:
+        """Convert the section to a `Workload` that also computes the metric `target`."""
+        metrics = [metric for metric in self.metrics if metric.function or metric.name in OPTIONAL_METRICS]
+        if target in OPTIONAL_METRICS and MetricConfig(target) not in metrics:
+            metrics.append(MetricConfig(target))
+        return Workload(**{**dict(self), "metrics": tuple(metrics)}, payload_shapes=self._payload_shapes)

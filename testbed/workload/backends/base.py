@@ -6,11 +6,12 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Protocol
 
 from testbed.api import Vector
-from testbed.spec.run import RunSpec
+from testbed.spec.run import IGNORE_INDEX, RunSpec, Workload
+from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.numpy_lenet import LeNet
 from testbed.workload.backends.numpy_lenet import supports_dataset as lenet_supports
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, NumpyMLP
-from testbed.workload.datasets.base import Array, DatasetInfo
+from testbed.workload.datasets.base import Array, DatasetInfo, Modality
 from testbed.workload.datasets.registry import get_dataset_info
 
 
@@ -19,7 +20,7 @@ class ModelBackend(Protocol):
 
     initial: Vector
 
-    def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
+    def compute_gradient(self, model: Vector, inputs: Any, labels: Any) -> tuple[Vector, float]:
         """Return the mean gradient and loss. The gradient buffer is writable and valid until the next call."""
 
     def evaluate(self, model: Vector, inputs: Array, labels: Array, stats: Sequence[Any] = ()) -> tuple[Array, Array]:
@@ -28,8 +29,8 @@ class ModelBackend(Protocol):
         `stats` is the result of `recalibrate` for this model.
         """
 
-    def recalibrate(self, model: Vector, batches: Iterable[Array]) -> list[Any]:
-        """Compute the model's BatchNorm statistics, if any, from batches of inputs."""
+    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, Any]]) -> list[Any]:
+        """Compute the model's BatchNorm statistics, if any, from (inputs, labels) batches."""
 
 
 def make_model_backend(model: str, data: DatasetInfo, seed: int, device: str) -> ModelBackend:
@@ -43,9 +44,23 @@ def make_model_backend(model: str, data: DatasetInfo, seed: int, device: str) ->
 
 def list_slow_imports(runs: Iterable[RunSpec]) -> list[str]:
     """Return the slow-to-import modules that the runs need, for preloading before forking."""
-    settings = ((run.workload.model, get_dataset_info(run.workload.data), run.torch.device) for run in runs)
-    needs_torch = not all(_uses_numpy(*args) for args in settings)
+    needs_torch = any(
+        run.workload.metrics or not uses_numpy(run.workload, get_dataset_info(run.workload.data), run.torch.device)
+        for run in runs
+    )
     return ["testbed.workload.backends.pytorch"] if needs_torch else []
+
+
+def is_customised(workload: Workload, data: DatasetInfo) -> bool:
+    """Return whether training involves more than a built-in model on arrays with the default loss."""
+    has_plain_labels = not data.void_labels and (not data.label_shape or data.kind is Modality.TEXT)
+    has_defaults = not workload.loss and not workload.checkpoint and workload.ignore_index == IGNORE_INDEX
+    return is_user_code(workload.model) or data.lazy or not has_plain_labels or not has_defaults
+
+
+def uses_numpy(workload: Workload, data: DatasetInfo, device: str) -> bool:
+    """Return whether a workload is trained without PyTorch."""
+    return not is_customised(workload, data) and _uses_numpy(workload.model, data, device)
 
 
 def _uses_numpy(model: str, data: DatasetInfo, device: str) -> bool:

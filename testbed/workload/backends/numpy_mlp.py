@@ -35,7 +35,7 @@ def get_mlp_layout(model: str, data: DatasetInfo) -> tuple[Tensor, ...]:
 
 
 def _get_layer_sizes(model: str, data: DatasetInfo) -> list[int]:
-    return [math.prod(data.shape), *HIDDEN_SIZES[model], data.num_classes or 1]
+    return [math.prod(data.shape), *HIDDEN_SIZES[model], data.num_outputs]
 
 
 class NumpyMLP:
@@ -93,7 +93,7 @@ class NumpyMLP:
         correct = logits.argmax(axis=1) == labels if self._num_classes else np.zeros(len(labels))
         return self._compute_loss(logits, labels)[0], correct
 
-    def recalibrate(self, model: Vector, batches: Iterable[Array]) -> list[Any]:
+    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, Any]]) -> list[Any]:
         """Return an empty list, since the model has no BatchNorm layers."""
         return []
 

@@ -1,25 +1,52 @@
-"""Adapter from a PyTorch module to a flat parameter vector.
+"""Adapter from a PyTorch module to a flat vector of its trainable parameters.
 
-The vector excludes BatchNorm running statistics, which have no gradient and would be invalid for an averaged model.
-They are recomputed from training samples before each evaluation, as in stochastic weight averaging (Izmailov et al.
-2018, arXiv:1803.05407) and as recommended by Wu and Johnson (2021, arXiv:2105.07576).
+Frozen parameters and buffers stay in the module, of which each compute process has one copy for all workers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 import torch
-from torch import nn
 
 from testbed.api import Vector
+from testbed.spec.run import IGNORE_INDEX
+from testbed.spec.user_code import UserCodeError, format_call_error, is_user_code
+from testbed.workload.backends.buffers import Buffers
+from testbed.workload.backends.calling import Call, bind_forward, get_logits, to_device
+from testbed.workload.backends.criterion import Criterion, LossError, OutputError, Prediction, Task
 from testbed.workload.backends.malloc_tuning import tune_malloc
 from testbed.workload.datasets.base import Array, DatasetInfo, Modality
+from testbed.workload.models.checkpoint import load_checkpoint
+from testbed.workload.models.custom import check_parameters, prepare_precision
 from testbed.workload.models.registry import build_model
+from testbed.workload.seeding import seed_global_rngs
 
 TEXT_EVAL_BATCH_SIZE = 64
 """Evaluation batch size for text, chosen to fit in the CPU cache."""
+MAX_EVAL_ELEMENTS = 2**22
+"""Maximum number of input values in an evaluation batch of arrays."""
+
+
+@dataclass(frozen=True)
+class BatchScores:
+    """Results of evaluating a batch. The arrays have one value per sample."""
+
+    losses: Array
+    """Mean loss over the sample's targets; NaN if the loss is known only for the whole batch."""
+    correct: Array
+    """Fraction of the sample's targets that are predicted correctly."""
+    weights: Array
+    """Number of targets that are not ignored."""
+    loss_sum: float
+    """Loss of the batch, multiplied by the sum of the weights."""
+    prediction: Prediction | None
+    outputs: Any
+    targets: Any
 
 
 class TorchBackend:
@@ -28,74 +55,188 @@ class TorchBackend:
     Parameters and gradients are views of two flat tensors, so loading or reading a vector takes a single copy.
     """
 
-    def __init__(self, model: str, data: DatasetInfo, seed: int, device: str = "cpu") -> None:
+    def __init__(
+        self, model: str, data: DatasetInfo, seed: int, device: str = "cpu", *, loss: str = "",
+        ignore_index: int = IGNORE_INDEX, checkpoint: str = "", sample: tuple[Any, Any] | None = None,
+    ) -> None:  # fmt: skip
+        """Build the model. `sample` is a training batch, from which the conventions of custom code are inferred.
+
+        Raises:
+            UserCodeError: If the model, the loss or the checkpoint cannot be used.
+        """
         tune_malloc()
-        self._info, self._device = data, device
-        torch.manual_seed(seed)
-        self._net = build_model(model, data).to(device)
-        self._norms = [m for m in self._net.modules() if isinstance(m, nn.modules.batchnorm._BatchNorm)]
-        parameters = list(self._net.parameters())
-        self._flat = torch.cat([p.detach().reshape(-1) for p in parameters])
+        self._model, self._info, self._device, self._loss = model, data, device, loss
+        self.criterion = Criterion(data, loss, ignore_index)
+        self.task: Task | None = None
+        """Task of the `sample` batch, or None if its outputs do not correspond to its targets."""
+        with seed_global_rngs(seed):
+            self.module = build_model(model, data)
+            self.notes = prepare_precision(self.module)
+            """Warnings about adjustments to the model."""
+            self.notes += load_checkpoint(self.module, checkpoint) if checkpoint else []
+            check_parameters(model, self.module)
+            self.buffers = Buffers(self.module.to(device))
+            self._call: Call = self.module
+            if sample is not None:
+                self._probe(*sample)
+        self.parameters = {name: p for name, p in self.module.named_parameters() if p.requires_grad}
+        check_parameters(model, self.module, initialised=True)
+        self._flat = torch.cat([p.detach().reshape(-1) for p in self.parameters.values()])
         self._grad = torch.zeros_like(self._flat)
         start = 0
-        for p in parameters:
+        for p in self.parameters.values():
             stop = start + p.numel()
             p.data, p.grad = self._flat[start:stop].view_as(p), self._grad[start:stop].view_as(p)
             start = stop
         self.initial: Vector = self._flat.cpu().numpy().copy()
+        is_pretrained = bool(checkpoint) or all(norm.num_batches_tracked for norm in self.buffers.norms)
+        self._initial_stats = self.buffers.get_statistics() if is_pretrained else []
 
-    def _compute_loss(self, logits: torch.Tensor, labels: Array) -> torch.Tensor:
-        """Return per-sample losses: cross-entropy (averaged over a sequence) or half the squared error."""
-        if not self._info.num_classes:
-            return (logits.squeeze(1) - torch.from_numpy(labels.astype(np.float32)).to(self._device)).square() / 2
-        targets = torch.from_numpy(labels.astype(np.int64)).to(self._device)
-        if self._info.kind is Modality.TEXT:
-            losses = nn.functional.cross_entropy(logits.flatten(0, 1), targets.flatten(), reduction="none")
-            return losses.view_as(targets).mean(1)
-        return nn.functional.cross_entropy(logits, targets, reduction="none")
+    @property
+    def has_accuracy(self) -> bool:
+        """Whether the outputs for the `sample` batch predict classes."""
+        return self.task in (Task.MULTI_CLASS, Task.BINARY)
 
-    def _forward(self, inputs: Array) -> torch.Tensor:
-        logits: torch.Tensor = self._net(torch.from_numpy(inputs).to(self._device))
-        return logits
+    def _probe(self, inputs: Any, target: Any) -> None:
+        """Run a forward pass that initialises lazy modules and determines the calling conventions."""
+        self._call = bind_forward(self.module, inputs, target)
+        with self.buffers.track_changes():
+            output, target = self._forward(inputs, target)
+            with torch.no_grad():
+                self.criterion.calibrate(output, target)
+                prediction = self.criterion.align(output, target)
+            self.task = None if prediction is None else prediction.task
+            if (logits := get_logits(output)) is not None and not logits.requires_grad and self.criterion.is_built_in:
+                hint = "compute them from the parameters, without detach or no_grad"
+                raise UserCodeError(f"{self._model}: the model returns logits that do not require grad; {hint}")
 
-    def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
+    @contextmanager
+    def _attribute_errors(self) -> Iterator[None]:
+        """Convert errors to messages that point to the model."""
+        try:
+            yield
+        except OutputError as error:
+            raise UserCodeError(f"{self._model}: the model {error}") from None
+        except UserCodeError:
+            raise
+        except (Exception, SystemExit) as error:
+            if not is_user_code(self._model) and not self._info.lazy:
+                raise
+            raise UserCodeError(format_call_error(self._model, "running the model", error)) from error
+
+    def _forward(self, inputs: Any, target: Any) -> tuple[Any, Any]:
+        """Return the model's output and the target on the device. A batch without a target is its own target."""
+        if not self._info.lazy:  # arrays are cached in the smallest type
+            target = target.astype(np.float32 if target.dtype.kind == "f" else np.int64)
+        inputs, target = to_device(inputs, self._device), to_device(target, self._device)
+        self.buffers.reset()
+        with self._attribute_errors():
+            return self._call(inputs), inputs if target is None and self._loss else target
+
+    def compute_gradient(self, model: Vector, inputs: Any, labels: Any) -> tuple[Vector, float]:
         self._flat.copy_(torch.from_numpy(model))
         self._grad.zero_()
-        loss = self._compute_loss(self._forward(inputs), labels).mean()
-        loss.backward()  # type: ignore[no-untyped-call]
+        output, target = self._forward(inputs, labels)
+        with self._attribute_errors():
+            loss = self.criterion(output, target)
+            if not loss.requires_grad and not self.criterion.is_built_in and self._loss:
+                hint = "compute it with tensor operations, without argmax, item or detach"
+                raise LossError(f"{self._loss}: the loss does not depend on the trainable parameters; {hint}")
+            loss.backward()  # type: ignore[no-untyped-call]
         return self._grad.cpu().numpy(), float(loss.detach())
 
-    @torch.no_grad()
+    def get_eval_batch_size(self, num_samples: int) -> int:
+        """Return the number of samples to evaluate at a time, for a dataset of arrays."""
+        if self._info.kind in (Modality.TEXT, Modality.TOKENS):
+            return TEXT_EVAL_BATCH_SIZE
+        return max(1, min(num_samples, MAX_EVAL_ELEMENTS // int(np.prod(self._info.shape))))
+
     def evaluate(
         self, model: Vector, inputs: Array, labels: Array, stats: Sequence[torch.Tensor] = ()
     ) -> tuple[Array, Array]:
+        (scores,) = self.score(model, [(inputs, labels, np.zeros(len(labels), np.int64))], stats)
+        return scores.losses, scores.correct
+
+    def score(
+        self, model: Vector, batches: Iterable[tuple[Any, Any, Array]], stats: Sequence[torch.Tensor]
+    ) -> Iterator[BatchScores]:
+        """Evaluate batches of inputs, targets and stratum IDs. The iterator must be exhausted before any other call."""
         self._flat.copy_(torch.from_numpy(model))
-        for buffer, value in zip(self._get_running_stats(), stats, strict=True):
-            buffer.copy_(value)
-        self._net.eval()
-        size = TEXT_EVAL_BATCH_SIZE if self._info.kind is Modality.TEXT else max(1, len(labels))
-        starts = range(0, max(1, len(labels)), size)
-        results = [self._evaluate_batch(inputs[i : i + size], labels[i : i + size]) for i in starts]
-        self._net.train()
-        losses, correct = zip(*results, strict=True)
-        return np.concatenate(losses), np.concatenate(correct)
+        self.buffers.set_statistics(stats)
+        with self.buffers.evaluation_mode():
+            for inputs, labels, strata in batches:
+                output, target = self._forward(inputs, labels)
+                with self._attribute_errors():
+                    scores = self._score_batch(output, target, strata)
+                yield scores
 
-    def _evaluate_batch(self, inputs: Array, labels: Array) -> tuple[Array, Array]:
-        logits = self._forward(inputs)
-        losses: Array = self._compute_loss(logits, labels).cpu().numpy()
-        return losses, (logits.argmax(-1).cpu().numpy() == labels).reshape(len(labels), -1).mean(axis=1)
+    def _score_batch(self, output: Any, target: Any, strata: Array) -> BatchScores:
+        criterion, size = self.criterion, len(strata)
 
-    @torch.no_grad()
-    def recalibrate(self, model: Vector, batches: Iterable[Array]) -> list[torch.Tensor]:
-        if not self._norms:
+        def sum_by_sample(values: torch.Tensor) -> Array:
+            sums: Array = values.reshape(size, -1).sum(1, dtype=torch.float64).cpu().numpy()
+            return sums
+
+        prediction = (criterion.require_prediction if criterion.is_built_in else criterion.align)(output, target)
+        weights, correct = np.ones(size), np.zeros(size)
+        if prediction is not None and len(prediction.target) == size:
+            weights = sum_by_sample(prediction.valid)
+            correct = sum_by_sample((prediction.labels == prediction.target) & prediction.valid) / weights.clip(1)
+        if criterion.is_built_in and prediction is not None:
+            losses = sum_by_sample(prediction.compute_losses(self._loss)) / weights.clip(1)
+            loss_sum = float(losses @ weights)
+        else:
+            loss = float(criterion(output, target)) if weights.any() else 0.0
+            losses, loss_sum = self._split_loss(loss, output, target, strata), loss * weights.sum()
+        logits = get_logits(output)
+        return BatchScores(losses, correct, weights, loss_sum, prediction, output if logits is None else logits, target)
+
+    def _split_loss(self, loss: float, output: Any, target: Any, strata: Array) -> Array:
+        """Return the loss of each sample's stratum, given a loss function that only returns a mean."""
+        ids = np.unique(strata)
+        losses = np.full(len(strata), loss if len(ids) == 1 else np.nan)
+        if len(ids) == 1:
+            return losses
+        criterion = self.criterion
+        if criterion.uses_model_loss and (prediction := criterion.align(output, target)) is not None:
+            if np.isclose(float(prediction.compute_mean_loss()), loss, rtol=1e-4):
+                totals = prediction.compute_losses().reshape(len(strata), -1).sum(1)
+                return (totals / prediction.valid.reshape(len(strata), -1).sum(1).clamp(min=1)).cpu().numpy()
+        elif all(isinstance(value, torch.Tensor) and value.shape[:1] == strata.shape for value in (output, target)):
+            for rows in (strata == stratum for stratum in ids):
+                try:
+                    losses[rows] = float(criterion(output[rows], target[rows]))
+                except LossError:  # the function may be undefined for a single sample or class
+                    continue
+        return losses
+
+    def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, Any]]) -> list[torch.Tensor]:
+        if not self.buffers.norms:
             return []
+        if self._initial_stats and np.array_equal(model, self.initial):
+            return self._initial_stats
         self._flat.copy_(torch.from_numpy(model))
-        for norm in self._norms:
-            norm.reset_running_stats()
-            norm.momentum = None  # cumulative average
-        for batch in batches:
-            self._forward(batch)
-        return [buffer.clone() for buffer in self._get_running_stats()]
 
-    def _get_running_stats(self) -> list[torch.Tensor]:
-        return [buffer for norm in self._norms for buffer in norm.buffers() if buffer.is_floating_point()]
+        def run_batches() -> None:
+            for batch in batches:
+                self._forward(*batch)
+
+        return self.buffers.recompute_statistics(run_batches)
+
+    def export(self, model: Vector, stats: Sequence[torch.Tensor], *, trainable_only: bool) -> dict[str, Any]:
+        """Return the module's `state_dict` for a vector and its BatchNorm statistics, on the CPU."""
+        self._flat.copy_(torch.from_numpy(model))
+        self.buffers.set_statistics(stats)
+        self.buffers.reset()
+        trained = {id(tensor) for tensor in self.parameters.values()}
+        trained |= {id(buffer) for norm in self.buffers.norms for buffer in norm.buffers()}
+        copies: dict[int, torch.Tensor] = {}  # tied weights are stored once
+        state = self.module.state_dict(keep_vars=True)
+        for name, value in list(state.items()):
+            if id(value) in trained:
+                state[name] = copies.setdefault(id(value), value.detach().cpu().clone())
+            elif trainable_only:
+                del state[name]
+            elif isinstance(value, torch.Tensor):
+                state[name] = value.detach().cpu()
+        return state

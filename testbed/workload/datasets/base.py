@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -19,11 +20,15 @@ class Modality(StrEnum):
     """Input modality of a dataset, which determines the prediction task."""
 
     IMAGE = "images"
-    """uint8 images of shape (channels, height, width), with class labels."""
+    """Images of shape (channels, height, width)."""
     TEXT = "text"
     """Sequences of character IDs, labelled with the next character at each position."""
     TABLE = "numbers"
     """float32 features, with class labels or regression targets."""
+    TOKENS = "tokens"
+    """Sequences of integer IDs, with labels for the whole sequence."""
+    STRUCTURED = "structured inputs"
+    """Dicts, tuples or other objects from a lazy dataset."""
 
 
 class DatasetError(UserError):
@@ -50,13 +55,25 @@ class Dataset:
     """Per-channel standard deviation of the scaled training images, for normalisation."""
     true_labels: Array | None = None
     """Noise-free training labels, comparable to the test labels, or None if unknown."""
+    read: Callable[[Array], tuple[Any, Any]] | None = None
+    """Function that returns the inputs and target of a lazy dataset's batch. The input arrays then hold its indices."""
+
+    @property
+    def is_text(self) -> bool:
+        """Whether this is a corpus for language modelling, whose samples may overlap."""
+        inputs, labels = self.train_inputs, self.train_labels
+        return (
+            labels.ndim == 2
+            and labels.dtype.kind in "iu"
+            and (inputs.shape, inputs.dtype) == (labels.shape, labels.dtype)
+        )
 
 
 def get_class_labels(data: Dataset) -> Array:
-    """Return the class of each training sample, or zeros for text and regression datasets."""
+    """Return the class of each training sample, or zeros if it has no single class. Ignored samples come last."""
     labels = data.train_labels
     if labels.ndim == 1 and labels.dtype.kind in "iu":
-        return labels
+        return labels if labels.dtype.kind == "u" else np.where(labels < 0, labels.max() + 1, labels)
     return np.zeros(len(labels), np.uint8)
 
 
@@ -80,6 +97,37 @@ class DatasetInfo:
     """Number of groups in the training set, or 0 if unknown."""
     description: str = ""
     """One-line description and citation."""
+    label_shape: tuple[int, ...] = ()
+    """Shape of one label of a custom dataset."""
+    multi_label: bool = False
+    """Whether a label is a vector with a 0 or 1 for each class."""
+    binary_labels: bool = False
+    """Whether all labels of a custom dataset are 0 or 1."""
+    void_labels: tuple[int, ...] = ()
+    """Labels that occur but are not classes, such as -100."""
+    lazy: bool = False
+    """Whether samples are read on demand from a PyTorch dataset."""
+    has_labels: bool = True
+    """Whether the label arrays are filled in. For a lazy dataset, this may require reading every sample."""
+    per_site: bool = False
+    """Whether the groups are files or datasets that belong to sites."""
+    group_names: tuple[str, ...] = ()
+    feature_names: tuple[str, ...] = ()
+    """Names of a table's input columns."""
+    class_names: tuple[str, ...] = ()
+    """Values of a table's label column, by class index."""
+    notes: tuple[str, ...] = ()
+    """Warnings about how the data was read."""
+
+    @property
+    def num_outputs(self) -> int:
+        """Number of outputs of a model that predicts one sample's label."""
+        return self.classes or math.prod(self.label_shape)
+
+    @property
+    def has_class_labels(self) -> bool:
+        """Whether the label arrays hold one class for each sample."""
+        return bool(self.classes) and self.has_labels and not self.label_shape and self.kind is not Modality.TEXT
 
     @property
     def num_classes(self) -> int:

@@ -73,7 +73,7 @@ def load_metadata(name: str) -> dict[str, Any] | None:
         return None
 
 
-def load_arrays(name: str, hint: str) -> dict[str, Array]:
+def load_arrays(name: str, hint: str) -> dict[str, Any]:
     """Memory-map the arrays of a cached dataset.
 
     Raises:

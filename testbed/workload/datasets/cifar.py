@@ -48,14 +48,16 @@ def load_cifar10() -> Dataset:
     """Load CIFAR-10: 50,000 training and 10,000 test images of 32 x 32 pixels."""
     # Training set statistics from davidcpage/cifar10-fast, utils.py.
     mean, std = (0.4914, 0.4822, 0.4465), (0.2471, 0.2435, 0.2616)
-    return Dataset(**CIFAR10.load(), scale=255, mean=mean, std=std)
+    arrays: dict[str, Any] = CIFAR10.load()
+    return Dataset(**arrays, scale=255, mean=mean, std=std)
 
 
 def load_cifar100() -> Dataset:
     """Load CIFAR-100 with its fine labels: 50,000 training and 10,000 test images of 32 x 32 pixels."""
     # Training set statistics from weiaicunzai/pytorch-cifar100, conf/global_settings.py.
     mean, std = (0.5071, 0.4867, 0.4408), (0.2675, 0.2565, 0.2761)
-    return Dataset(**CIFAR100.load(), scale=255, mean=mean, std=std)
+    arrays: dict[str, Any] = CIFAR100.load()
+    return Dataset(**arrays, scale=255, mean=mean, std=std)
 
 
 def read_cifar(layout: CifarLayout, root: Path) -> dict[str, Array]:

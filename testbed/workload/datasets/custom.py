@@ -6,31 +6,40 @@
 The loader may also return `train_groups` and `test_groups`, with the group of each sample. See
 `testbed.workload.datasets.validation` for the accepted arrays.
 
-A text file needs no loader: `./corpus.txt:characters` is read by `testbed.workload.datasets.char_lm`.
+It may instead return PyTorch datasets; see `testbed.workload.datasets.lazy`.
+
+Tables need no loader (`testbed.workload.datasets.table`), and neither does a text file:
+`./corpus.txt:characters` is read by `testbed.workload.datasets.char_lm`.
 """
 
 from __future__ import annotations
 
 import hashlib
+import shlex
+from dataclasses import fields
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.user_code import UserCodeError, call_user_function, find_source_files, read_sources
 from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.dependencies import is_stale, track_dependencies
+from testbed.workload.datasets.lazy import LazyReader, inspect_lazy, is_lazy
 from testbed.workload.datasets.validation import Metadata, check_arrays
 
 # Keys fixed by the cache format.
 _METADATA, _SOURCE_HASH, _CONTENT_HASH = "facts", "text", "content"
 _CACHE_KEYS = {
     "num_classes": "classes", "num_samples": "samples", "min_class_size": "rarest", "num_groups": "groups",
-    "std": "deviation", "mean": "mean", "kind": "kind", "shape": "shape",
+    "std": "deviation",
 }  # fmt: skip
-"""On-disk key for each `Metadata` field."""
+"""On-disk keys that differ from the names of their `Metadata` fields."""
+_FORMAT = 2
+"""Version of the cache format. Entries in other formats are rebuilt."""
 
 
 def get_custom_info(name: str) -> DatasetInfo:
@@ -45,21 +54,37 @@ def get_custom_info(name: str) -> DatasetInfo:
     if (record := _load_record(name)) is None:
         with cache.lock_dataset(key):
             record = _load_record(name) or _build(name)  # another process may have built it in the meantime
-    meta: Metadata = deserialise(Metadata, {field: record[_METADATA][stored] for field, stored in _CACHE_KEYS.items()})
-    hint = f"get it with: testbed data get {name}"
-    load, check = partial(_read, key, hint, meta), partial(cache.check_cache, key, hint)
-    kind = Modality(meta.kind)
+    return _make_info(name, key, record)
+
+
+def get_labelled_info(name: str) -> DatasetInfo:
+    """Return `get_custom_info` with the class of every sample, which may take one pass over a lazy dataset."""
+    info = get_custom_info(name)
+    if info.has_labels or not info.num_classes or info.label_shape:
+        return info
+    key, base = f"{_make_cache_key(name)}-labelled", _load_record(name)
+    if (record := cache.load_metadata(key)) is None or record["base"] != base:
+        with cache.lock_dataset(key):
+            if (record := cache.load_metadata(key)) is None or record["base"] != base:
+                arrays, metadata, _ = inspect_lazy(name, scan_labels=True)
+                record = {_METADATA: _store_metadata(metadata), "base": base}
+                cache.save_arrays(key, arrays, record)
+    return _make_info(name, key, record)
+
+
+def _store_metadata(metadata: Metadata) -> dict[str, Any]:
+    return {_CACHE_KEYS.get(field, field): value for field, value in serialise(metadata).items()}
+
+
+def _make_info(name: str, key: str, record: dict[str, Any]) -> DatasetInfo:
+    stored = {field.name: record[_METADATA][_CACHE_KEYS.get(field.name, field.name)] for field in fields(Metadata)}
+    meta: Metadata = deserialise(Metadata, stored)
+    hint = f"get it with: testbed data get {shlex.quote(name)}"
+    common = {field.name: getattr(meta, field.name) for field in fields(DatasetInfo) if field.name in stored}
     return DatasetInfo(
-        kind,
-        meta.shape,
-        meta.num_classes,
-        meta.num_samples,
-        load,
-        check,
-        meta.min_class_size,
-        meta.num_groups,
-        "custom",
-    )
+        **{**common, "kind": Modality(meta.kind)}, classes=meta.num_classes, lazy=bool(meta.lazy_size),
+        load=partial(_read, name, key, hint, meta), check=partial(cache.check_cache, key, hint), description="custom",
+    )  # fmt: skip
 
 
 def refresh_custom(name: str) -> None:
@@ -86,19 +111,23 @@ def get_custom_digest(name: str) -> str:
     return str((cache.load_metadata(_make_cache_key(name)) or {}).get(_CONTENT_HASH, ""))
 
 
-def _read(key: str, hint: str, metadata: Metadata) -> Dataset:
-    scale = 255 if metadata.kind == Modality.IMAGE else 1
-    return Dataset(**cache.load_arrays(key, hint), scale=scale, mean=metadata.mean, std=metadata.std)
+def _read(name: str, key: str, hint: str, metadata: Metadata) -> Dataset:
+    arrays: dict[str, Any] = cache.load_arrays(key, hint)
+    if metadata.lazy_size:
+        return Dataset(**arrays, read=LazyReader(name, metadata.lazy_size))
+    scale = 255 if metadata.kind == Modality.IMAGE and arrays["train_inputs"].dtype.kind == "u" else 1
+    return Dataset(**arrays, scale=scale, mean=metadata.mean, std=metadata.std)
 
 
 def _make_cache_key(name: str) -> str:
-    return f"{name.rpartition(':')[2]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+    return f"{'table' if is_table(name) else name.rpartition(':')[2]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
 
 
 def _load_record(name: str) -> dict[str, Any] | None:
     """Return the cached metadata, or None if it is missing or the loader has changed."""
     metadata = cache.load_metadata(_make_cache_key(name))
-    return metadata if metadata and metadata[_SOURCE_HASH] == _hash_source(name) else None
+    is_valid = metadata and metadata.get("format") == _FORMAT and metadata[_SOURCE_HASH] == _hash_source(name)
+    return metadata if is_valid else None
 
 
 def _hash_source(name: str) -> str:
@@ -115,17 +144,35 @@ def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
         raise UserCodeError(f"{path}: {error}; use another text file") from None
 
 
-def _build(name: str) -> dict[str, Any]:
+def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
+    """Return a dataset's arrays and metadata, and a digest of the content that is not in the arrays."""
     path, _, function = name.rpartition(":")
-    with track_dependencies(name) as dependencies:
-        source_hash, is_text = _hash_source(name), path.endswith(".txt")
-        result = _read_text(path, function) if is_text else call_user_function(name, f"calling {function}")
+    if is_table(name):
+        from testbed.workload.datasets.table import read_table  # imports pandas
+
+        return *read_table(TableReference.parse(name)), ""
+    result = _read_text(path, function) if path.endswith(".txt") else call_user_function(name, f"calling {function}")
     try:
-        arrays, metadata = check_arrays(result)
+        if not is_lazy(result):
+            return *check_arrays(result), ""
+        del result
+        return inspect_lazy(name)
+    except UserCodeError:
+        raise
     except ValueError as error:
         raise UserCodeError(f"{name}: {error}") from None
-    hashes = {_SOURCE_HASH: source_hash, _CONTENT_HASH: cache.hash_arrays(arrays)}
-    fields = {_CACHE_KEYS[field]: value for field, value in serialise(metadata).items()}
-    record = {_METADATA: fields, **hashes, "dependencies": dependencies}
+
+
+def _build(name: str) -> dict[str, Any]:
+    with track_dependencies(name) as dependencies:
+        source_hash = _hash_source(name)
+        arrays, metadata, extra = _load_source(name)
+    content_hash = cache.hash_arrays(arrays)
+    if extra := extra + "".join(f"/{group}" for group in metadata.group_names if not group.isdigit()):
+        content_hash = hashlib.sha256(f"{content_hash}{extra}".encode()).hexdigest()  # names determine the placement
+    record = {
+        _METADATA: _store_metadata(metadata), _SOURCE_HASH: source_hash, _CONTENT_HASH: content_hash,
+        "dependencies": dependencies, "format": _FORMAT,
+    }  # fmt: skip
     cache.save_arrays(_make_cache_key(name), arrays, record)
     return record

@@ -32,11 +32,11 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
     root = sources[0].parent if sources else Path.cwd()
     # Reimport user modules, which may have changed or may read data at import time.
     import_file.cache_clear()
-    saved_modules = {module: sys.modules.pop(module) for module in _find_modules(root)}
+    saved_modules = {module: sys.modules.pop(module) for module in _find_modules(root) if sources}
     paths = _active_trackers[key] = set()
     try:
         yield stamps
-        sources += _find_modules(root).values()
+        sources += _find_modules(root).values() if sources else ()
     finally:
         del _active_trackers[key]
         sys.modules.update(saved_modules)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from typing import Any
 
 from testbed.downloads.debian import extract_files, open_mirror
 from testbed.downloads.files import DownloadError, download_file
@@ -35,7 +36,8 @@ def load_fashion_mnist() -> Dataset:
     """Load Fashion-MNIST (Xiao, Rasul, Vollgraf 2017): 60,000 training and 10,000 test images of 28 x 28 pixels."""
     if _has_package():
         return load_idx_dataset(FASHION_FILES, REINSTALL_FASHION, MEAN, STD)
-    return Dataset(**FASHION_MNIST.load(), scale=255, mean=(MEAN,), std=(STD,))
+    arrays: dict[str, Any] = FASHION_MNIST.load()
+    return Dataset(**arrays, scale=255, mean=(MEAN,), std=(STD,))
 
 
 def _has_package() -> bool:

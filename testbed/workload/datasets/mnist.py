@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 from testbed.workload.datasets.base import Array, Dataset
 from testbed.workload.datasets.download import DatasetInstaller, run_downloader
@@ -19,7 +20,8 @@ MD5 = (
 def load_mnist() -> Dataset:
     """Load MNIST (LeCun, Cortes, Burges): 60,000 training and 10,000 test images of 28 x 28 pixels."""
     # Training set statistics, as in the PyTorch MNIST example.
-    return Dataset(**MNIST.load(), scale=255, mean=(0.1307,), std=(0.3081,))
+    arrays: dict[str, Any] = MNIST.load()
+    return Dataset(**arrays, scale=255, mean=(0.1307,), std=(0.3081,))
 
 
 def read_mnist(root: Path) -> dict[str, Array]:

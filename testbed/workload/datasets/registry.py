@@ -4,12 +4,19 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from testbed.spec.run import Partition
 from testbed.spec.user_code import UserCodeError, is_user_code
 from testbed.workload.datasets.base import Dataset, DatasetError, DatasetInfo, Modality
 from testbed.workload.datasets.cache import load_metadata
 from testbed.workload.datasets.char_lm import TINY_SHAKESPEARE, load_tiny_shakespeare
 from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, load_cifar10, load_cifar100
-from testbed.workload.datasets.custom import get_custom_digest, get_custom_info, rebuild_custom, refresh_custom
+from testbed.workload.datasets.custom import (
+    get_custom_digest,
+    get_custom_info,
+    get_labelled_info,
+    rebuild_custom,
+    refresh_custom,
+)
 from testbed.workload.datasets.digits import load_uci_digits
 from testbed.workload.datasets.fashion_mnist import FASHION_MNIST, check_fashion_mnist, load_fashion_mnist
 from testbed.workload.datasets.least_squares import make_least_squares
@@ -63,6 +70,12 @@ def get_dataset_info(name: str) -> DatasetInfo:
         UserCodeError: If a custom loader does not return a valid dataset.
     """
     return get_custom_info(name) if is_user_code(name) else DATASETS[name]
+
+
+def get_partition_info(name: str, partition: Partition) -> DatasetInfo:
+    """Return `get_dataset_info`, with the labels of a lazy dataset if the partition depends on them."""
+    by_label = isinstance(partition, dict) and "quantity" not in partition
+    return get_labelled_info(name) if by_label and is_user_code(name) else get_dataset_info(name)
 
 
 def check_custom_dataset(name: str) -> str:

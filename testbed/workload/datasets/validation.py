@@ -7,8 +7,10 @@ from typing import Any
 
 import numpy as np
 
+from testbed.spec.run import IGNORE_INDEX
 from testbed.spec.user_code import describe_type
 from testbed.workload.datasets.base import Array, Modality
+from testbed.workload.datasets.labels import describe_labels
 
 REQUIRED_KEYS = ("train_inputs", "train_labels", "test_inputs", "test_labels")
 GROUP_KEYS = ("train_groups", "test_groups")
@@ -20,7 +22,7 @@ MAX_MAGNITUDE = 1e30
 
 @dataclass(frozen=True)
 class Metadata:
-    """Metadata inferred from a dataset's arrays."""
+    """Metadata inferred from a dataset. See `DatasetInfo` and `Dataset` for the meaning of each field."""
 
     kind: Modality
     shape: tuple[int, ...]
@@ -30,6 +32,18 @@ class Metadata:
     num_groups: int = 0
     mean: tuple[float, ...] = (0.0,)
     std: tuple[float, ...] = (1.0,)
+    label_shape: tuple[int, ...] = ()
+    multi_label: bool = False
+    binary_labels: bool = False
+    void_labels: tuple[int, ...] = ()
+    lazy_size: int = 0
+    """Total number of samples of a lazy dataset; 0 for arrays."""
+    has_labels: bool = True
+    per_site: bool = False
+    group_names: tuple[str, ...] = ()
+    feature_names: tuple[str, ...] = ()
+    class_names: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 def check_arrays(result: object) -> tuple[dict[str, Array], Metadata]:
@@ -44,24 +58,21 @@ def check_arrays(result: object) -> tuple[dict[str, Array], Metadata]:
     inputs, test_inputs = arrays["train_inputs"], arrays["test_inputs"]
     if inputs.shape[1:] != test_inputs.shape[1:] or inputs.dtype != test_inputs.dtype:
         raise ValueError(f"train_inputs is {_describe(inputs)} but test_inputs is {_describe(test_inputs)}")
-    num_groups = _encode_groups(arrays) if "train_groups" in arrays else 0
-    counts = {"num_samples": len(inputs), "num_groups": num_groups}
-    if inputs.dtype.kind == "f":
-        return _prepare_table(arrays, counts)
-    if inputs.dtype.kind in "iu" and inputs.ndim == 2 and arrays["train_labels"].ndim == 2:
-        return _prepare_text(arrays, counts)
-    if inputs.dtype == np.uint8 and inputs.ndim in (3, 4):
-        return _prepare_images(arrays, counts)
-    raise ValueError(
-        f"train_inputs is {_describe(inputs)}; expected uint8 images (N x H x W or N x C x H x W), "
-        "float features (N x features), or integer text with labels of the same shape"
-    )
+    labels, test_labels = arrays["train_labels"], arrays["test_labels"]
+    if labels.shape[1:] != test_labels.shape[1:]:
+        raise ValueError(f"train_labels is {_describe(labels)} but test_labels is {_describe(test_labels)}")
+    names = encode_groups(arrays) if "train_groups" in arrays else ()
+    fields: dict[str, Any] = {"num_samples": len(inputs), "num_groups": len(names), "group_names": names}
+    if inputs.dtype.kind != "f" and inputs.ndim == 2 and labels.shape == inputs.shape:
+        return arrays, Metadata(Modality.TEXT, inputs.shape[1:], **_prepare_text(arrays), **fields)
+    fields |= _prepare_inputs(arrays)
+    return arrays, Metadata(**fields, **_prepare_labels(arrays))
 
 
 def _to_arrays(result: object) -> dict[str, Array]:
     hint = f"expected a dict with keys {', '.join(REQUIRED_KEYS)}"
     if not isinstance(result, dict):
-        raise ValueError(f"returns {describe_type(result)}; {hint}")
+        raise ValueError(f"returns {describe_type(result)}; {hint}, or PyTorch datasets")
     if missing := [key for key in REQUIRED_KEYS if key not in result]:
         raise ValueError(f"missing {', '.join(missing)}; {hint}")
     if unknown := [str(key) for key in result if key not in REQUIRED_KEYS + GROUP_KEYS]:
@@ -76,6 +87,8 @@ def _to_arrays(result: object) -> dict[str, Array]:
             raise ValueError(f"{key} is not an array ({error}); all samples must have the same shape") from None
         if arrays[key].dtype.kind == "O":
             arrays[key] = _infer_dtype(key, arrays[key])
+        if arrays[key].dtype.kind == "b" and key not in GROUP_KEYS:
+            arrays[key] = arrays[key].astype(np.float32 if key.endswith("inputs") else np.uint8)
         if key in GROUP_KEYS:
             arrays[key] = arrays[key].ravel()
         if arrays[key].dtype.kind not in ("iufU" if key in GROUP_KEYS else "iuf"):
@@ -103,17 +116,17 @@ def _check_samples(split: str, arrays: dict[str, Array]) -> None:
     for key in (f"{split}_labels", f"{split}_groups"):
         if key in arrays and (count := len(arrays[key])) != len(inputs):
             raise ValueError(f"{split}_inputs has {len(inputs)} samples but {key} has {count}")
-    if labels.ndim != 1 and labels.shape != inputs.shape:
-        hint = "ravel()" if labels.size == len(labels) else "argmax(1) for one-hot labels"
-        raise ValueError(f"{split}_labels is {_describe(labels)}; expected one label per sample, use {hint}")
+    is_column = labels.ndim > 1 and labels.size == len(labels) and labels.shape != inputs.shape
+    if is_column and labels.dtype.kind != "f" and labels.max() > 1:
+        raise ValueError(f"{split}_labels is {_describe(labels)}; expected one label per sample, use ravel()")
     for name, array in ((f"{split}_inputs", inputs), (f"{split}_labels", labels)):
         if array.dtype.kind == "f" and not (valid := np.abs(array) < MAX_MAGNITUDE).all():
             row = int(np.argwhere(~valid)[0][0])
             raise ValueError(f"{name}[{row}] contains NaN, infinity or a value beyond 1e30; drop or impute it")
 
 
-def _encode_groups(arrays: dict[str, Array]) -> int:
-    """Replace group names with zero-based IDs in place and return the number of groups."""
+def encode_groups(arrays: dict[str, Array]) -> tuple[str, ...]:
+    """Replace group names with zero-based IDs in place and return the names."""
     for key in GROUP_KEYS:
         if key in arrays and arrays[key].dtype.kind == "f" and (missing := np.isnan(arrays[key])).any():
             raise ValueError(f"{key}[{missing.argmax()}] is NaN; assign the sample to a group or drop it")
@@ -124,64 +137,89 @@ def _encode_groups(arrays: dict[str, Array]) -> int:
             raise ValueError(f"test group {test_groups[unknown][0]} is not in train_groups; drop its samples")
         arrays["test_groups"] = np.searchsorted(names, test_groups)
     arrays.update({key: arrays[key].astype(np.int32) for key in GROUP_KEYS if key in arrays})
-    return len(names)
+    return tuple(map(str, names))
 
 
-def _prepare_table(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
+def _prepare_inputs(arrays: dict[str, Array]) -> dict[str, Any]:
+    """Convert the inputs in place, and return their metadata."""
     inputs = arrays["train_inputs"]
-    if inputs.ndim != 2:
-        raise ValueError(f"train_inputs is {_describe(inputs)}; expected N x features, or uint8 images (0 to 255)")
-    for key in ("train_inputs", "test_inputs"):
-        arrays[key] = arrays[key].astype(np.float32)
-    if arrays["train_labels"].dtype.kind == "f":
-        for key in ("train_labels", "test_labels"):
-            if arrays[key].ndim != 1:
-                raise ValueError(f"{key} is {_describe(arrays[key])}; expected one target per sample")
-            arrays[key] = arrays[key].astype(np.float32)
-        return arrays, Metadata(Modality.TABLE, inputs.shape[1:], 0, **counts)
-    num_classes, min_count = _prepare_labels(arrays)
-    return arrays, Metadata(Modality.TABLE, inputs.shape[1:], num_classes, min_class_size=min_count, **counts)
+    if inputs.dtype.kind == "f":
+        for key in ("train_inputs", "test_inputs"):
+            arrays[key] = arrays[key].astype(np.float32, copy=False)
+        is_image = inputs.ndim == 4 and not _has_channels_last(inputs)
+        return {"kind": Modality.IMAGE if is_image else Modality.TABLE, "shape": inputs.shape[1:]}
+    if inputs.dtype != np.uint8 and inputs.ndim == 2:
+        return {"kind": Modality.TOKENS, "shape": inputs.shape[1:]}
+    if inputs.dtype != np.uint8 or inputs.ndim not in (3, 4):
+        raise ValueError(
+            f"train_inputs is {_describe(inputs)}; expected uint8 images (N x H x W or N x C x H x W), "
+            "floats of any shape, or int64 token IDs (N x length)"
+        )
+    if _has_channels_last(inputs):
+        raise ValueError(f"train_inputs is {_describe(inputs)}; put channels first: transpose(0, 3, 1, 2)")
+    shape = inputs.shape[1:] if inputs.ndim == 4 else (1, *inputs.shape[1:])
+    mean, std = _compute_pixel_stats(inputs.reshape(-1, shape[0], shape[1] * shape[2]))
+    return {"kind": Modality.IMAGE, "shape": shape, "mean": mean, "std": std}
 
 
-def _prepare_images(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
-    images = arrays["train_inputs"]
-    if images.ndim == 4 and images.shape[3] <= 4 < images.shape[1]:
-        raise ValueError(f"train_inputs is {_describe(images)}; put channels first: transpose(0, 3, 1, 2)")
-    num_classes, min_count = _prepare_labels(arrays)
-    shape = images.shape[1:] if images.ndim == 4 else (1, *images.shape[1:])
-    mean, std = _compute_pixel_stats(images.reshape(-1, shape[0], shape[1] * shape[2]))
-    return arrays, Metadata(Modality.IMAGE, shape, num_classes, min_class_size=min_count, mean=mean, std=std, **counts)
+def _has_channels_last(images: Array) -> bool:
+    return images.ndim == 4 and images.shape[3] <= 4 < images.shape[1]
 
 
-def _prepare_text(arrays: dict[str, Array], counts: dict[str, Any]) -> tuple[dict[str, Array], Metadata]:
+def _prepare_text(arrays: dict[str, Array]) -> dict[str, Any]:
+    """Downcast the IDs in place, and return the metadata of the labels."""
+    void: set[int] = set()
     for key in REQUIRED_KEYS:
-        if arrays[key].ndim != 2 or arrays[key].dtype.kind == "f":
+        if arrays[key].dtype.kind == "f":
             raise ValueError(f"{key} is {_describe(arrays[key])}; expected integer character IDs (N x length)")
         if (min_id := int(arrays[key].min())) < 0:
-            raise ValueError(f"{key} contains {min_id}; character IDs must be non-negative")
+            if key.endswith("inputs"):
+                raise ValueError(f"{key} contains {min_id}; character IDs must be non-negative")
+            void.add(min_id)
     num_classes = 1 + max(int(arrays[key].max()) for key in REQUIRED_KEYS)
     for key in REQUIRED_KEYS:
-        arrays[key] = arrays[key].astype(np.min_scalar_type(num_classes - 1))
-    return arrays, Metadata(Modality.TEXT, arrays["train_inputs"].shape[1:], num_classes, **counts)
+        is_signed = void and key.endswith("labels")
+        arrays[key] = arrays[key].astype(np.int64 if is_signed else np.min_scalar_type(num_classes - 1))
+    shape = arrays["train_labels"].shape[1:]
+    return {"num_classes": num_classes, "label_shape": shape, "void_labels": tuple(sorted(void))}
 
 
-def _prepare_labels(arrays: dict[str, Array]) -> tuple[int, int]:
-    """Downcast the labels in place, and return the number of classes and the size of the smallest class."""
+def _prepare_labels(arrays: dict[str, Array]) -> dict[str, Any]:
+    """Convert the labels in place, and return their metadata."""
     labels, test_labels = arrays["train_labels"], arrays["test_labels"]
-    hint = "use consecutive class indices from 0, or floats for tabular regression"
+    fields = describe_labels(np.union1d(labels, test_labels), labels.shape[1:])
+    if labels.dtype.kind == "f":
+        dtype: Any = np.float32
+        fields |= {"num_classes": 0} if labels.ndim == 1 else {}
+    elif labels.ndim == 1:
+        fields |= _check_classes(labels, test_labels)
+        dtype = np.int64 if fields["void_labels"] else np.min_scalar_type(fields["num_classes"] - 1)
+    else:
+        dtype = np.result_type(
+            *(np.min_scalar_type(f(array)) for f in (np.min, np.max) for array in (labels, test_labels))
+        )
+    if fields.get("multi_label") and labels.shape[1] > 1 and (labels.sum(axis=1) == 1).all():
+        fields["notes"] = ("one-hot labels are read as multi-label targets; for exclusive classes, use argmax(1)",)
+    for key in ("train_labels", "test_labels"):
+        arrays[key] = arrays[key].astype(dtype, copy=False)
+    return fields
+
+
+def _check_classes(labels: Array, test_labels: Array) -> dict[str, Any]:
+    """Check that labels are class indices, and return the number of classes and the size of the smallest class."""
+    if test_labels.dtype.kind == "f":
+        raise ValueError(f"test_labels is {_describe(test_labels)}; expected one class index per sample")
+    labels, test_labels = (array[array.astype(np.int64) != IGNORE_INDEX] for array in (labels, test_labels))
+    hint = "use consecutive class indices from 0, or floats for regression"
     for key, array in (("train_labels", labels), ("test_labels", test_labels)):
-        if array.ndim != 1 or array.dtype.kind == "f":
-            raise ValueError(f"{key} is {_describe(array)}; expected one class index per sample")
-        if array.min() < 0:
-            raise ValueError(f"{key} contains {array.min()}; {hint}")
+        if not array.size or array.min() < 0:
+            raise ValueError(f"{key} contains {array.min() if array.size else f'only {IGNORE_INDEX}'}; {hint}")
     classes = np.unique(labels)
     if (gap := np.flatnonzero(classes != np.arange(len(classes)))).size:
         raise ValueError(f"train_labels contains {classes[-1]} but not {gap[0]}; {hint}")
     if test_labels.max() >= len(classes):
         raise ValueError(f"test label {test_labels.max()} is not in train_labels; drop its samples")
-    for key in ("train_labels", "test_labels"):
-        arrays[key] = arrays[key].astype(np.min_scalar_type(len(classes) - 1))
-    return len(classes), int(np.bincount(labels).min())
+    return {"num_classes": len(classes), "min_class_size": int(np.bincount(labels).min())}
 
 
 def _compute_pixel_stats(channels: Array) -> tuple[tuple[float, ...], tuple[float, ...]]:

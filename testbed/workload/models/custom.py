@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import random
-from typing import Any
+import inspect
 
-import numpy as np
 import torch
 from torch import nn
 
-from testbed.spec.user_code import UserCodeError, call_user_function, describe_type, format_call_error
-from testbed.workload.datasets.base import DatasetInfo, Modality
-
-DUMMY_BATCH_SIZE = 2
+from testbed.spec.user_code import UserCodeError, call_user_function, describe_type, load_function
+from testbed.workload.datasets.base import DatasetInfo
 
 
 def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
@@ -21,65 +17,65 @@ def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
     Raises:
         UserCodeError: If the factory fails or does not return a module.
     """
-    model = call_user_function(name, "building the model", data)
+    model = call_user_function(name, "building the model", *([data] if _takes_data(name) else []))
     if not isinstance(model, nn.Module):
         raise UserCodeError(f"{name}: returns {describe_type(model)}; expected a torch.nn.Module")
-    return model.train()  # match the mode restored after each evaluation
+    return model
 
 
-def check_trainable(name: str, net: nn.Module, data: DatasetInfo) -> None:
-    """Run a forward and backward pass on a dummy batch.
+def _takes_data(name: str) -> bool:
+    """Return whether a factory has a required parameter, or an optional one named `data`."""
+    factory = load_function(name)
+    if inspect.isclass(factory) and factory.__init__ is nn.Module.__init__:
+        return False
+    try:
+        first = next(iter(inspect.signature(factory).parameters.values()), None)
+    except (TypeError, ValueError):
+        return True
+    if first is None or first.kind in (first.KEYWORD_ONLY, first.VAR_KEYWORD):
+        return False
+    return first.default is first.empty or first.default is None or first.name == "data"
+
+
+def prepare_precision(net: nn.Module) -> list[str]:
+    """Convert a module with trainable half-precision parameters to float32, and return a warning if so."""
+    dtypes = {parameter.dtype for parameter in net.parameters() if parameter.requires_grad}
+    if not (half := dtypes & {torch.float16, torch.bfloat16}):
+        return []
+    net.float()
+    return [f"the model is converted from {half.pop()} to float32, in which it is trained and sent"]
+
+
+def check_parameters(name: str, net: nn.Module, *, initialised: bool = False) -> None:
+    """Check that a module's trainable parameters fit a float32 vector, and optionally that none is lazy.
 
     Raises:
-        UserCodeError: If the module is not trainable or not deterministic.
+        UserCodeError: If they do not.
     """
-    reason = _check_parameters(net)
-    if not reason:
-        state = _get_rng_state()
-        try:
-            dtype = torch.int64 if data.kind is Modality.TEXT else torch.float32
-            logits = net(torch.zeros(DUMMY_BATCH_SIZE, *data.shape, dtype=dtype))
-            reason = _check_output(logits, data)
-            if not reason:
-                logits.sum().backward()
-        except (Exception, SystemExit) as error:
-            raise UserCodeError(format_call_error(name, "running the model", error)) from error
-        if not reason and state != _get_rng_state():
-            reason = "draws random numbers, so runs would not be reproducible; set dropout to 0"
-    if reason:
+    if reason := _find_parameter_error(net, initialised):
         raise UserCodeError(f"{name}: the model {reason}")
 
 
-def _get_rng_state() -> tuple[bytes, str, object]:
-    """Return the state of the global PyTorch, NumPy and Python RNGs."""
-    return bytes(torch.get_rng_state().numpy()), str(np.random.get_state()), random.getstate()
-
-
-def _check_parameters(net: nn.Module) -> str:
-    """Return an error message if the parameters are unsupported, otherwise an empty string."""
+def _find_parameter_error(net: nn.Module, initialised: bool) -> str:
     parameters = dict(net.named_parameters())
     if not parameters:
         return "has no parameters; add a trainable layer"
+    if not any(parameter.requires_grad for parameter in parameters.values()):
+        return "has only frozen parameters; call requires_grad_(True) on the layers to train"
     for name, parameter in parameters.items():
-        if isinstance(parameter, nn.UninitializedParameter):
-            return f'has an uninitialised parameter "{name}"; lazy modules are not supported'
-        if parameter.dtype != torch.float32:
+        if initialised and isinstance(parameter, nn.UninitializedParameter):
+            return f'has a lazy parameter "{name}" that the forward pass does not initialise; remove its layer'
+        if parameter.requires_grad and parameter.dtype != torch.float32:
             return f'has a parameter "{name}" with dtype {parameter.dtype}; call .float() on the module'
-        if parameter.device.type != "cpu":
-            return f'has a parameter "{name}" on {parameter.device}; leave the module on the CPU'
-        if not parameter.requires_grad:
-            return f'has a parameter "{name}" with requires_grad=False; make it a buffer, which is not exchanged'
+        if parameter.is_meta:
+            return f'has a parameter "{name}" on the meta device; leave the module on the CPU'
     return ""
 
 
-def _check_output(logits: Any, data: DatasetInfo) -> str:
-    """Return an error message if the model's output is invalid, otherwise an empty string."""
-    expected = (DUMMY_BATCH_SIZE, *(data.shape if data.kind is Modality.TEXT else ()), data.num_classes or 1)
-    if not isinstance(logits, torch.Tensor):
-        return f"returns {describe_type(logits)}; expected a tensor of logits"
-    if tuple(logits.shape) != expected:
-        hint = "" if data.num_classes else " (float labels imply regression)"
-        return f"returns shape {tuple(logits.shape)} for {DUMMY_BATCH_SIZE} samples; expected {expected}{hint}"
-    if not logits.requires_grad:
-        return "returns logits that do not require grad; compute them from the parameters, without detach or no_grad"
-    return ""
+def check_trainable(name: str, net: nn.Module, data: DatasetInfo) -> None:
+    """Check a module's parameters. See `testbed.workload.dry_run` for a complete check of a workload.
+
+    Raises:
+        UserCodeError: If the module is not trainable.
+    """
+    check_parameters(name, net, initialised=True)

@@ -22,6 +22,6 @@ def mlp(data: DatasetInfo) -> nn.Module:
 
 
 def _build_mlp(data: DatasetInfo, hidden: tuple[int, ...]) -> nn.Module:
-    widths = [math.prod(data.shape), *hidden, data.num_classes or 1]
+    widths = [math.prod(data.shape), *hidden, data.num_outputs]
     layers = [layer for pair in pairwise(widths) for layer in (nn.Linear(*pair), nn.ReLU())]
     return nn.Sequential(nn.Flatten(), *layers[:-1])

@@ -7,9 +7,10 @@ from typing import Any
 import numpy as np
 
 from testbed.spec.run import Partition, RunSpec
-from testbed.spec.user_code import is_user_code
+from testbed.spec.table_reference import is_table
+from testbed.spec.user_code import UserCodeError, is_user_code
 from testbed.workload.datasets.base import DatasetInfo, Modality, get_class_labels
-from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.datasets.registry import get_dataset_info, get_partition_info
 from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.validation import subtract_validation
 
@@ -32,7 +33,10 @@ def check_partition(
     Returns:
         An error message, or an empty string if the partition is feasible.
     """
-    info = get_dataset_info(data)
+    try:
+        info = get_partition_info(data, partition)
+    except UserCodeError as failure:
+        return str(failure)
     if validation and not (info := subtract_validation(info, partition, validation)).num_samples:
         return f"{data} has too few samples per class or group for a validation split; use more data."
     if num_parts > info.num_samples:
@@ -65,8 +69,10 @@ def check_metric(data: str, metric: str) -> str:
 
 def _format_label_hint(data: str, info: DatasetInfo) -> str:
     """Return a hint for custom tabular data, whose class labels are often parsed as floats by accident."""
-    if not is_user_code(data) or info.kind is not Modality.TABLE:
+    if not is_user_code(data) or info.kind is not Modality.TABLE or info.label_shape:
         return ""
+    if is_table(data):
+        return ' (for classes, add "task: classification" to workload.data)'
     return " (float labels imply regression; use labels.astype(int) for classification)"
 
 
@@ -93,12 +99,13 @@ def _check_classes(data: str, info: DatasetInfo, num_parts: int, count: int) -> 
 def count_classes(run: RunSpec) -> list[dict[str, Any]]:
     """Count each worker's training samples by label, as rows of the `classes` table.
 
-    Text and regression samples are all counted under label 0.
+    Samples without a single known class are all counted under label 0.
     """
-    data, info = load_dataset(run.workload.data), get_dataset_info(run.workload.data)
+    info = get_partition_info(run.workload.data, run.workload.partition)
+    data = info.load()
     labels = get_class_labels(data)
-    count = 1 if info.kind is Modality.TEXT else max(1, info.num_classes)
-    shards = partition_dataset(run.workload, data, run.sites, run.seed)
+    count = max(info.num_classes if info.has_class_labels else 1, int(labels.max()) + 1)
+    shards = partition_dataset(run.workload, data, run.sites, run.seed, run.locations)
     return [
         {"node": worker, "label": label, "samples": int(samples)}
         for worker, shard in zip(run.network.workers, shards, strict=True)

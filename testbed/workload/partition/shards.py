@@ -9,21 +9,28 @@ import numpy.typing as npt
 
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Workload
+from testbed.spec.user_code import is_user_code
 from testbed.workload.datasets.base import Dataset, get_class_labels
+from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.partition.iid_sampling import Indices
 from testbed.workload.partition.non_iid import split_samples
+from testbed.workload.partition.placement import GroupPlacement, Locations, place_groups
 from testbed.workload.validation import select_validation
 
 
-def partition_dataset(workload: Workload, data: Dataset, sites: Sequence[int], seed: int) -> list[Indices]:
+def partition_dataset(
+    workload: Workload, data: Dataset, sites: Sequence[int], seed: int, locations: Locations = ()
+) -> list[Indices]:
     """Return the sorted sample indices of each worker in rank order, excluding the validation split.
 
     `sites` holds each worker's site index. When partitioning by site, a site's part is divided evenly among its
-    workers.
+    workers. `locations` holds each worker's host and site name, by which the groups of a custom dataset are placed.
 
     Raises:
         ValueError: If a worker would have no samples.
     """
+    if placement := find_placement(workload, locations):
+        return _place_samples(workload, data, placement, len(sites), seed)
     if workload.partition_by == "worker":
         return _split_training_set(workload, data, len(sites), seed)
     site_ids = sorted(set(sites))
@@ -35,6 +42,31 @@ def partition_dataset(workload: Workload, data: Dataset, sites: Sequence[int], s
     if any(len(shard) == 0 for shard in shards.values()):
         raise ValueError("a site has fewer samples than workers; use fewer workers")
     return [shards[rank] for rank in range(len(sites))]
+
+
+def find_placement(workload: Workload, locations: Locations) -> GroupPlacement | None:
+    """Return the placement of a workload's groups by name, if any. See `place_groups` for exceptions."""
+    if workload.partition != "natural" or not is_user_code(workload.data):
+        return None
+    info = get_dataset_info(workload.data)
+    return place_groups(info.group_names, locations, per_site=info.per_site, by=workload.partition_by)
+
+
+def _place_samples(
+    workload: Workload, data: Dataset, placement: GroupPlacement, num_workers: int, seed: int
+) -> list[Indices]:
+    """Divide each group evenly among its workers."""
+    assert data.train_groups is not None
+    groups = np.array(data.train_groups)
+    groups[select_validation(workload, data, seed)] = -1
+    owners = np.full(len(groups), -1)
+    for group, ranks in enumerate(placement.ranks):
+        shuffled = make_rng(seed, RngStream.SPLIT, 2, group).permutation(np.flatnonzero(groups == group))
+        owners[shuffled] = np.resize(ranks, len(shuffled))
+    shards = [np.flatnonzero(owners == rank) for rank in range(num_workers)]
+    if any(len(shard) == 0 for shard in shards):
+        raise ValueError("a site has fewer samples than workers; use fewer workers")
+    return shards
 
 
 def _split_training_set(workload: Workload, data: Dataset, num_parts: int, seed: int) -> list[Indices]:

@@ -27,3 +27,15 @@ def bigram(data):
     import torch
 
     return torch.nn.Embedding(data.classes, data.classes)
+
+
+def sites():
+    return {**images(), "train_groups": ["w3", "w1", "w1", "w2", "w4", "w1", "w2", "w1"] * 4}
+
+
+def frozen_norm(data):
+    from torch import nn
+
+    norm = nn.BatchNorm2d(3).requires_grad_(False)
+    norm.running_var += 3
+    return nn.Sequential(norm, nn.Flatten(), nn.Dropout(0.2), nn.Linear(768, data.classes))

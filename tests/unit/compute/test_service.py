@@ -184,6 +184,6 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
         kernel.close()
     messages = collect_messages(service, num_finished=4)
     assert [message["failed"] for message in messages if "failed" in message] == [
-        "evaluation failed: ZeroDivisionError: division by zero"
+        f"evaluation failed: {tmp_path}/broken.py:4: running the model failed with ZeroDivisionError: division by zero"
     ]
     assert [message["guest"] for message in messages if "accuracy" in message] == ["healthy"]

@@ -157,7 +157,7 @@ WITH_NAN = np.where(np.arange(32).reshape(8, 4) == 9, np.nan, 1.0)
         (make_images(train_labels=np.arange(8) % 2 - 1), "train_labels contains -1; use consecutive class indices"),
         (make_images(train_labels=np.arange(8) % 2 * 2), "train_labels contains 2 but not 1; use consecutive class"),
         (make_images(test_labels=[0, 2]), "test label 2 is not in train_labels; drop its samples"),
-        (make_images(train_labels=np.eye(8, 2)), "8 x 2 (float64); expected one label per sample, use argmax(1)"),
+        (make_images(train_labels=np.eye(8, 2)), "train_labels is 8 x 2 (float64) but test_labels is 2 (int64)"),
         (make_splits(np.zeros((8, 32, 32, 3), np.uint8), np.arange(8)), "put channels first: transpose(0, 3, 1, 2)"),
         (
             make_splits(np.zeros((8, 9, 1, 5, 5), np.uint8), np.arange(8)),
@@ -167,7 +167,7 @@ WITH_NAN = np.where(np.arange(32).reshape(8, 4) == 9, np.nan, 1.0)
             make_splits(np.zeros((8, 25), np.uint8), np.arange(8)),
             "train_inputs is 8 x 25 (uint8); expected uint8 images",
         ),
-        (make_splits(np.ones((8, 5, 5)), np.arange(8)), "expected N x features, or uint8 images"),
+        (make_splits(FEATURES, np.arange(8)[:, None]), "expected one label per sample, use ravel()"),
         (
             make_splits(WITH_NAN, np.arange(8)),
             "train_inputs[2] contains NaN, infinity or a value beyond 1e30; drop or impute it",
@@ -191,6 +191,7 @@ def test_rejects_invalid_arrays(result: object, message: str) -> None:
     [
         (np.zeros((8, 3, 5, 5), np.uint8), np.arange(8), Modality.IMAGE, (3, 5, 5), 8),
         (FEATURES, np.arange(8), Modality.TABLE, (4,), 8),
+        (np.ones((8, 3, 5, 5)), np.arange(8), Modality.IMAGE, (3, 5, 5), 8),
         (FEATURES, np.arange(8.0), Modality.TABLE, (4,), 0),
         (np.arange(32).reshape(8, 4), np.arange(1, 33).reshape(8, 4), Modality.TEXT, (4,), 33),
     ],
@@ -200,7 +201,7 @@ def test_infers_metadata(
 ) -> None:
     arrays, metadata = check_arrays(make_splits(inputs, labels))
     assert (metadata.kind, metadata.shape, metadata.num_classes, metadata.num_samples) == (kind, shape, classes, 8)
-    assert arrays["train_inputs"].dtype == (np.float32 if kind is Modality.TABLE else np.uint8)
+    assert arrays["train_inputs"].dtype == (np.float32 if inputs.dtype.kind == "f" else np.uint8)
 
 
 def test_per_channel_statistics() -> None:

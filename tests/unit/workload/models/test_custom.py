@@ -11,8 +11,9 @@ import torch  # so that models are built in this process
 from torch import nn
 
 from testbed.spec.user_code import UserCodeError, import_file
+from testbed.workload.checks import check_model
 from testbed.workload.datasets.registry import get_dataset_info
-from testbed.workload.layout import check_model, count_parameters, get_layout
+from testbed.workload.layout import count_parameters, get_layout
 from testbed.workload.models.registry import build_model
 
 MODEL_SOURCE = """\
@@ -72,6 +73,10 @@ def test_builds_custom_model(model_file: Path) -> None:
     assert isinstance(build_model(name, get_dataset_info("digits")), nn.Sequential)
 
 
+def test_accepts_dropout(model_file: Path) -> None:
+    assert check_model(f"{model_file}:random", "digits") == ""
+
+
 def test_source_change_invalidates_layout(model_file: Path) -> None:
     assert count_parameters(f"{model_file}:net", "digits") == 65 * 5 + 6 * 10
     model_file.write_text(MODEL_SOURCE.replace("5", "3"))
@@ -89,12 +94,7 @@ def test_source_change_invalidates_layout(model_file: Path) -> None:
         ),
         (
             "frozen",
-            ':frozen: the model has a parameter "1.weight" with requires_grad=False; '
-            "make it a buffer, which is not exchanged",
-        ),
-        (
-            "random",
-            ":random: the model draws random numbers, so runs would not be reproducible; set dropout to 0",
+            ":frozen: the model has only frozen parameters; call requires_grad_(True) on the layers to train",
         ),
         ("empty", ":empty: the model has no parameters; add a trainable layer"),
         ("nothing", ":nothing: returns None; expected a torch.nn.Module"),
@@ -122,7 +122,7 @@ def test_rejects_invalid_model(model_file: Path, function: str, message: str) ->
 
 
 def test_subprocess_reports_same_error(model_file: Path) -> None:
-    code = f"import sys; from testbed.workload.layout import {check_model.__name__} as check;"
+    code = f"import sys; from testbed.workload.checks import {check_model.__name__} as check;"
     code += "print(check(*sys.argv[1:]), 'torch' in sys.modules)"
     command = [sys.executable, "-c", code, f"{model_file}:nothing", "digits"]
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout

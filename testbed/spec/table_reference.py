@@ -1,0 +1,50 @@
+"""Dataset names that refer to CSV or Parquet files: `PATH:LABEL`, optionally followed by `?OPTIONS`.
+
+Caches, stored specs and remote workers identify a dataset by its name, so the name includes all reading options.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass, field
+from urllib.parse import parse_qsl, quote, unquote, urlencode
+
+TABLE_SUFFIXES = (".csv", ".csv.gz", ".tsv", ".tsv.gz", ".parquet", ".pq")
+
+
+@dataclass(frozen=True)
+class TableReference:
+    """Tabular dataset and its reading options. Other paths are relative to the directory of `path`."""
+
+    path: str
+    """File or glob pattern."""
+    labels: list[str]
+    sites: dict[str, str] = field(default_factory=dict)
+    """File for each site or worker, which replaces the files that match `path`."""
+    test: float | str = 0.2
+    """Fraction of each file that is held out, or the file or glob pattern of the test set."""
+    features: list[str] = field(default_factory=list)
+    drop: list[str] = field(default_factory=list)
+    one_hot: list[str] = field(default_factory=list)
+    group: str = ""
+    missing: str = ""
+    task: str = ""
+
+    def __str__(self) -> str:
+        defaults = asdict(TableReference(self.path, self.labels))
+        options = {key: json.dumps(value) for key, value in asdict(self).items() if value != defaults[key]}
+        labels = ",".join(quote(label, safe="") for label in self.labels)
+        return f"{self.path}:{labels}" + (f"?{urlencode(options)}" if options else "")
+
+    @classmethod
+    def parse(cls, name: str) -> TableReference:
+        """Invert `str`."""
+        path, _, rest = name.rpartition(":")
+        labels, _, query = rest.partition("?")
+        options = {key: json.loads(value) for key, value in parse_qsl(query)}
+        return cls(path, [unquote(label) for label in labels.split(",")], **options)
+
+
+def is_table(name: str) -> bool:
+    """Return whether a dataset name refers to CSV or Parquet files."""
+    return name.rpartition(":")[0].lower().endswith(TABLE_SUFFIXES)

@@ -1,0 +1,111 @@
+"""Calling conventions of PyTorch modules: how a batch is passed, and where the logits and the loss are returned."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeAlias
+
+import numpy as np
+import torch
+from torch import nn
+
+from testbed.workload.datasets.batches import MASK_KEYS, TARGET_KEYS, map_leaves
+
+Call: TypeAlias = Callable[..., Any]
+LOGIT_KEYS = ("logits", "out", "output", "prediction", "predictions")
+_RESHAPING_NODES = ("Squeeze", "Unsqueeze", "View", "Reshape", "Select", "Slice", "Permute", "Transpose", "Clone")
+
+
+class FirstSuccessful:
+    """Callable that tries alternatives on its first call, and then keeps using the first one that succeeded."""
+
+    def __init__(self, alternatives: Sequence[Call]) -> None:
+        self._alternatives = alternatives
+
+    def __call__(self, *args: Any) -> Any:
+        """Call the alternatives. If all fail, raise the error of the one that got furthest into user code."""
+        if len(self._alternatives) == 1:
+            return self._alternatives[0](*args)
+        errors = []
+        for alternative in self._alternatives:
+            try:
+                result = alternative(*args)
+            except Exception as error:  # user code can raise any exception
+                errors.append(error)
+            else:
+                self._alternatives = [alternative]
+                return result
+        raise max(errors, key=_count_frames)
+
+
+def _count_frames(error: Exception) -> int:
+    return len(inspect.getinnerframes(error.__traceback__, 0)) if error.__traceback__ else 0
+
+
+def to_device(value: Any, device: str) -> Any:
+    """Convert the arrays in a batch to tensors, and move all tensors to a device."""
+
+    def convert(leaf: Any) -> Any:
+        if isinstance(leaf, np.ndarray) and leaf.dtype.kind in "biuf":
+            leaf = torch.from_numpy(leaf if leaf.flags.writeable else leaf.copy())
+        return leaf.to(device) if device != "cpu" and hasattr(leaf, "to") else leaf
+
+    return map_leaves(convert, value)
+
+
+def bind_forward(net: nn.Module, inputs: Any, target: Any) -> Call:
+    """Return a function that passes inputs with the structure of `inputs` to a module.
+
+    A dict is passed as keyword arguments, as a whole or as positional arguments, and a tuple as positional arguments
+    or as a whole, whichever the module accepts first.
+    """
+    if isinstance(inputs, (tuple, list)):
+        return FirstSuccessful([lambda batch: net(*batch), net])
+    if not isinstance(inputs, Mapping):
+        return net
+    parameters = inspect.signature(net.forward).parameters
+    takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+    target_key = next((key for key in (*TARGET_KEYS, *MASK_KEYS) if key in inputs and inputs[key] is target), None)
+    tensors = [key for key in inputs if key != target_key and isinstance(inputs[key], (torch.Tensor, np.ndarray))]
+    names = {key: key for key in inputs if key in parameters or (takes_any and (key in tensors or key == "labels"))}
+    if target_key == "label" and "label" not in parameters and "labels" in parameters:  # as Transformers' collators do
+        names[target_key] = "labels"
+    alternatives: list[Call] = [net, lambda batch: net(*(batch[key] for key in tensors))]
+    if names.keys() - {target_key}:
+        alternatives.insert(0, lambda batch: net(**{name: batch[key] for key, name in names.items()}))
+    return FirstSuccessful(alternatives)
+
+
+def get_logits(output: Any) -> torch.Tensor | None:
+    """Return the predictions in a model's output, or None if there are none."""
+    if isinstance(output, torch.Tensor):
+        return output if output.ndim else None
+    for key in LOGIT_KEYS:
+        value = output.get(key) if isinstance(output, Mapping) else getattr(output, key, None)
+        if isinstance(value, torch.Tensor):
+            return value
+    items = output.values() if isinstance(output, Mapping) else output if isinstance(output, (tuple, list)) else ()
+    return next((item for item in items if isinstance(item, torch.Tensor) and item.ndim), None)
+
+
+def get_model_loss(output: Any) -> torch.Tensor | None:
+    """Return the loss that a model computed itself, or None."""
+    if isinstance(output, Mapping):
+        loss = output.get("loss")
+    elif isinstance(output, torch.Tensor):
+        loss = None if output.ndim else output
+    elif isinstance(output, (tuple, list)):
+        loss = output[0] if output and isinstance(output[0], torch.Tensor) and not output[0].ndim else None
+    else:
+        loss = getattr(output, "loss", None)
+    return loss if isinstance(loss, torch.Tensor) else None
+
+
+def find_activation(logits: torch.Tensor) -> str:
+    """Return "sigmoid" or "softmax" if that function produced a tensor, otherwise an empty string."""
+    node = logits.grad_fn
+    while node is not None and node.name().startswith(_RESHAPING_NODES):
+        node = node.next_functions[0][0]
+    name = "" if node is None else node.name().lower()
+    return next((activation for activation in ("sigmoid", "softmax") if name.startswith(activation)), "")

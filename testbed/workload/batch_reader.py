@@ -1,0 +1,74 @@
+"""Conversion of a dataset's samples to the batches that a model receives."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+
+from testbed.spec.run import Workload
+from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
+
+MAX_CACHE_BYTES = 100_000_000
+"""Maximum size of the preprocessed test inputs that are cached between evaluations."""
+SAMPLE_SIZE = 2
+
+
+class BatchReader:
+    """Reader of (inputs, target) batches."""
+
+    def __init__(self, workload: Workload, info: DatasetInfo, data: Dataset | None) -> None:
+        """Create a reader. If `data` is None, because the dataset is not installed, all samples are zeros."""
+        if data is None:
+            inputs = np.zeros((SAMPLE_SIZE, *info.shape), np.uint8)
+            labels = np.zeros((SAMPLE_SIZE, *info.shape) if info.kind is Modality.TEXT else SAMPLE_SIZE, np.uint8)
+            data = Dataset(inputs, labels, inputs, labels)
+        self._info, self._data, self.num_test_samples = info, data, len(data.test_labels)
+        self._test_cache: Array | None = None
+        self.normalisation: tuple[float, Array, Array] | None = None
+        """Scale, mean and standard deviation in (x / scale - mean) / std, or None if inputs are unchanged."""
+        if info.lazy or workload.normalise is False:
+            return
+        if info.kind is Modality.IMAGE and data.train_inputs.dtype.kind != "f":
+            mean, std = (np.array(values, np.float32).reshape(-1, 1, 1) for values in (data.mean, data.std))
+            self.normalisation = data.scale, mean, std
+        elif workload.normalise:
+            axes = (0, 2, 3) if info.kind is Modality.IMAGE else (0,)
+            mean, std = (
+                np.asarray(reduce(data.train_inputs, axes, np.float64, keepdims=True), np.float32)[0]
+                for reduce in (np.mean, np.std)
+            )
+            self.normalisation = 1.0, mean, np.where(std > 0, std, np.float32(1))
+
+    def _preprocess(self, raw: Array) -> Array:
+        if self._info.kind in (Modality.TEXT, Modality.TOKENS):
+            return raw.astype(np.int64)
+        inputs = raw.astype(np.float32).reshape(-1, *self._info.shape)
+        if self.normalisation is not None:
+            scale, mean, std = self.normalisation
+            inputs /= np.float32(scale)
+            inputs -= mean
+            inputs /= std
+        return inputs
+
+    def read_train(self, indices: Array) -> tuple[Any, Any]:
+        """Return the batch of the given training samples."""
+        data = self._data
+        if data.read is not None:
+            return data.read(data.train_inputs[indices])
+        return self._preprocess(data.train_inputs[indices]), data.train_labels[indices]
+
+    def read_sample(self) -> tuple[Any, Any]:
+        """Return a small training batch."""
+        return self.read_train(np.arange(SAMPLE_SIZE) % len(self._data.train_labels))
+
+    def read_test(self, start: int, stop: int) -> tuple[Any, Any]:
+        """Return the batch of the test samples in [start, stop)."""
+        data, raw = self._data, self._data.test_inputs
+        if data.read is not None:
+            return data.read(raw[start:stop])
+        if 4 * raw.size > MAX_CACHE_BYTES:
+            return self._preprocess(raw[start:stop]), data.test_labels[start:stop]
+        if self._test_cache is None:
+            self._test_cache = self._preprocess(raw)
+        return self._test_cache[start:stop].copy(), data.test_labels[start:stop]  # a model may modify its inputs

@@ -1,0 +1,152 @@
+"""Validation and description of a workload, before any run starts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+
+from testbed.spec.metric import REGRESSION_METRICS
+from testbed.spec.run import RunSpec, Workload
+from testbed.spec.table_reference import is_table
+from testbed.spec.user_code import is_user_code
+from testbed.workload.backends.base import is_customised
+from testbed.workload.datasets.base import DatasetError, Modality
+from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.dry_run import DryRunReport, run_dry
+from testbed.workload.layout import check_built_in_model
+from testbed.workload.partition.class_counts import check_metric
+from testbed.workload.partition.placement import GroupPlacement, Locations
+from testbed.workload.partition.shards import find_placement
+
+MAX_LISTED = 12
+"""Maximum number of features, classes or groups in a description."""
+
+
+def _get_report(workload: Workload) -> DryRunReport | None:
+    """Return the report of the dry run, or None if the workload has no custom parts to try."""
+    has_custom_metrics = any(metric.function for metric in workload.metrics)
+    return run_dry(workload) if has_custom_metrics or is_customised(workload, get_dataset_info(workload.data)) else None
+
+
+def check_model(model: str, data: str, batch_size: int = 2) -> str:
+    """Return an error message if a model does not support the dataset or batch size, otherwise an empty string.
+
+    A custom model is tried on a few samples with the default loss, unless the outcome is already cached.
+    """
+    if is_user_code(model):
+        return run_dry(Workload(data, model, batch_size, lr=0.1)).error
+    return check_built_in_model(model, data, batch_size)
+
+
+def check_workload(workload: Workload) -> tuple[str, str] | None:
+    """Return the key and the message of the first error in a workload, if any."""
+    info = get_dataset_info(workload.data)
+    if workload.normalise and (info.lazy or info.kind not in (Modality.IMAGE, Modality.TABLE)):
+        return "normalise", "applies only to arrays of images or features; use a transform in the dataset."
+    if not is_user_code(workload.loss) and (labels := set(info.void_labels) - {workload.ignore_index}):
+        label = min(labels)
+        hint = f'set "ignore_index: {label}" to exclude it from the loss, or number the classes from 0'
+        return "data", f"the label {label} is not a class index; {hint}."
+    try:
+        report = _get_report(workload)
+    except DatasetError as error:
+        return "data", str(error)
+    return (report.key, report.error) if report and report.error else None
+
+
+def check_workload_metric(workload: Workload, metric: str) -> str:
+    """Return an error message if a built-in metric is undefined for a valid workload, otherwise an empty string."""
+    info, report = get_dataset_info(workload.data), _get_report(workload)
+    if metric == "loss":
+        return ""
+    if report is None:
+        if metric not in REGRESSION_METRICS:
+            return check_metric(workload.data, metric)
+        defined = not info.num_classes
+    else:
+        defined = ("accuracy" if metric in ("worst", "perplexity") else metric) in report.metrics
+        if metric == "perplexity" and not report.metrics:
+            defined = True
+    if defined:
+        return ""
+    if report is not None and not report.metrics:
+        problem = f"{metric} is undefined, because the model's outputs do not have the shape of the targets"
+        return f"{problem}; use a loss target such as {{loss: 0.5}}, or a custom metric."
+    if metric in REGRESSION_METRICS:
+        return f"{metric} applies to regression, but the labels are classes; use accuracy, auc or f1."
+    return check_metric(workload.data, metric) or f"{metric} applies to classification; use loss, mae or rmse."
+
+
+def check_placement(workload: Workload, locations: Locations) -> str | None:
+    """Return an error message or an empty string if groups are placed by name, and None if they are not."""
+    try:
+        if (placement := find_placement(workload, locations)) is None:
+            return None
+    except ValueError as error:
+        return str(error)
+    names, groups = get_dataset_info(workload.data).group_names, load_dataset(workload.data).train_groups
+    assert groups is not None
+    for name, size, ranks in zip(names, np.bincount(groups), placement.ranks, strict=False):
+        if size < len(ranks):
+            return f"{name} has {size} training samples for {len(ranks)} workers; use fewer workers."
+    return ""
+
+
+def is_per_site(data: str) -> bool:
+    """Return whether a dataset consists of one file or dataset per site."""
+    return get_dataset_info(data).per_site
+
+
+def _format_list(items: Sequence[str], separator: str = ", ") -> str:
+    rest = f"{separator}and {len(items) - MAX_LISTED:,} more" if len(items) > MAX_LISTED else ""
+    return separator.join(items[:MAX_LISTED]) + rest
+
+
+def _format_placement(run: RunSpec, placement: GroupPlacement, groups: Sequence[int]) -> str:
+    names, workers = get_dataset_info(run.workload.data).group_names, run.network.workers
+    owners = ["+".join(workers[rank] for rank in ranks) for ranks in placement.ranks]
+    return _format_list([f"{names[group]} on {owners[group]}" for group in groups])
+
+
+def list_workload_warnings(run: RunSpec) -> list[str]:
+    """Return warnings about every way in which a run's data or model is not used exactly as given."""
+    workload, info = run.workload, get_dataset_info(run.workload.data)
+    warnings = [f"workload.data: {note}" for note in info.notes]
+    if is_user_code(workload.data) and info.kind is Modality.IMAGE and workload.normalise is None and not info.lazy:
+        data = load_dataset(workload.data)
+        if data.train_inputs.dtype == np.uint8 and is_user_code(workload.model):
+            mean, std = (", ".join(f"{value:.4g}" for value in values) for values in (data.mean, data.std))
+            effect = f"uint8 images are divided by 255 and standardised (mean {mean}; std {std})"
+            warnings.append(f'workload.data: {effect}; set "normalise" to true to confirm this, or to false')
+    for label in sorted(set(info.void_labels) - {workload.ignore_index}):  # possible with a custom loss
+        warnings.append(f'workload.data: the metrics count the label {label} as a class; set "ignore_index: {label}"')
+    if (placement := find_placement(workload, run.locations)) and placement.unmatched:
+        assignment = _format_placement(run, placement, placement.unmatched)
+        warnings.append(
+            f"workload.data: data that is not named after a site or worker is placed in order: {assignment}"
+        )
+    if report := _get_report(workload):
+        warnings += [f"workload.model: {warning}" for warning in report.warnings]
+    return warnings
+
+
+def describe_workload(run: RunSpec) -> list[str]:
+    """Describe how a run's tables, lazy datasets and custom model are interpreted."""
+    workload, info = run.workload, get_dataset_info(run.workload.data)
+    lines = []
+    if info.lazy or is_table(workload.data):
+        line = f"{info.num_samples:,} training and {len(load_dataset(workload.data).test_labels):,} test samples"
+        if info.feature_names:
+            line += f"; features: {_format_list(info.feature_names)}"
+        if info.class_names:
+            line += f"; classes in index order: {_format_list(info.class_names)}"
+        elif info.multi_label or (info.num_classes and len(info.label_shape) != 1):  # not a vocabulary
+            line += f"; {info.num_classes:,} {'labels' if info.multi_label else 'classes'}"
+        lines.append(f"data: {line}" + ("" if info.num_classes or info.lazy else "; regression"))
+    if placement := find_placement(workload, run.locations):
+        lines.append(f"placement: {_format_placement(run, placement, range(len(placement.ranks)))}")
+    if report := _get_report(workload):
+        lines.append(f"{Path(workload.model).name}: {report.summary}")
+    return lines

@@ -1,0 +1,36 @@
+"""Conventions for separating a collated batch into inputs and targets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+TARGET_KEYS = ("labels", "label", "targets", "target", "y")
+"""Keys of the target in a dict batch, in order of precedence."""
+MASK_KEYS = ("mask", "masks")
+"""Keys of the target in a dict batch that consists of an image and its segmentation mask."""
+
+
+def split_batch(batch: Any) -> tuple[Any, Any]:
+    """Return the inputs and the target of a batch. The target is None if there is none.
+
+    The target of a tuple is its last item. The inputs of a dict or an object still contain the target, because models
+    that compute their own loss need it.
+    """
+    if isinstance(batch, Mapping):
+        keys = (*TARGET_KEYS, *(MASK_KEYS if set(batch) & {"image", "images", "img"} else ()))
+        return batch, next((batch[key] for key in keys if key in batch), None)
+    if isinstance(batch, (tuple, list)):
+        if len(batch) <= 2:
+            return batch[0], batch[1] if len(batch) == 2 else None
+        return tuple(batch[:-1]), batch[-1]
+    return batch, next((getattr(batch, key) for key in TARGET_KEYS if hasattr(batch, key)), None)
+
+
+def map_leaves(function: Callable[[Any], Any], value: Any) -> Any:
+    """Apply a function to the leaves of nested dicts, lists and tuples."""
+    if isinstance(value, Mapping):
+        return {key: map_leaves(function, item) for key, item in value.items()}
+    if type(value) in (list, tuple):
+        return type(value)(map_leaves(function, item) for item in value)
+    return function(value)

@@ -1,0 +1,157 @@
+"""Dry run of a workload's custom parts, which finds errors before any run starts.
+
+The dry run trains and evaluates the model on a few samples. Its report is cached, and it runs in a subprocess unless
+PyTorch is already imported.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from testbed.atomic_write import write_atomically
+from testbed.paths import get_cache_dir
+from testbed.spec.file_references import get_file_stamp
+from testbed.spec.metric import CLASSIFICATION_METRICS, REGRESSION_METRICS
+from testbed.spec.run import Workload
+from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.user_code import UserCodeError, find_source_files, read_sources
+from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
+from testbed.workload.datasets.base import DatasetError
+from testbed.workload.datasets.cache import ensure_writable
+from testbed.workload.datasets.registry import get_dataset_digest
+from testbed.workload.layout import BUILD_TIMEOUT, get_layout_path, store_layout
+
+NUM_TEST_SAMPLES = 4
+
+
+@dataclass(frozen=True)
+class DryRunReport:
+    """Outcome of a dry run."""
+
+    error: str = ""
+    key: str = ""
+    """Key of the `workload` section that caused the error."""
+    metrics: tuple[str, ...] = ()
+    """Built-in metrics that are defined for the model's outputs, besides the loss."""
+    summary: str = ""
+    """Description of the trained parameters and the loss."""
+    warnings: tuple[str, ...] = ()
+
+
+def run_dry(workload: Workload) -> DryRunReport:
+    """Return the report for a workload, and cache the model's layout. Failures are not cached."""
+    custom_metrics = tuple(metric for metric in workload.metrics if metric.function)
+    workload = Workload(
+        workload.data, workload.model, SAMPLE_SIZE, 0.1, loss=workload.loss, ignore_index=workload.ignore_index,
+        metrics=custom_metrics, checkpoint=workload.checkpoint, normalise=workload.normalise,
+    )  # fmt: skip
+    layout_path = get_layout_path(workload.model, workload.data)
+    key = repr((workload, layout_path.name, get_dataset_digest(workload.data), get_file_stamp(workload.checkpoint)))
+    sources = read_sources(file for name in workload.functions.values() for file in find_source_files(name))
+    path = get_cache_dir() / "dry-runs" / f"{hashlib.sha256(key.encode() + sources).hexdigest()[:16]}.json"
+    if layout_path.exists():
+        with suppress(OSError, ValueError, TypeError):
+            return _parse_report(path.read_text())
+    report = _execute(workload) if "torch" in sys.modules else _execute_in_subprocess(workload)
+    if not report.error:
+        with ensure_writable(path.parent):
+            write_atomically(path, json.dumps(serialise(report)))
+    return report
+
+
+def _parse_report(text: str) -> DryRunReport:
+    report: DryRunReport = deserialise(DryRunReport, json.loads(text))
+    return report
+
+
+def _execute_in_subprocess(workload: Workload) -> DryRunReport:
+    with tempfile.NamedTemporaryFile("r") as file:
+        command = [sys.executable, "-m", "testbed.workload.dry_run", json.dumps(serialise(workload)), file.name]
+        try:
+            result = subprocess.run(
+                command,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                errors="replace",
+                timeout=BUILD_TIMEOUT,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            return DryRunReport(f"{workload.model}: building the model timed out after {BUILD_TIMEOUT:g} s", "model")
+        if text := file.read():
+            return _parse_report(text)
+    reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
+    return DryRunReport(f"{workload.model} cannot be built for {workload.data}: {reason}", "model")
+
+
+def _execute(workload: Workload) -> DryRunReport:
+    from testbed.workload.backends.criterion import LossError
+    from testbed.workload.metrics import MetricError
+    from testbed.workload.models.checkpoint import CheckpointError
+
+    try:
+        return _try_workload(workload)
+    except (UserCodeError, DatasetError) as error:
+        keys = {LossError: "loss", MetricError: "metrics", CheckpointError: "checkpoint", DatasetError: "data"}
+        return DryRunReport(str(error), keys.get(type(error), "model"))
+
+
+def _try_workload(workload: Workload) -> DryRunReport:
+    import numpy as np
+
+    from testbed.workload.backends.criterion import Task
+    from testbed.workload.backends.pytorch import TorchBackend
+    from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+    from testbed.workload.metrics import TestOutputs
+    from testbed.workload.seeding import seed_global_rngs
+
+    info = get_dataset_info(workload.data)
+    reader = BatchReader(workload, info, None if info.check() else load_dataset(workload.data))
+    with seed_global_rngs(0):
+        sample = reader.read_sample()
+        backend = TorchBackend(
+            workload.model, info, 0, loss=workload.loss, ignore_index=workload.ignore_index,
+            checkpoint=workload.checkpoint, sample=sample,
+        )  # fmt: skip
+        stats = backend.buffers.get_statistics()
+        backend.compute_gradient(backend.initial, *sample)
+        # Custom metrics may be undefined on a few samples, so they are tried on the whole test set if they fail.
+        for size in (NUM_TEST_SAMPLES, reader.num_test_samples):
+            size = min(size, reader.num_test_samples)
+            ranges = [(start, min(start + 32, size)) for start in range(0, size, 32)]
+            batches = ((*reader.read_test(start, stop), np.zeros(stop - start, np.int64)) for start, stop in ranges)
+            scores = list(backend.score(backend.initial, batches, stats))
+            try:
+                TestOutputs(scores, workload.metrics, workload.ignore_index).compute(multi_label=info.multi_label)
+                break
+            except UserCodeError:
+                if size == reader.num_test_samples:
+                    raise
+    shapes = {name: tuple(parameter.shape) for name, parameter in backend.parameters.items()}
+    store_layout(workload.model, shapes, get_layout_path(workload.model, workload.data))
+    criterion, buffers, warnings = backend.criterion, backend.buffers, backend.notes
+    if buffers.stateful:
+        name = next(iter(buffers.stateful))
+        warnings.append(f'buffers that change in training, such as "{name}", are not sent and are reset at every step')
+    num_frozen = sum(p.numel() for p in backend.module.parameters() if not p.requires_grad)
+    summary = f"{len(backend.initial):,} trainable parameters" + (f" and {num_frozen:,} frozen" if num_frozen else "")
+    if buffers.frozen_norms:
+        summary += f"; batch norm layers with frozen statistics: {len(buffers.frozen_norms)}"
+    loss = workload.loss.rpartition("/")[2] or ("the model's own" if criterion.uses_model_loss else backend.task)
+    report = DryRunReport(summary=f"{summary}; loss: {loss}", warnings=tuple(warnings))
+    if backend.task is None:
+        return report
+    is_regression = backend.task is Task.REGRESSION
+    return replace(report, metrics=REGRESSION_METRICS if is_regression else ("accuracy", *CLASSIFICATION_METRICS))
+
+
+if __name__ == "__main__":
+    outcome = _execute(deserialise(Workload, json.loads(sys.argv[1])))
+    Path(sys.argv[2]).write_text(json.dumps(serialise(outcome)))

@@ -1,0 +1,136 @@
+"""Metrics that need the predictions for the whole test set, such as the AUC."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import torch
+
+from testbed.spec.metric import CLASSIFICATION_METRICS, MetricConfig
+from testbed.spec.user_code import UserCodeError, describe_type, format_call_error, load_function
+from testbed.workload.backends.criterion import Prediction, Task
+from testbed.workload.backends.pytorch import BatchScores
+from testbed.workload.datasets.base import Array
+
+
+class MetricError(UserCodeError):
+    """Raised when a custom metric fails."""
+
+
+class TestOutputs:
+    """Outputs and targets of the whole test set. Batches of different lengths are padded."""
+
+    __test__ = False
+
+    def __init__(self, batches: Sequence[BatchScores], configs: Sequence[MetricConfig], ignore_index: int) -> None:
+        self._configs = configs
+        self._prediction: Prediction | None = None
+        predictions = [batch.prediction for batch in batches if batch.prediction is not None]
+        if predictions and not all(config.function for config in configs):
+            fields = (
+                _concatenate([getattr(item, name) for item in predictions], 0) for name in ("logits", "target", "valid")
+            )
+            self._prediction = Prediction(predictions[0].task, *fields)
+        if any(config.function for config in configs):
+            self._outputs = _concatenate([batch.outputs for batch in batches], 0)
+            self._targets = _concatenate([batch.targets for batch in batches], ignore_index)
+
+    def compute(self, *, multi_label: bool, rows: Array | None = None) -> dict[str, float]:
+        """Compute the metrics on all samples, or on the subset `rows`. An undefined value is NaN.
+
+        Raises:
+            MetricError: If a custom metric fails on the whole test set.
+        """
+        values = dict.fromkeys((config.name for config in self._configs), math.nan)
+        for config in self._configs if rows is None or len(rows) else ():
+            if config.function:
+                values[config.name] = self._compute_custom(config.function, rows)
+            elif (item := self._prediction) is not None:
+                fields = (_select(tensor, rows) for tensor in (item.logits, item.target, item.valid))
+                values[config.name] = compute_metric(config.name, Prediction(item.task, *fields), multi_label)
+        return values
+
+    def _compute_custom(self, name: str, rows: Array | None) -> float:
+        try:
+            function = load_function(name)
+        except UserCodeError as error:
+            raise MetricError(str(error)) from error
+        try:
+            value = function(_select(self._outputs, rows), _select(self._targets, rows))
+        except (Exception, SystemExit) as error:
+            diverged = isinstance(self._outputs, torch.Tensor) and not self._outputs.isfinite().all()
+            if rows is not None or diverged:  # a subset may lack a class
+                return math.nan
+            raise MetricError(format_call_error(name, "computing the metric", error)) from error
+        try:
+            return float(value)
+        except (TypeError, ValueError, RuntimeError):
+            raise MetricError(f"{name}: returns {describe_type(value)}; expected a single number") from None
+
+
+def _concatenate(values: Sequence[Any], padding: int) -> Any:
+    """Concatenate batches of tensors, dicts of tensors, or lists with an item per sample."""
+    first = values[0]
+    if isinstance(first, dict):
+        return {key: _concatenate([value[key] for value in values], padding) for key in first}
+    if not isinstance(first, torch.Tensor):
+        return [item for value in values for item in (value if isinstance(value, (list, tuple)) else [value])]
+    tensors = [value.reshape(value.shape or 1).cpu() for value in values]
+    shape = [max(sizes) for sizes in zip(*(tensor.shape for tensor in tensors), strict=True)]
+    for index, tensor in enumerate(tensors):
+        widths = [width for axis in range(len(shape) - 1, 0, -1) for width in (0, shape[axis] - tensor.shape[axis])]
+        if any(widths):
+            tensors[index] = torch.nn.functional.pad(tensor, widths, value=padding)
+    return torch.cat(tensors)
+
+
+def _select(value: Any, rows: Array | None) -> Any:
+    """Return a copy of some samples, or of all if `rows` is None, since custom code may modify its arguments."""
+    if isinstance(value, dict):
+        return {key: _select(item, rows) for key, item in value.items()}
+    if isinstance(value, torch.Tensor):
+        return value.clone() if rows is None else value[rows]
+    return list(value) if rows is None else [value[row] for row in rows]
+
+
+def compute_metric(name: str, prediction: Prediction, multi_label: bool) -> float:
+    """Compute a built-in metric over the targets that are not ignored.
+
+    Binary tasks are scored on the positive class, and other classification tasks by the macro average over classes or
+    labels. Dice is F1 without class 0, the background. Classes for which a metric is undefined are omitted.
+    """
+    valid = prediction.valid
+    if not valid.any() or prediction.logits.isnan().any():
+        return math.nan
+    if name not in CLASSIFICATION_METRICS:
+        errors = prediction.logits[valid].double() - prediction.target[valid].double()
+        return float(errors.abs().mean() if name == "mae" else errors.square().mean().sqrt())
+    scores = []
+    if prediction.task is Task.MULTI_CLASS:
+        logits, target, labels = prediction.logits[valid], prediction.target[valid], prediction.labels[valid]
+        log_probs = logits.double().log_softmax(1) if name == "auc" else logits
+        for label in np.union1d(target, labels).tolist():
+            if label or (name != "dice" and logits.shape[1] > 2):
+                scores.append(_score_class(name, target == label, labels == label, log_probs[:, label]))
+    else:
+        has_channels = multi_label or (valid.ndim > 3 and valid.shape[1] > 1)
+        tensors = (prediction.logits, prediction.target, valid)
+        channels = zip(*(tensor.unbind(1) for tensor in tensors), strict=True) if has_channels else [tensors]
+        scores = [_score_class(name, y[mask] > 0.5, x[mask] > 0, x[mask]) for x, y, mask in channels]
+    defined = [score for score in scores if not math.isnan(score)]
+    return float(np.mean(defined)) if defined else math.nan
+
+
+def _score_class(name: str, actual: torch.Tensor, predicted: torch.Tensor, ranking: torch.Tensor) -> float:
+    """Return the AUC or the F1 score of one class against the rest."""
+    if name != "auc":
+        total = int(actual.sum() + predicted.sum())
+        return 2 * int((actual & predicted).sum()) / total if total else math.nan
+    if actual.all() or not actual.any() or not ranking.isfinite().all():
+        return math.nan
+    from sklearn.metrics import roc_auc_score  # slow to import
+
+    return float(roc_auc_score(actual.numpy(), ranking.double().numpy()))

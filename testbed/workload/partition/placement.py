@@ -1,0 +1,62 @@
+"""Placement of named groups, such as one file per site, on the workers and sites with those names."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TypeAlias
+
+Locations: TypeAlias = Sequence[tuple[str, str]]
+"""Host name and site name of each worker, in rank order."""
+
+
+@dataclass(frozen=True)
+class GroupPlacement:
+    """Assignment of groups to workers, which is the same for every seed."""
+
+    ranks: list[list[int]]
+    """Workers that share each group."""
+    unmatched: list[int]
+    """Groups that are named after neither a worker nor a site with workers."""
+
+
+def place_groups(names: Sequence[str], locations: Locations, *, per_site: bool, by: str) -> GroupPlacement | None:
+    """Assign each group to the worker or site of the same name, ignoring case.
+
+    The other groups are assigned in turn to the workers that have no data yet, or to their sites if `by` is "site" or
+    there are too few groups for one per worker.
+
+    Returns:
+        The placement, or None if no name matches and the data is not `per_site`, so that groups are assigned randomly.
+
+    Raises:
+        ValueError: If a worker would have no data, or only some of the names of `per_site` data match.
+    """
+    by_name: dict[str, list[int]] = {}
+    for rank, (_, site) in enumerate(locations):
+        by_name.setdefault(site.casefold(), []).append(rank)
+    by_name |= {worker.casefold(): [rank] for rank, (worker, _) in enumerate(locations)}
+    ranks = [by_name.get(name.casefold(), []) for name in names]
+    unmatched = [group for group, owners in enumerate(ranks) if not owners]
+    if not locations or (len(unmatched) == len(names) and not per_site):
+        return None
+    sites = ", ".join(dict.fromkeys(site for _, site in locations))
+    if per_site and 0 < len(unmatched) < len(names):
+        problem = f'the data "{names[unmatched[0]]}" matches no worker and no site with workers ({sites})'
+        raise ValueError(f"{problem}; rename it, omit it or add a worker there.")
+    taken = {rank for owners in ranks for rank in owners}
+    free = [rank for rank in range(len(locations)) if rank not in taken]
+    candidates = free or range(len(locations))
+    pools: dict[str | int, list[int]] = {}
+    for rank in candidates:
+        pools.setdefault(locations[rank][1] if by == "site" or len(unmatched) < len(free) else rank, []).append(rank)
+    if free and len(unmatched) < len(pools):
+        worker, site = locations[list(pools.values())[len(unmatched)][0]]
+        problem = f"worker {worker} at site {site} has no data, because there is data only for {', '.join(names)}"
+        raise ValueError(
+            f'{problem}; add data named {site}, remove the worker, or pool the data with "partition: iid".'
+        )
+    owners = list(pools.values())
+    for index, group in enumerate(unmatched):
+        ranks[group] = owners[index % len(owners)]
+    return GroupPlacement(ranks, unmatched)

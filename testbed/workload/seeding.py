@@ -1,0 +1,35 @@
+"""Seeding of the global RNGs that user code draws from, for example in dropout layers and transforms."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import numpy as np
+
+from testbed.spec.rng import RngStream, make_rng
+
+
+def get_step_seed(seed: int, rank: int, offset: int) -> int:
+    """Return the seed for the mini-batch at `offset` in a worker's sample stream."""
+    return int(make_rng(seed, RngStream.STEP, rank, offset).integers(2**32))
+
+
+@contextmanager
+def seed_global_rngs(seed: int) -> Iterator[None]:
+    """Seed the global RNGs of Python, NumPy and PyTorch, and restore their CPU states afterwards."""
+    import torch
+
+    states = random.getstate(), np.random.get_state(), torch.get_rng_state()
+    random.seed(seed)
+    np.random.seed(seed % 2**32)
+    torch.default_generator.manual_seed(seed)  # torch.manual_seed is too slow to call at every step
+    if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
+        torch.cuda.manual_seed_all(seed)
+    try:
+        yield
+    finally:
+        random.setstate(states[0])
+        np.random.set_state(states[1])
+        torch.set_rng_state(states[2])

@@ -1,0 +1,58 @@
+"""End-to-end test of a custom workload, its saved model and the files of a custom algorithm."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+import torch
+from torch.utils.data import default_collate
+
+import testbed as tb
+from testbed.spec.user_code import import_file
+from tests.support.cli import run_cli
+from tests.support.custom_workload import SITES, SOURCE, make_sections
+
+WRITER = """
+from itertools import count
+from pathlib import Path
+
+from testbed.api import Algorithm
+
+
+class Writer(Algorithm):
+    async def worker(self, node):
+        model = node.initial_model()
+        for version in count(1):
+            model = await node.train(model, 5)
+            model = await node.all_reduce(node.workers, "models", model) / len(node.workers)
+            node.snapshot(model, version)
+            Path(f"{node.name}.txt").write_text(str(version))
+"""
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("engine", ["sim", "virtual"])
+def test_saved_model_reproduces_score(tmp_path, engine):
+    (tmp_path / "user.py").write_text(SOURCE)
+    (tmp_path / "writer.py").write_text(WRITER)
+    sections = make_sections(
+        {"margin": -4.8}, SITES, data=":augmented", model=":normed", loss=":focal", save_model=True,
+        metrics=[{"function": "./user.py:margin", "direction": "max"}],
+    )  # fmt: skip
+    sections |= {"engine": engine, "algorithms": ["fedavg", "./writer.py"], "torch": {"processes": 2}}
+    (tmp_path / "custom.yaml").write_text(json.dumps(sections))
+    result = run_cli(tmp_path, "run", "custom.yaml")
+    assert result.returncode == 0, result.stderr
+    assert "margin -4.8" in result.stdout
+    assert [file.relative_to(tmp_path).as_posix() for file in tmp_path.rglob("w1.txt")] == [
+        "results/custom/writer/seed=1/w1.txt"
+    ]
+    results, user = tb.load(tmp_path / "results" / "custom"), import_file(tmp_path / "user.py")
+    inputs, labels = default_collate([user.augmented()[1][index] for index in range(40)])
+    for label, final in results.summary.set_index("algorithm")["final"].items():
+        net = user.normed().eval()
+        net.load_state_dict(results.state_dict(label))
+        with torch.no_grad():
+            assert user.margin(net(inputs), labels).item() == pytest.approx(final, abs=1e-5)
+    assert len(results.models.merge(results.metrics)) == 2
