@@ -40,10 +40,11 @@ if [ -n "$experiment" ] && [ ! -e "$experiment" ]; then
     exit 2
 fi
 groups=
-[ -n "$experiment" ] || groups=network
+[ -n "$experiment" ] || groups="network data kernel"
 [ -x .venv/bin/pip ] || "$PYTHON" -c 'import ensurepip' 2>/dev/null || groups="$groups environment"
 build_kernel=
-! should_build_kernel || { build_kernel=1; groups="$groups kernel"; }
+! should_build_kernel || build_kernel=1
+[ -z "$build_kernel" ] || [ -z "$experiment" ] || groups="$groups kernel"
 # shellcheck disable=SC2086
 [ -z "$groups" ] || testbed/setup/packages.sh --optional $groups
 

@@ -1,7 +1,7 @@
-"""Run `make test`, `make test-all` and `make test-containers`, and fill Docker's build cache in the meantime.
+"""Run `make test`, the rest of `make test-all` and `make test-containers`.
 
-The set-up, the type check and the image build each use one core for minutes, so they can overlap. This module runs
-before the environment exists and needs only the standard library.
+Docker's build cache is filled during `make test-all`, whose suites leave a core idle at times. This module runs before
+the environment exists and needs only the standard library.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ def build_image(daemon: Daemon) -> None:
 
 
 def main() -> int:
-    subprocess.call(["testbed/setup/packages.sh", "network", "data", "kernel", "environment", "bootstrap"])
-    subprocess.call(["testbed/setup/packages.sh", "containers"])
-    subprocess.call([sys.executable, "-m", "testbed.engines.virtual.kernel", "--lines"])  # the image reuses it
+    subprocess.call(["testbed/setup/packages.sh", "containers", "bootstrap"])
+    status = subprocess.call(["make", "test"])
+    remainder = ["make", "--keep-going", "--old-file=test", "test-all"]
     with ExitStack() as stack:
         try:
             daemon = stack.enter_context(ensure_daemon())
         except DaemonError:  # the container tests report why
-            return subprocess.call(["make", "--keep-going", "test", "test-all", "test-containers"])
+            return subprocess.call([*remainder, "test-containers"]) or status
         build = stack.enter_context(ThreadPoolExecutor(1)).submit(build_image, daemon)
-        status = subprocess.call(["make", "--keep-going", "test", "test-all"])
+        status = subprocess.call(remainder) or status
         if error := build.exception():
             print(f"the early image build failed, and the container tests repeat it: {error}", flush=True)
         return subprocess.call(["make", "test-containers"], env=daemon.environment) or status
