@@ -1,0 +1,10 @@
+"""The model that the PyTorch programs train."""
+
+from __future__ import annotations
+
+import torch
+
+
+def build_model() -> torch.nn.Sequential:
+    """Return four linear layers with 263,168 parameters in total."""
+    return torch.nn.Sequential(*[torch.nn.Linear(256, 256) for _ in range(4)])
