@@ -51,7 +51,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Directory with a tuned, completed experiment."""
     folder = tmp_path_factory.mktemp("finished")
     (folder / "x.yaml").write_text(EXPERIMENT.replace("1..3", "[1]") + TUNE)
-    result = run_without_report(folder, "x.yaml", "--engine", "sim")
+    result = run_cli(folder, "run", "x.yaml", "--engine", "sim")
     assert result.returncode == 0, result.stderr
     return folder
 
@@ -265,7 +265,7 @@ def test_rejects_claim_about_eliminated_algorithm(finished: Path, tmp_path: Path
     file = folder / "x.yaml"
     file.write_text(file.read_text().replace("seeds: [1001]", "seeds: [1001], finalists: 1"))
     shutil.rmtree(folder / "results" / "x-sim")
-    assert run_without_report(folder, "x.yaml", "--engine", "sim").returncode == 0
+    assert run_cli(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
     claim = "{claim: A, source: B, experiment: x.yaml, algorithm: ssgd, faster_than: {fedavg: [1, 2]}}"
     (folder / "mine.yaml").write_text(f"claims: [{claim}]")
     failure = run_cli(folder, "claims", "mine.yaml", "--engine", "sim")
