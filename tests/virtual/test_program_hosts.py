@@ -214,6 +214,14 @@ def test_warns_about_discarded_output(tmp_path: Path) -> None:
         assert not os.listdir(directory) and (tmp_path / "kept").exists()
 
 
+@pytest.mark.exhaustive
+def test_warns_about_discarded_checkpoint(tmp_path: Path) -> None:
+    (tmp_path / "net.yaml").write_text(NETWORK)
+    (tmp_path / "train.sh").write_text("touch /var/tmp/a.lock /var/tmp/wan-testbed-model.pt")
+    result = run_cli(tmp_path, "exec", "net.yaml", "--hosts", "w1", "--", "sh", "train.sh")
+    assert result.stderr.startswith("warning: /var/tmp/wan-testbed-model.pt is private to this host and was discarded")
+
+
 def test_shell_syntax(tmp_path: Path) -> None:
     programs = """
 programs:

@@ -24,6 +24,7 @@ NAMESPACE_KINDS = ("net", "uts", "ipc", "mnt")
 """Namespaces of a host, in the order in which to enter them."""
 TEMP_DIRS = ("/tmp", "/var/tmp")
 """Directories whose existing files are readable on all hosts, while changes are private and temporary."""
+RESULT_SUFFIXES = (".ckpt", ".csv", ".npy", ".npz", ".parquet", ".pt", ".pth", ".safetensors")
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
@@ -71,15 +72,25 @@ def isolate_host(host: str, netns: int, state_dir: Path, ns_dir: Path, mounts: M
 
 
 def find_discarded_paths(state_dir: Path, arguments: Iterable[str]) -> list[str]:
-    """Return the paths in `TEMP_DIRS` that appear in command-line arguments and that a host has written to."""
+    """Return the paths in `TEMP_DIRS` that a host has written to and that are probably results.
+
+    These are the paths among the command-line arguments, and otherwise the first checkpoint or table.
+    """
     paths = dict.fromkeys(os.path.normpath(argument.rpartition("=")[2]) for argument in arguments)
-    return [
+    layers = {target: _get_layer(state_dir, target, "upper") for target in TEMP_DIRS}
+    named = [
         path
         for path in paths
-        for target in TEMP_DIRS
-        if path.startswith(f"{target}/")
-        and os.path.lexists(_get_layer(state_dir, target, "upper") / os.path.relpath(path, target))
+        for target, layer in layers.items()
+        if path.startswith(f"{target}/") and os.path.lexists(layer / os.path.relpath(path, target))
     ]
+    results = (
+        f"{target}/{file.relative_to(layer)}"
+        for target, layer in layers.items()
+        for file in layer.rglob("*")
+        if file.suffix in RESULT_SUFFIXES and file.is_file()
+    )
+    return named or sorted(results)[:1]
 
 
 def _open_namespaces() -> dict[str, int]:

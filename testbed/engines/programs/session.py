@@ -99,7 +99,7 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
 
 
 def _warn_about_discarded_files(programs: Sequence[Program], now: float) -> None:
-    """Warn if a process has written to a private temporary path that its command line names."""
+    """Warn if a process has left results in a private temporary directory."""
     for process in (process for program in programs for process in program.processes):
         for path in find_discarded_paths(get_state_dir(process.host), process.command[1:]):
             text = f"warning: {path} is private to this host and was discarded; use the working directory to keep it"
