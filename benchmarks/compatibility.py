@@ -5,7 +5,7 @@
 The frameworks are installed into environments of their own in DIR: Python packages with pip, and MPI implementations
 from conda-forge with micromamba. pip must find the testbed's build of PyTorch, for example through PIP_EXTRA_INDEX_URL,
 and iperf3 must be on PATH. Each row is run twice and stored in DIR, so an interrupted invocation resumes with the
-missing rows; --again measures the selected rows anew. The manual is rewritten once all rows exist. The exit code is 1
+missing rows; --again measures the selected rows again. The manual is rewritten once all rows exist. The exit code is 1
 if a row fails, or deviates from its expected values without an explanation.
 """
 
