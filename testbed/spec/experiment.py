@@ -337,7 +337,8 @@ def _add_placeholders(content: dict[str, Any]) -> dict[str, Any]:
         horizon = {"evaluate_every": horizon["time"], **horizon}
     return {
         "workload": {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.1}, "compute": {"step": "1 us"},
-        "algorithms": ["allreduce"], **content, **({"horizon": horizon} if horizon else {}),
+        "algorithms": [{"allreduce": {"label": "unused-placeholder"}}],  # its label must not be that of a program
+        **content, **({"horizon": horizon} if horizon else {}),
     }  # fmt: skip
 
 

@@ -222,3 +222,12 @@ workers: {{container: {{image: {image}}}}}
 )
 def test_derives_name_from_file_in_any_script(file: str, name: str) -> None:
     assert derive_name(Path(file)) == name
+
+
+def test_program_may_be_named_after_an_algorithm_that_is_not_listed(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text("""
+network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 10 ms}}
+programs: [python allreduce.py]
+horizon: {time: 10 s, target: 80%}
+""")
+    assert [run.algorithm.label for run in read_experiment(tmp_path / "x.yaml").runs] == ["allreduce"]
