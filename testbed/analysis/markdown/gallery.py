@@ -17,9 +17,9 @@ def render_gallery_section(study: StudySummary, name: str, question: str, figure
     trials = f" and {study.num_trials:,} learning rate trials" if study.num_trials else ""
     return f"""## {name}
 
-{fill(f"*{question}*", WIDTH)}
+{fill(f"*{question}*", WIDTH, break_on_hyphens=False)}
 
-{fill(headline, WIDTH)}
+{fill(headline, WIDTH, break_on_hyphens=False)}
 
 ![{name}: {"time to target" if study.sweep.axes else "accuracy over time"}]({figure})
 
