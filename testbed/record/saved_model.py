@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.record.json_file import read_json
+from testbed.record.tables import MEAN
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -29,4 +31,18 @@ def list_saved_models(results: Results) -> pd.DataFrame:
         for label, seed, path in results.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
         if Path(path, MODEL_FILE).is_file()
     ]
+    for row in rows:
+        _warn_if_not_reported(results, row["algorithm"], row["seed"], row["node"])
     return pd.DataFrame(rows, columns=["algorithm", "seed", "node", "time", "version", "path"])
+
+
+def _warn_if_not_reported(results: Results, label: str, seed: int, node: str) -> None:
+    """Warn if a saved model belongs to one of several servers, whose scores are reported together."""
+    metrics = results.metrics
+    trained = metrics[(metrics["algorithm"] == label) & (metrics["seed"] == seed) & (metrics["version"] > 0)]
+    if node != MEAN and (count := trained["node"].nunique()) > 1:
+        logging.getLogger(__name__).warning(
+            "%s seed %s: the saved model is that of %s, one of %d nodes that submit models, so its score may differ "
+            "from the reported one; see its row in the metrics table",
+            label, seed, node, count,
+        )  # fmt: skip
