@@ -24,9 +24,9 @@ horizon: {time: 8 s, evaluate_every: 1 s, target: 10%}
 
 
 def find_guests(cluster: DaskCluster) -> list[int]:
-    """Return the PID of each guest kernel."""
+    """Return the PID of each guest kernel. Its launcher has the same arguments before it sets the affinity."""
     pids = [child for task in cluster.list_tasks() for child in list_children(task)]
-    return [pid for pid in pids if "umid=guest" in read_cmdline(pid)]
+    return [pid for pid in pids if "umid=guest" in (cmdline := read_cmdline(pid)) and "--cpu" not in cmdline]
 
 
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="requires two cores")
