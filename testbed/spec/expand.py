@@ -43,6 +43,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             horizon=experiment.horizon.to_horizon(),
             engine=experiment.engine,
             failures=experiment.failures,
+            failure_timeout=experiment.failure_timeout,
             traffic=traffic,
             events=events,
             sim=experiment.sim.to_flow_model(),

@@ -28,7 +28,7 @@ from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
-from testbed.spec.run import AlgorithmConfig
+from testbed.spec.run import FAILURE_TIMEOUT, AlgorithmConfig
 from testbed.spec.sections.algorithms import parse_algorithms
 from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.energy import Energy, parse_energy
@@ -146,6 +146,7 @@ class Experiment(Section):
     tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
     horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80%}"])]
     failures: Failures = ()
+    failure_timeout: Annotated[Duration, Field(gt=0, examples=["10 s"])] = FAILURE_TIMEOUT
     programs: Programs = ()
     engine: Annotated[Engine, Field(examples=["virtual"])] = "virtual"
     sim: Annotated[SimSection, Field(examples=["{slow_start: false}"])] = SimSection()

@@ -8,6 +8,7 @@ format, and class names are keys in `testbed/record/legacy_fields.json`.
 from __future__ import annotations
 
 import math
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -278,15 +279,29 @@ class AlgorithmConfig:
         return self.name == CONTROL and not self.file and not self.programs
 
 
+CRASH, SILENT, PAUSE = "crash", "silent", "pause"
+FAILURE_TIMEOUT = 10.0
+"""Default seconds without a response after which a node regards a peer as lost."""
+
+
 @dataclass(frozen=True)
 class Failure:
-    """Scheduled crash of all processes on a host."""
+    """An outage of a host. A late join is a crash at time 0."""
 
     host: str
     time: float
     """Seconds since the start of training."""
     duration: float | None = None
-    """Seconds until the host recovers and its programs restart; None if the failure is permanent."""
+    """Seconds until the host recovers; None if the failure is permanent."""
+    kind: str = CRASH
+    """`crash` resets the host's connections, `silent` drops its packets, and `pause` suspends its processes. After the
+    first two, the processes restart without state.
+    """
+
+    @property
+    def end(self) -> float:
+        """Time at which the host recovers, or infinity."""
+        return math.inf if self.duration is None else self.time + self.duration
 
 
 @dataclass(frozen=True)
@@ -351,6 +366,7 @@ class RunSpec:
     horizon: Horizon
     engine: str = "virtual"
     failures: tuple[Failure, ...] = ()
+    """Outages in chronological order. Those of one host do not overlap."""
     events: tuple[Event, ...] = ()
     """Link changes during the run."""
     traffic: tuple[Traffic, ...] = ()
@@ -360,6 +376,8 @@ class RunSpec:
     torch: TorchConfig = TorchConfig()
     container: Container | None = None
     """Container for each worker; None runs workers as plain processes."""
+    failure_timeout: float = FAILURE_TIMEOUT
+    """Seconds without a response after which a node regards a peer as lost; see `detects_failures`."""
 
     @property
     def title(self) -> str:
@@ -412,9 +430,18 @@ class RunSpec:
         """Whether early stopping is disabled, as it is in emulations with background traffic or SDN."""
         return (bool(self.traffic) or self.network.forwarding == "sdn") and ENGINES[self.engine].emulated
 
+    @property
+    def detects_failures(self) -> bool:
+        """Whether nodes exchange heartbeats, which they need only for outages that reset no connection."""
+        return any(failure.kind != CRASH for failure in self.failures)
+
     def get_failed_hosts(self, time: float) -> set[str]:
-        """Return the hosts that have failed by `time`."""
-        return {failure.host for failure in self.failures if failure.time <= time}
+        """Return the hosts that are down or paused at `time`."""
+        return {failure.host for failure in self.failures if failure.time <= time < failure.end}
+
+    def has_outage(self, host: str, start: float, end: float) -> bool:
+        """Return whether a host is down or paused at any time from `start` to `end`."""
+        return any(item.host == host and item.time <= end and start < item.end for item in self.failures)
 
     @cached_property
     def changes(self) -> tuple[Change, ...]:
