@@ -8,7 +8,6 @@ format, and class names are keys in `testbed/record/legacy_fields.json`.
 from __future__ import annotations
 
 import math
-import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
