@@ -51,10 +51,9 @@ def execute(
     from testbed.terminal.image_progress import unpack_image
     from testbed.terminal.program_output import create_printer, format_details, format_outcome
 
-    run, choices = read_programs(file)
-    run = replace(run, horizon=replace(run.horizon, time=_parse_duration(time, "--time")))
-    if not run.horizon.time:
+    if not (time_limit := _parse_duration(time, "--time")):
         raise typer.BadParameter("expected a positive duration, such as 10min", param_hint="'--time'")
+    run, choices = read_programs(file, time_limit)
     run = replace(run, compute=_override_compute(run.compute, step, flops))
     if run.container is not None:
         unpack_image(run.container.image)

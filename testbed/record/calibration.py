@@ -88,6 +88,7 @@ def hash_settings(run: RunSpec) -> str:
     """Return a SHA-256 of the engine-independent settings shared by all runs of an experiment."""
     shared = replace(run, experiment="", algorithm=AlgorithmConfig("", ""), seed=0, engine="", torch=TorchConfig())
     shared = replace(shared, workload=replace(run.workload, payload_shapes=None))  # derived from the payload
+    shared = replace(shared, failures=()) if run.failure_model else shared  # derived from the seed
     return hashlib.sha256(json.dumps(omit_new_defaults(shared), sort_keys=True).encode()).hexdigest()
 
 

@@ -14,7 +14,7 @@ from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
-from testbed.spec.run import FidelityConfig, FlowModel, RunSpec
+from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.spec.throughput import COMPRESSION_METHODS
 
@@ -26,15 +26,21 @@ _UNITS = {
     "RATE": ("rate", "up_rate", "aggregation", *COMPRESSION_METHODS),
     "DURATION": (
         "delay", "step", "base", "time", "evaluate_every", "at", "lasts", "on", "off", "round_trip", "flap", "period",
-        "every", "last", "day",
+        "every", "last", "day", "mttf", "mttr", "after", "duration", "failure_timeout",
     ),
     "SIZE": ("queue", "buffer", "payload", "size", "memory"),
     "SHARE": ("loss", "goodput"),
 }  # fmt: skip
 """Spec keys grouped by quantity type; see `testbed.spec.parsing.units`."""
-_SECTIONS = {"tcp": "network.tcp", "events": "network.events", "traffic": "network.traffic", "container": "workers"}
+_SECTIONS = {
+    "tcp": "network.tcp",
+    "events": "network.events",
+    "traffic": "network.traffic",
+    "container": "workers",
+    "failure_model": "failures",
+}
 """Mapping from `RunSpec` field names to experiment file keys, where the two differ."""
-_HIDDEN_LEVELS = ("forward", "backward", "numbers", "hyper")
+_HIDDEN_LEVELS = ("forward", "backward", "numbers", "hyper", "churn")
 """Nesting levels of `RunSpec` that do not appear in experiment files."""
 
 
@@ -118,7 +124,7 @@ def _normalise(run: RunSpec) -> RunSpec:
     """Reset the settings that cannot affect results, such as names and analysis options.
 
     The target matters only if the run stops on reaching it. A per-algorithm learning rate is duplicated in the
-    workload.
+    workload, and random outages follow from the seed.
     """
     horizon = run.horizon if run.horizon.until_target else replace(run.horizon, target=0.0, metric="", sustain=1)
     return replace(
@@ -128,6 +134,8 @@ def _normalise(run: RunSpec) -> RunSpec:
         network=replace(run.network, name=""),
         compute=replace(run.compute, profile=""),
         horizon=horizon,
+        failures=run.failure_model.scheduled if run.failure_model else run.failures,
+        failure_model=FailureModel(churn=run.failure_model.churn if run.failure_model else ()),
         torch=replace(run.torch, processes=None),
         sim=run.sim if ENGINES[run.engine].simulated else FlowModel(),
         fidelity=run.fidelity if ENGINES[run.engine].emulated else FidelityConfig(),

@@ -56,6 +56,7 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
         for config in sweep.configs
         for text in (*config.experiment.network.format_imports(), *list_container_warnings(config.experiment))
     ]
+    warnings += [text for config in sweep.configs for text in config.experiment.failures.imports]
     first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
     warnings += [text for run in first_runs.values() for text in list_workload_warnings(run)]
     for warning in dict.fromkeys(warnings):

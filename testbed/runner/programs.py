@@ -2,31 +2,47 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated, Any
 
 if TYPE_CHECKING:
     from testbed.spec.run import AlgorithmConfig, RunSpec
 
 PLACEHOLDER_SECTIONS = {"horizon": {"time": "1 min", "target": "80%"}, "programs": ["true"]}
 """Placeholders for required sections that do not affect the network."""
-LONG_HORIZON = {"horizon": {"time": "1000 h", "target": "80%"}}
-"""Placeholder for files with failures, which must precede the horizon. `--time` sets the actual limit."""
 
 
-def read_programs(file: Path) -> tuple[RunSpec, list[AlgorithmConfig]]:
-    """Return a run on the file's network, and the file's program groups. Only `network` is required."""
+def read_programs(file: Path, time_limit: float = 3600.0) -> tuple[RunSpec, list[AlgorithmConfig]]:
+    """Return a run of `time_limit` seconds on the file's network, and the file's program groups.
+
+    Only `network` is required.
+    """
+    from pydantic import PlainValidator, TypeAdapter
+
     from testbed.runner.loading import read_document, require_single, warn_about_ignored_settings
-    from testbed.spec.parsing.yaml_loader import read_yaml
+    from testbed.spec.failure_schedule import resolve_failures
+    from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
+    from testbed.spec.sections.failures import Failures, parse_failures
 
-    document = read_yaml(file)
+    document = original = read_yaml(file)
     sections = document.value if isinstance(document.value, dict) else {}
     if sections:
-        relevant = {key: value for key, value in sections.items() if key != "algorithms"}
-        horizon = LONG_HORIZON if "failures" in sections else {}
-        document = replace(document, value={**PLACEHOLDER_SECTIONS, **horizon, **relevant})
+        relevant = {key: value for key, value in sections.items() if key not in ("algorithms", "failures")}
+        document = replace(document, value={**PLACEHOLDER_SECTIONS, **relevant})
     sweep = read_document(document, file, "virtual")
     experiment, (run, *_) = require_single(sweep, file)
+
+    def parse(value: Any) -> Failures:  # up to the time limit, rather than to the file's horizon
+        return parse_failures(value, file.parent, experiment.network.network, time_limit, allow_late=True)
+
+    adapter = TypeAdapter(dict[str, Annotated[Any, PlainValidator(parse)]])
+    section = {"failures": sections.get("failures", {})}
+    failures = validate_document(original, lambda: adapter.validate_python(section))["failures"]
     warn_about_ignored_settings(sweep)
+    for text in failures.imports:
+        logging.getLogger(__name__).warning(text)
+    schedule = resolve_failures(failures.model, run.seed, time_limit)
+    run = replace(run, horizon=replace(run.horizon, time=time_limit), failures=schedule)
     return run, [*experiment.algorithms] if "programs" in sections else []

@@ -7,6 +7,7 @@ from dataclasses import replace
 from testbed.network.scaling import scale_event, scale_network, scale_tcp, scale_traffic
 from testbed.spec.engines import ENGINES
 from testbed.spec.experiment import Experiment
+from testbed.spec.failure_schedule import resolve_failures
 from testbed.spec.run import AlgorithmConfig, Compute, Container, RunSpec, TorchConfig
 
 
@@ -31,6 +32,8 @@ def expand(experiment: Experiment) -> list[RunSpec]:
         traffic = tuple(scale_traffic(sender, workload.scale) for sender in traffic)
     section = experiment.compute
     compute = section.to_compute(network.workers, workload.batch_size) if section else Compute(0.0)
+    model = experiment.failures.model
+    failures = {seed: resolve_failures(model, seed, experiment.horizon.time) for seed in experiment.seeds}
     return [
         RunSpec(
             experiment=experiment.name,
@@ -42,7 +45,8 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             compute=compute,
             horizon=experiment.horizon.to_horizon(),
             engine=experiment.engine,
-            failures=experiment.failures,
+            failures=failures[seed],
+            failure_model=model if model.churn else None,
             failure_timeout=experiment.failure_timeout,
             traffic=traffic,
             events=events,

@@ -33,7 +33,8 @@ from testbed.spec.sections.algorithms import parse_algorithms
 from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.energy import Energy, parse_energy
 from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, TuneSection, WorkersSection
-from testbed.spec.sections.failures import Failures, check_failures
+from testbed.spec.sections.failures import EXAMPLE as FAILURES_EXAMPLE
+from testbed.spec.sections.failures import Failures, parse_failures
 from testbed.spec.sections.power import Power
 from testbed.spec.sections.profiles import Profile
 from testbed.spec.sections.programs import Programs
@@ -107,6 +108,11 @@ def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig
     return parse_algorithms(value, Context.get(info))
 
 
+def _parse_failures(value: Any, info: ValidationInfo) -> Failures:
+    topology, horizon = info.data.get("network"), info.data.get("horizon")
+    return parse_failures(value, Context.get(info).base_dir, topology and topology.network, horizon and horizon.time)
+
+
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}")
 _NAME_RULE = 'use up to 64 letters, digits, ".", "_" and "-", and do not start with "." or "-".'
 Engine: TypeAlias = Literal["virtual", "sim", "live"]
@@ -145,7 +151,7 @@ class Experiment(Section):
     seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
     tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
     horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80%}"])]
-    failures: Failures = ()
+    failures: Annotated[Failures, PlainValidator(_parse_failures), Field(examples=[FAILURES_EXAMPLE])] = Failures()
     failure_timeout: Annotated[Duration, Field(gt=0, examples=["10 s"])] = FAILURE_TIMEOUT
     programs: Programs = ()
     engine: Annotated[Engine, Field(examples=["virtual"])] = "virtual"
@@ -242,13 +248,6 @@ class Experiment(Section):
             info.data["compute"].check_horizon(workers, batch_size, horizon.time, info.data.get("algorithms", ()))
         return horizon
 
-    @field_validator("failures")
-    @classmethod
-    def _check_failures(cls, failures: Failures, info: ValidationInfo) -> Failures:
-        topology, horizon = info.data.get("network"), info.data.get("horizon")
-        raise_issues(check_failures(failures, topology and topology.network, horizon and horizon.time))
-        return failures
-
     @field_validator("programs")
     @classmethod
     def _check_programs(cls, programs: Programs, info: ValidationInfo) -> Programs:
@@ -321,10 +320,6 @@ def _reject_program_settings(experiment: Experiment) -> None:
     issues: list[Issue] = []
     if experiment.compute and experiment.compute.flops:
         issues.append((("compute", "flops"), 'applies only to programs; for algorithms, use e.g. "step: 40 ms".'))
-    for failure in experiment.failures:
-        if failure.duration is not None:
-            hint = f'for algorithms, use a permanent failure: "{failure.host}: {failure.time:g} s".'
-            issues.append((("failures", failure.host), f"only programs can restart after a failure; {hint}"))
     raise_issues(issues)
 
 

@@ -21,6 +21,7 @@ class RngStream(IntEnum):
     STRAGGLERS = 6
     VALIDATION = 7
     STEP = 8
+    FAILURES = 9
 
 
 def make_rng(seed: int, stream: RngStream, *indices: int) -> np.random.Generator:

@@ -304,6 +304,30 @@ class Failure:
 
 
 @dataclass(frozen=True)
+class Churn:
+    """Random outages with exponentially distributed uptimes and downtimes."""
+
+    hosts: tuple[str, ...]
+    mttf: float
+    """Mean time to failure in seconds."""
+    mttr: float | None = None
+    """Mean time to repair in seconds; None if failures are permanent."""
+    kind: str = CRASH
+    after: float = 0.0
+    """Time before which no host fails."""
+    group: str = ""
+    """Name of the random stream that the hosts share if they fail together; empty if they are independent."""
+
+
+@dataclass(frozen=True)
+class FailureModel:
+    """The seed-independent description from which a run's outages are drawn."""
+
+    scheduled: tuple[Failure, ...] = ()
+    churn: tuple[Churn, ...] = ()
+
+
+@dataclass(frozen=True)
 class FidelityConfig:
     """Tolerances that an emulated network must meet before training starts."""
 
@@ -377,6 +401,8 @@ class RunSpec:
     """Container for each worker; None runs workers as plain processes."""
     failure_timeout: float = FAILURE_TIMEOUT
     """Seconds without a response after which a node regards a peer as lost; see `detects_failures`."""
+    failure_model: FailureModel | None = None
+    """Source of `failures` if they depend on the seed. Runs with different seeds are compared by this field."""
 
     @property
     def title(self) -> str:

@@ -64,12 +64,12 @@ def accumulate_lengths(reader: ColumnReader, lengths: list[float | None]) -> lis
     return list(accumulate((Decimal(repr(length or 0.0)) for length in lengths), initial=Decimal(0)))
 
 
-def read_times(reader: ColumnReader, column: Column) -> tuple[list[Decimal], bool]:
+def read_times(reader: ColumnReader, column: Column, label: str = "time") -> tuple[list[Decimal], bool]:
     """Return each row's time in seconds, and whether the times are absolute. Invalid cells are reported to `reader`."""
     cells, unit = reader.list_cells(column), reader.mapping.units.get("time", "")
     if is_date_format(unit) or (cells and is_timestamp(cells[0])):
         reader.units["time"] = unit
-        return _read_dates(reader, column, unit if is_date_format(unit) else ""), True
+        return _read_dates(reader, column, unit if is_date_format(unit) else "", label), True
     unix_unit = find_unix_unit(reader, column)
     stated = unit or (column.unit if column.unit in DURATION.units else "")
     if not unit and stated in ("s", "ms") and unix_unit and DURATION.units[unix_unit] != DURATION.units[stated]:
@@ -77,7 +77,7 @@ def read_times(reader: ColumnReader, column: Column) -> tuple[list[Decimal], boo
         raise reader.error(f"{cells[0]} looks like a Unix timestamp in {unix_unit}, not in {stated}; add {hint}.")
     own = next((cell_unit for _, cell_unit in reader.sample(column) if cell_unit in DURATION.units), "")
     reader.units["time"] = unit = stated or own or unix_unit or _assume_seconds(reader, column)
-    reader.use("time", column, f" in {unit}{'' if stated or own else ' (Unix time)' if unix_unit else ' (assumed)'}")
+    reader.use(label, column, f" in {unit}{'' if stated or own else ' (Unix time)' if unix_unit else ' (assumed)'}")
     times = []
     for row, cell in zip(reader.rows, cells, strict=True):
         try:
@@ -115,10 +115,10 @@ def _assume_seconds(reader: ColumnReader, column: Column) -> str:
     return "s"
 
 
-def _read_dates(reader: ColumnReader, column: Column, pattern: str) -> list[Decimal]:
+def _read_dates(reader: ColumnReader, column: Column, pattern: str, label: str) -> list[Decimal]:
     """Parse dates or times of day. The date may be in a separate column."""
     cells = reader.list_cells(column)
-    reader.use("time", column)
+    reader.use(label, column)
     if is_clock_time(cells[0]):
         with suppress(StopIteration):
             first = reader.rows[0].cells

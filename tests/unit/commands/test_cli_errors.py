@@ -75,9 +75,8 @@ def folder(tmp_path: Path) -> Path:
         ("seeds: 1..3", "failures: {w1: 5 s, W2: 6 s}",
          f'6: failures.W2: "W2" is not a participating host; did you mean "w2"? {HOSTS}'),
         ("seeds: 1..3", "failures: {w1: -1 s}", '6: failures.w1: must not be negative, got "-1 s".'),
-        ("seeds: 1..3", "failures: {w1: {at: 1 s, duration: 2 s}}",
-         "6: failures.w1: only programs can restart after a failure; "
-         'for algorithms, use a permanent failure: "w1: 1 s".'),
+        ("seeds: 1..3", "failures: {w1: [1 s, 2 s]}",
+         '6: failures.w1[1]: overlaps the outage from 1 s onwards; give that one a "duration".'),
         ("compute: {", "compute: {flops: 1 TFLOP/s, ",
          '4: compute.flops: "step" and "flops" are alternatives; remove one of them.'),
         ("seeds: 1..3", "failures:", '6: failures: missing value; use e.g. "failures: {w3: 30 s}".'),
