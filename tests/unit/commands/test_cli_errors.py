@@ -32,8 +32,8 @@ DELAY = "delay: 10 ms}"
 """Anchor for appending keys to the network section on line 2."""
 HOSTS = "Choices: server, w1, w2."
 KEYS = (
-    "Choices: algorithms, compute, energy, engine, failures, fidelity, horizon, matrix, name, network, programs, "
-    "seeds, sim, torch, tune, workers, workload."
+    "Choices: algorithms, compute, energy, engine, failure_timeout, failures, fidelity, horizon, matrix, name, "
+    "network, programs, seeds, sim, torch, tune, workers, workload."
 )
 ALGORITHMS = f"Choices: {', '.join(list_algorithm_names())}."
 ENGINES = "Choices: live, sim, virtual."
