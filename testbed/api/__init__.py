@@ -7,13 +7,25 @@ A model is a flat float32 vector. The caller owns every vector that a node retur
 vectors passed to it, so they may be modified after the call, even while a spawned `send` is in progress.
 """
 
+from testbed.api.aggregation import AggregationOptions, coordinate_median, select_krum, trimmed_mean
 from testbed.api.algorithm import Algorithm, NoHyper
+from testbed.api.client_updates import (
+    AttackOptions,
+    PrivacyOptions,
+    UpdateTransform,
+    WorkerMomentumOptions,
+    clip_and_add_noise,
+)
 from testbed.api.datatypes import Gradient, Message, Tensor, Vector
+from testbed.api.encryption import Cipher, EncryptionOptions
 from testbed.api.errors import ComputeError, DeadlineExceededError, PeerLostError, TestbedError
+from testbed.api.graph_planning import plan_graph, spectral_gap
 from testbed.api.graphs import Graph, GraphKind, build_graph, build_ring, mixing_weights
 from testbed.api.node import Node, Optimiser, Task
+from testbed.api.options import Options, RunSettings
 from testbed.api.outer_optimisers import DelayedNesterov, outer_step
 from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
+from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
 from testbed.api.vectors import apportion, build_fragments, count_fragment_values, split_evenly, weighted_mean
@@ -29,13 +41,17 @@ from testbed.api.vectors import fragments, parts, shares
 
 __all__ = [
     "Activity",
+    "AggregationOptions",
     "Algorithm",
+    "AttackOptions",
+    "Cipher",
     "Clocks",
     "ComputeError",
     "ComputeFailed",
     "DeadlineExceededError",
     "DeadlinePassed",
     "DelayedNesterov",
+    "EncryptionOptions",
     "Gradient",
     "Graph",
     "GraphKind",
@@ -43,16 +59,25 @@ __all__ = [
     "NoHyper",
     "Node",
     "Optimiser",
+    "Options",
     "PeerLost",
     "PeerLostError",
+    "PrivacyOptions",
+    "RunSettings",
+    "ServerOptimiser",
+    "ServerOptimiserOptions",
     "Task",
     "Tensor",
     "TestbedError",
+    "UpdateTransform",
     "Vector",
+    "WorkerMomentumOptions",
     "apportion",
     "build_fragments",
     "build_graph",
     "build_ring",
+    "clip_and_add_noise",
+    "coordinate_median",
     "count_fragment_values",
     "count_largest",
     "count_packed_bytes",
@@ -69,15 +94,19 @@ __all__ = [
     "outer_step",
     "packed",
     "parts",
+    "plan_graph",
     "quantise",
     "ring",
     "rounded",
+    "select_krum",
     "shares",
     "sparse_mean",
     "sparse_vector",
+    "spectral_gap",
     "split_evenly",
     "split_sparse",
     "top_k",
+    "trimmed_mean",
     "unpacked",
     "weighted_mean",
 ]

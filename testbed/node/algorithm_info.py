@@ -101,7 +101,7 @@ def _describe(name: str, config: AlgorithmConfig) -> AlgorithmDescription:
 
 def _describe_hyperparameters(hparams_cls: Any) -> Iterable[HyperparameterInfo]:
     hints, field_docs = typing.get_type_hints(hparams_cls, include_extras=True), _read_field_docs(hparams_cls)
-    for field in dataclasses.fields(hparams_cls):
+    for field in sorted(dataclasses.fields(hparams_cls), key=lambda field: bool(field.kw_only)):  # shared options last
         if not field.init:
             continue
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()

@@ -86,6 +86,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
         )
     ),
     "partition.natural.custom": lambda run: run.workload.partition == "natural" and is_user_code(run.workload.data),
+    "workload.flip_labels": lambda run: run.workload.flip_labels,
     "workload.scale": lambda run: run.workload.scale != 1,
     "workload.validation": lambda run: run.workload.validation,
 }
@@ -101,7 +102,7 @@ VERSIONED_ALGORITHMS = (
     "fedprox", "groups_in_turn", "gssp", "halos", "hermes", "hips", "hop", "lb_bsp", "nbsync", "netmax", "noloco",
     "overlap_fedavg", "overlap_local_sgd", "powersgd", "prague", "scaffold", "sgp", "sharded_ssgd", "slim_dp",
     "sparseloco", "ssgd", "ssp", "streaming_diloco",
-    "local",
+    "local", "planned_gossip",
 )  # fmt: skip
 """The built-in algorithms. Any other file in `algorithms/` is user code, which is compared by its syntax tree."""
 

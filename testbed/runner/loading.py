@@ -47,8 +47,10 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
 
 
 def warn_about_ignored_settings(sweep: Sweep) -> None:
-    """Log how measurement files were read, ignored container settings, and adjustments to the data or the model."""
+    """Log how measurement files were read, ineffective settings, and adjustments to the data or the model."""
+    from testbed.node.algorithm_loader import build_catalogue
     from testbed.spec.expand import list_container_warnings
+    from testbed.spec.sections.algorithm_options import list_option_warnings
     from testbed.workload.checks import list_workload_warnings
 
     warnings = [
@@ -59,6 +61,7 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
     warnings += [text for config in sweep.configs for text in config.experiment.failures.imports]
     first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
     warnings += [text for run in first_runs.values() for text in list_workload_warnings(run)]
+    warnings += list_option_warnings(sweep.runs, build_catalogue())
     for warning in dict.fromkeys(warnings):
         logging.getLogger(__name__).warning(warning)
 

@@ -29,6 +29,7 @@ from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 from testbed.spec.run import FAILURE_TIMEOUT, AlgorithmConfig
+from testbed.spec.sections.algorithm_options import check_options
 from testbed.spec.sections.algorithms import parse_algorithms
 from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.energy import Energy, parse_energy
@@ -191,6 +192,13 @@ class Experiment(Section):
                 raise field_error(problem, "partition", *(partition if isinstance(partition, dict) else ()))
         return workload
 
+    @field_validator("workload")
+    @classmethod
+    def _check_flipped_workers(cls, workload: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
+        if "network" in info.data and workload.flip_labels > (size := len(info.data["network"].network.workers)):
+            raise field_error(f"expected at most {size}, the number of workers.", "flip_labels")
+        return workload
+
     @field_validator("compute")
     @classmethod
     def _check_compute(cls, compute: ComputeSection | None, info: ValidationInfo) -> ComputeSection | None:
@@ -215,6 +223,14 @@ class Experiment(Section):
             for index, entry in enumerate(entries)
             if "server" in Context.get(info).catalogue.lookup(entry).roles
         )
+        return entries
+
+    @field_validator("algorithms")
+    @classmethod
+    def _check_options(cls, entries: tuple[AlgorithmConfig, ...], info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
+        if {"network", "workload"} <= info.data.keys():
+            workload, num_workers = info.data["workload"].to_workload(), len(info.data["network"].network.workers)
+            raise_issues(check_options(entries, Context.get(info).catalogue, workload, num_workers))
         return entries
 
     @field_validator("horizon", mode="before")

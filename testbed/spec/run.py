@@ -62,7 +62,7 @@ class Workload:
     lr_cosine: int | None = None
     """Length in global samples of the cosine decay to 1% of the learning rate (Loshchilov and Hutter, 2017)."""
     optimiser: str = "sgd"
-    """One of sgd, nesterov, adam and adamw; see `testbed.workload.optimiser`."""
+    """One of sgd, nesterov, adaptive_momentum, adam and adamw; see `testbed.workload.optimiser`."""
     betas: tuple[float, float] = (0.9, 0.999)
     """Moment decay rates of Adam and AdamW."""
     partition_by: str = "worker"
@@ -88,6 +88,8 @@ class Workload:
     """Absolute path of a `state_dict` with the initial weights."""
     save_model: str = ""
     """Tensors of the final model to save: `all`, `trainable`, or empty for none."""
+    flip_labels: int = 0
+    """Number of workers, the last in rank order, that train on flipped labels."""
 
     @property
     def metric_names(self) -> list[str]:
@@ -119,7 +121,7 @@ class Workload:
     @property
     def has_state(self) -> bool:
         """Whether the optimiser keeps state from one step to the next."""
-        return self.momentum > 0 or self.optimiser in ADAPTIVE_OPTIMISERS
+        return self.momentum > 0 or self.optimiser in (*ADAPTIVE_OPTIMISERS, "adaptive_momentum")
 
     def get_lr(self, samples: int, global_batch_size: int = 1) -> float:
         """Return the learning rate at the global sample count `samples`.

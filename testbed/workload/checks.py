@@ -12,9 +12,11 @@ from testbed.spec.run import RunSpec, Workload
 from testbed.spec.table_reference import is_table
 from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.base import is_customised
+from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.base import DatasetError, Modality
 from testbed.workload.datasets.registry import get_dataset_info, load_dataset
 from testbed.workload.dry_run import DryRunReport, run_dry
+from testbed.workload.label_flip import can_flip
 from testbed.workload.layout import check_built_in_model
 from testbed.workload.partition.class_counts import check_metric
 from testbed.workload.partition.placement import GroupPlacement, Locations
@@ -53,6 +55,10 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
         report = _get_report(workload)
     except DatasetError as error:
         return "data", str(error)
+    if workload.flip_labels and info.lazy and not (report and report.error):
+        _, target = BatchReader(workload, info, load_dataset(workload.data)).read_sample()
+        if not can_flip(target):
+            return "flip_labels", "the dataset's batches have no tensor of labels to flip; remove this key."
     return (report.key, report.error) if report and report.error else None
 
 

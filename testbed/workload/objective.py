@@ -19,6 +19,7 @@ from testbed.workload.backends.base import ModelBackend, is_customised, make_mod
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.base import Dataset
 from testbed.workload.datasets.registry import get_dataset_info, get_partition_info
+from testbed.workload.label_flip import flip_labels
 from testbed.workload.layout import get_layout, get_layout_path
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition.iid_sampling import BatchSampler
@@ -115,7 +116,7 @@ class Objective:
     # Training
 
     def compute_gradient(
-        self, model: Vector, indices: npt.NDArray[np.int64], *, raw: bool = False
+        self, model: Vector, indices: npt.NDArray[np.int64], *, raw: bool = False, flipped: bool = False
     ) -> tuple[Vector, float]:
         """Compute the mean gradient and loss of the given training samples.
 
@@ -123,6 +124,7 @@ class Objective:
             model: Flat parameter vector.
             indices: Indices into the training set.
             raw: Whether to skip gradient clipping and the L2 penalty.
+            flipped: Whether to flip the labels.
 
         Returns:
             The gradient, which is valid until the next call, and the loss.
@@ -130,8 +132,10 @@ class Objective:
         Raises:
             NonFiniteError: If the loss is NaN or infinite.
         """
-        workload = self.workload
-        gradient, loss = self._net.compute_gradient(model, *self.reader.read_train(indices))
+        workload, batch = self.workload, self.reader.read_train(indices)
+        if flipped:
+            batch = flip_labels(*batch, self._info, workload.ignore_index)
+        gradient, loss = self._net.compute_gradient(model, *batch)
         if not np.isfinite(loss):
             raise NonFiniteError(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
         if raw:
@@ -141,8 +145,15 @@ class Objective:
 
     def raw_gradient(self, model: Vector, rank: int, start: int, batch_size: int) -> tuple[Vector, float]:
         """Compute `gradient` without clipping or the L2 penalty."""
+        return self._compute_worker_gradient(model, rank, start, batch_size, raw=True)
+
+    def _compute_worker_gradient(
+        self, model: Vector, rank: int, start: int, batch_size: int, **flags: bool
+    ) -> tuple[Vector, float]:
+        if rank >= len(self.parts) - self.workload.flip_labels:
+            flags["flipped"] = True
         with self._seed_step(rank, start):
-            return self.compute_gradient(model, self._batches[rank].take(start, batch_size), raw=True)
+            return self.compute_gradient(model, self._batches[rank].take(start, batch_size), **flags)
 
     def gradient(self, model: Vector, rank: int, start: int, batch_size: int | None = None) -> tuple[Vector, float]:
         """Compute the mean gradient and loss on a worker's mini-batch.
@@ -156,8 +167,7 @@ class Objective:
         Returns:
             The gradient, which is valid until the next call, and the loss.
         """
-        with self._seed_step(rank, start):
-            return self.compute_gradient(model, self._batches[rank].take(start, batch_size or self.workload.batch_size))
+        return self._compute_worker_gradient(model, rank, start, batch_size or self.workload.batch_size)
 
     def train(
         self, model: Vector, rank: int, start: int, steps: int, batch_size: int | None = None,

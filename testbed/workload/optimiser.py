@@ -5,9 +5,14 @@
     adam      a = b1 a + (1 - b1) g;  s = b2 s + (1 - b2) g^2
                                                     w = w - lr (a / (1 - b1^t)) / (sqrt(s / (1 - b2^t)) + eps)
     adamw     w = w - lr decay w followed by the adam update
+    adaptive_momentum
+              sgd with  m = min((1 - sqrt(|g - g_previous| / |v|))^2, 0.999)
 
 Kingma, Ba: "Adam", ICLR 2015 (arXiv:1412.6980); Loshchilov, Hutter: "Decoupled Weight Decay Regularization",
 ICLR 2019 (arXiv:1711.05101). Except for adamw, weight decay is part of the gradient.
+
+Adaptive momentum is reconstructed from Sun et al. 2021 (arXiv:2110.09057). As the last step was lr v, the ratio of
+norms is lr times the curvature along that step, and m is Polyak's optimal momentum for this curvature.
 """
 
 from __future__ import annotations
@@ -18,6 +23,7 @@ from testbed.api import Vector
 from testbed.spec.run import ADAPTIVE_OPTIMISERS, Workload
 
 EPSILON = 1e-8
+MAX_ADAPTIVE_MOMENTUM = 0.999
 
 
 class Optimiser:
@@ -72,6 +78,8 @@ class Optimiser:
             if workload.optimiser == "adamw":
                 model *= self.decay_factor(lr)
             direction = self._compute_adam_update(model, gradient)
+        elif workload.optimiser == "adaptive_momentum":
+            direction = self._compute_adaptive_velocity(model, gradient)
         elif workload.momentum:
             velocity = self._get_moments(model)[0]
             velocity *= np.float32(workload.momentum)
@@ -81,6 +89,15 @@ class Optimiser:
         else:
             direction = gradient
         model -= np.float32(lr) * direction
+
+    def _compute_adaptive_velocity(self, model: Vector, gradient: Vector) -> Vector:
+        velocity, previous = self._get_moments(model)
+        if speed := np.square(velocity, dtype=np.float64).sum():
+            ratio = np.sqrt(np.square(gradient - previous, dtype=np.float64).sum() / speed)
+            velocity *= np.float32(min((1 - np.sqrt(ratio)) ** 2, MAX_ADAPTIVE_MOMENTUM))
+        velocity += gradient
+        previous[:] = gradient
+        return np.asarray(velocity)
 
     def _compute_adam_update(self, model: Vector, gradient: Vector) -> Vector:
         (exp_avg, exp_avg_sq), (b1, b2) = self._get_moments(model), self._workload.betas

@@ -96,6 +96,8 @@ CASES: dict[str, Case] = {
     },
     "optimiser.momentum": {"workload": {"momentum": 0.9}},
     "optimiser.nesterov": {"workload": {"optimiser": "nesterov", "momentum": 0.9}},
+    "optimiser.adaptive_momentum": {"workload": {"optimiser": "adaptive_momentum"}},
+    "workload.flip_labels": {"workload": {"flip_labels": 1}},
     "optimiser.adam": {"workload": {"optimiser": "adam", "lr": 0.003}},
     **{
         f"optimiser.adamw.{name}": ADAMW | use_algorithm(name) for name in ("fedavg", "ssgd", "demo", "dgc", "scaffold")

@@ -183,6 +183,19 @@ def expect_gossip(neighbours: int = 2) -> Rule:
     return rule
 
 
+def check_planned_gossip(traffic: Traffic) -> None:
+    """Check for one probe of B per ordered pair, and then B each way per edge of one graph and round."""
+    vectors = [row for row in traffic.messages if row["bytes"] >= traffic.model]
+    assert all(row["bytes"] - traffic.model <= MAX_HEADER_BYTES for row in vectors)
+    probes = [(row["source"], row["target"]) for row in vectors if row["tag"] == "\0pulled"]
+    assert len(probes) == len(set(probes)) == traffic.workers * (traffic.workers - 1)
+    rounds: dict[int, list[tuple[str, str]]] = defaultdict(list)
+    for row in vectors:
+        rounds[row["version"] if row["tag"].startswith("models") else 0].append((row["source"], row["target"]))
+    assert all(sorted(rounds[version]) == sorted({pair[::-1] for pair in rounds[1]}) for version in range(1, 5))
+    assert len({source for source, _ in rounds[1]}) == traffic.workers
+
+
 def check_push_sum(traffic: Traffic) -> None:
     """Check for one push of B plus a weight per step, at rank offsets 1, 2, 4, ..."""
     pushes: dict[int, set[int]] = defaultdict(set)
@@ -307,6 +320,7 @@ RULES: dict[str, Rule] = {
     "divshare": expect_scatter(4 * 65, limit=10 * 6),
     "dpsgd": expect_gossip(),
     "dse_sgd": expect_gossip(),
+    "planned_gossip": check_planned_gossip,
     "sgp": check_push_sum,
     "hop": expect_gossip(neighbours=5),  # ring offsets 1, 2 and 4
     # 6-byte header, 64 12-bit indices, a 4-entry codebook and 64 2-bit codes, padded to an odd number of words

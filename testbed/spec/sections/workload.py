@@ -7,7 +7,7 @@
       batch_size: 32
       lr: 0.1
       partition: {dirichlet: 0.1}     see `testbed.spec.sections.partition`; `partition_by: site` splits by site
-      optimizer: adamw                or sgd, nesterov, adam
+      optimizer: adamw                or sgd, nesterov, adaptive_momentum, adam
       payload: 44.7 MB                overrides the model size on the wire
       scale: 1/100                    scales down the payload and all bandwidths
 
@@ -38,6 +38,7 @@ from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_re
 
 MAX_SAMPLES = 10**15
 MAX_PAYLOAD_BYTES = 10**12
+OptimiserName = Literal["sgd", "nesterov", "adam", "adamw", "adaptive_momentum"]
 _RECIPROCAL = re.compile(r"1\s*/\s*(\d{1,9})")
 
 
@@ -87,7 +88,7 @@ class WorkloadSection(Section):
     lr_drops: LrDrops = ()
     lr_warm_up: Annotated[int, Field(ge=0, le=MAX_SAMPLES, examples=["10000"])] = 0
     lr_cosine: Annotated[int | None, Field(ge=1, le=MAX_SAMPLES, examples=["600000"])] = None
-    optimiser: Annotated[Literal["sgd", "nesterov", "adam", "adamw"], Field(examples=["adam"])] = "sgd"
+    optimiser: Annotated[OptimiserName, Field(examples=["adam"])] = "sgd"
     momentum: Annotated[float, Field(ge=0, lt=1, examples=["0.9"])] = 0.0
     betas: Annotated[tuple[float, float], PlainValidator(_parse_betas), Field(examples=["[0.9, 0.999]"])] = (0.9, 0.999)
     weight_decay: Annotated[float, Field(ge=0, le=1e3, examples=["0.0001"])] = 0.0
@@ -102,6 +103,7 @@ class WorkloadSection(Section):
     normalise: Annotated[bool | None, Field(examples=["true"])] = None
     checkpoint: Annotated[str, Field(examples=["./weights.pt"])] = ""
     save_model: Annotated[str, PlainValidator(_parse_save_model), Field(examples=["true"])] = ""
+    flip_labels: Annotated[int, Field(ge=0, le=1_000_000, examples=["2"])] = 0
     _payload_shapes: tuple[tuple[int, ...], ...] | None = None
 
     @model_validator(mode="wrap")
@@ -175,6 +177,8 @@ class WorkloadSection(Section):
         if self.optimiser in ADAPTIVE_OPTIMISERS and self.momentum:
             hint = f'use "betas: [{self.momentum:g}, 0.999]"'
             raise field_error(f"does not apply to {self.optimiser}; {hint}.", "momentum")
+        if self.optimiser == "adaptive_momentum" and self.momentum:
+            raise field_error("does not apply to adaptive_momentum, which computes it; remove it.", "momentum")
         if self.optimiser not in ADAPTIVE_OPTIMISERS and "betas" in self.model_fields_set:
             raise field_error(f"does not apply to {self.optimiser}; remove it or use adam.", "betas")
         if self.lr_cosine is not None and self.lr_warm_up >= self.lr_cosine:

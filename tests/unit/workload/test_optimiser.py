@@ -82,3 +82,25 @@ def test_warmup_and_cosine_schedule() -> None:
     # factor = 0.01 + 0.99 * (1 + cos) / 2, with cos(pi/4) = 0.7071 and cos(pi/2) = 0
     expected = [0.2, 0.2 * (0.01 + 0.99 * 0.8535534), 0.1 * 0.505, 0.1 * 0.01, 0.1 * 0.01]
     assert [cosine.get_lr(samples) for samples in (0, 250, 500, 1000, 9000)] == pytest.approx(expected, rel=1e-6)
+
+
+def descend(curvature: Any, steps: int, **settings: Any) -> list[Any]:
+    """Return the iterates on a diagonal quadratic, from a vector of ones with a learning rate of 1."""
+    model, optimiser = np.ones(len(curvature)), Optimiser(Workload("digits", "softmax", 1, 1.0, **settings))
+    iterates = []
+    for _ in range(steps):
+        optimiser.step(model, curvature * model, 1.0)
+        iterates.append(model.copy())
+    return iterates
+
+
+def test_adaptive_momentum_is_polyaks_for_a_single_curvature() -> None:
+    """For lr * curvature = 0.04, the optimal momentum is (1 - 0.2)^2."""
+    adaptive = descend(np.array([0.04]), 20, optimiser="adaptive_momentum")
+    np.testing.assert_allclose(adaptive, descend(np.array([0.04]), 20, momentum=0.64), rtol=1e-5)
+
+
+def test_adaptive_momentum_accelerates_an_ill_conditioned_problem() -> None:
+    curvature = np.geomspace(0.01, 1, 20)
+    assert descend(curvature, 200)[-1].max() == pytest.approx(0.99**200)  # 0.13
+    assert np.abs(descend(curvature, 200, optimiser="adaptive_momentum")[-1]).max() < 1e-4

@@ -1,0 +1,38 @@
+"""Label flipping, the data poisoning attack that `workload.flip_labels` selects."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+
+from testbed.workload.datasets.base import DatasetInfo
+from testbed.workload.datasets.batches import TARGET_KEYS
+
+
+def can_flip(target: Any) -> bool:
+    """Return whether the target of a batch is an array or a tensor."""
+    return isinstance(target, np.ndarray) or hasattr(target, "new_tensor")
+
+
+def flip_labels(inputs: Any, target: Any, info: DatasetInfo, ignore_index: int) -> tuple[Any, Any]:
+    """Return a batch in which class y of C is C - 1 - y, a binary label y is 1 - y and a regression target y is -y.
+
+    Ignored labels are kept. Inputs that contain the target, for a model that computes its own loss, are updated too.
+    """
+    labels = np.asarray(target)
+    labels = labels if labels.dtype.kind == "f" else labels.astype(np.int64)
+    if last := 1 if info.multi_label else max(info.num_classes - 1, 0):
+        labels = np.where((labels >= 0) & (labels <= last) & (labels != ignore_index), last - labels, labels)
+    else:
+        labels = -labels
+    flipped = labels if isinstance(target, np.ndarray) else target.new_tensor(labels)
+    if isinstance(inputs, Mapping):
+        key = next((key for key in (*TARGET_KEYS, *inputs) if inputs.get(key) is target), None)
+        inputs = inputs if key is None else {**inputs, key: flipped}
+    elif name := next((key for key in TARGET_KEYS if getattr(inputs, key, None) is target), None):
+        inputs = copy.copy(inputs)
+        setattr(inputs, name, flipped)
+    return inputs, flipped
