@@ -21,9 +21,13 @@ An active worker starts one exchange per gradient, so a slow link stalls it. Thi
 computation thread blocks until the communication thread has fetched and applied the previous gradient. `ahead` allows
 more steps per exchange. Passive workers block only with `paced: all`, which mimics public implementations in which
 every worker takes one step per exchange.
+
+Failure handling is an extension: a worker, even a passive one, replaces a lost neighbour with the next live worker
+along the ring, which keeps the graph connected. A restarted worker begins with a peer's model.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from typing import Annotated, Literal
@@ -31,7 +35,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Message, Node, Task, Vector, build_ring
+from testbed.api import Algorithm, Message, Node, PeerLostError, Task, Vector, build_ring
 
 
 @dataclass(frozen=True)
@@ -55,10 +59,11 @@ class ADPSGD(Algorithm[Hyper]):
     reference = "Lian et al., Asynchronous Decentralized Parallel SGD, 2018, arXiv:1710.06952"
     family = "gossip"
     status = "faithful"
+    fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:
-        model, optimiser = node.initial_model(), node.optimiser()
-        sent = model
+        model: Vector = await node.join(lambda: model)
+        optimiser, sent = node.optimiser(), model
 
         def get_model() -> Vector:
             nonlocal sent
@@ -70,29 +75,55 @@ class ADPSGD(Algorithm[Hyper]):
             node.log("averaged", 1, message.sender)
 
         node.on_exchange(get_model, average, at_once=self.hyper.at_once)
-        neighbours = self.neighbours(node.workers, node.rank) if node.rank % 2 == 1 else []
+        neighbours = self.find_partners(node)
+
+        def repair_graph(*_: object) -> None:
+            neighbours[:] = self.find_partners(node)
+            if self.hyper.paced == "all":
+                node.post(node.name, "exchanged")  # a passive worker may be waiting for a lost neighbour
+
+        node.on_membership_change(repair_graph)
         exchange: Task[Message] | None = None
         steps_ahead = 0  # since the current exchange started
         for step in count(1):
             if exchange is not None and (exchange.done or steps_ahead == self.hyper.ahead > 0):
-                partner = (await exchange).sender
+                with suppress(PeerLostError):
+                    partner = (await exchange).sender
+                    if self.hyper.paced == "all":
+                        await node.send(partner, "exchanged")
                 exchange = None
-                if self.hyper.paced == "all":
-                    await node.send(partner, "exchanged")
             if neighbours and exchange is None:
                 exchange = node.spawn(node.exchange(neighbours[int(node.rng.integers(len(neighbours)))]))
                 steps_ahead = 0
-            if not neighbours and self.hyper.paced == "all" and step > 1 and len(node.workers) > 1:
+            if not neighbours and self.hyper.paced == "all" and step > 1 and node.live_peers:
                 await node.recv("exchanged")
             gradient = await node.gradient(model)
             steps_ahead += 1
             optimiser.step(model, gradient.vector, node.lr)  # x_i <- x_i - lr * g
             node.snapshot(model, step)
 
+    def find_partners(self, node: Node) -> list[str]:
+        """Return the workers with which this worker initiates exchanges."""
+        partners = []
+        for name in self.neighbours(node.workers, node.rank):
+            if not node.is_alive(name):
+                partners += find_next_live(node, name)
+            elif node.rank % 2 == 1:
+                partners.append(name)
+        return partners
+
     def neighbours(self, workers: Sequence[str], rank: int) -> list[str]:
-        """Return the passive neighbours of an active worker."""
+        """Return the neighbours of a worker."""
         size = len(workers)
         distances = [1]
         if self.hyper.graph == "exponential":
             distances += [1 + 2**power for power in range(1, size.bit_length()) if 1 + 2**power < size]
         return build_ring(workers, distances, closed=size % 2 == 0)[workers[rank]]
+
+
+def find_next_live(node: Node, lost: str) -> list[str]:
+    """Return the first live peer beyond a lost neighbour on the ring, or an empty list."""
+    size, rank = len(node.workers), node.workers.index(lost)
+    direction = 1 if (rank - node.rank) % size <= size // 2 else -1
+    beyond = (node.workers[(rank + direction * distance) % size] for distance in range(1, size))
+    return [name for name in beyond if name != node.name and node.is_alive(name)][:1]

@@ -8,13 +8,16 @@ variant only the requester updates its model, and every worker blocks on its pul
                x_i <- (x_i + x_m) / 2 - lr * g
 
 Averaging preserves the sum of the models only in expectation.
+
+Failure handling is an extension: m is drawn from the live peers.
 """
 
+from contextlib import suppress
 from itertools import count
 
 import numpy as np
 
-from testbed.api import Algorithm, Node, NoHyper
+from testbed.api import Algorithm, Node, NoHyper, PeerLostError, Vector
 
 
 class ADPSGDPull(Algorithm[NoHyper]):
@@ -23,18 +26,21 @@ class ADPSGDPull(Algorithm[NoHyper]):
     reference = "adapted from Lian et al., Asynchronous Decentralized Parallel SGD, 2018, arXiv:1710.06952"
     family = "gossip"
     status = "reconstructed"
+    fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:
-        model, optimiser = node.initial_model(), node.optimiser()
-        peers = [peer for peer in node.workers if peer != node.name]
+        model: Vector = await node.join(lambda: model)
+        optimiser = node.optimiser()
         node.publish(model, 0)
         for step in count(1):
+            peers = node.live_peers
             pull_task = node.spawn(node.pull(str(node.rng.choice(peers)))) if peers else None
             gradient = await node.gradient(model)
             if pull_task is not None:
-                message = await pull_task
-                model = (model + message.vector) / np.float32(2)
-                node.log("averaged", 1, message.sender)
+                with suppress(PeerLostError):
+                    message = await pull_task
+                    model = (model + message.vector) / np.float32(2)
+                    node.log("averaged", 1, message.sender)
             optimiser.step(model, gradient.vector, node.lr)  # x_i <- (x_i + x_m) / 2 - lr * g
             node.publish(model, step)
             node.snapshot(model, step)

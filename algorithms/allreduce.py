@@ -14,21 +14,24 @@ latency.
 
 `bits: 8` enables quantisation: an all-to-all gives each worker one shard of every gradient, and the reduced shards are
 all-gathered around the ring. The quantisation error is added to the next gradient (error feedback).
+
+`timeout`, `quorum` and rejoining workers are extensions in the manner of Elastic Horovod; see `testbed.api.Group`. They
+apply once the ring has been measured.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from itertools import combinations, count
+from itertools import combinations
 from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, Vector, fake_quantise, split_evenly
+from testbed.api import Algorithm, Group, GroupOptions, Node, fake_quantise, split_evenly
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(GroupOptions):
     """Hyperparameters of Allreduce-SGD."""
 
     chunks: Annotated[int, Ge(1), Le(1024)] = 4
@@ -48,27 +51,21 @@ class Allreduce(Algorithm[Hyper]):
     reference = "Patarasuk and Yuan, Bandwidth Optimal All-reduce Algorithms, 2009"
     family = "synchronous"
     status = "faithful"
+    fault_tolerance = "quorum"
 
     async def worker(self, node: Node) -> None:
         model, optimiser = node.initial_model(), node.optimiser()
-        ring = list(node.workers) if self.hyper.ring == "ranks" else await self.measured_ring(node)
-        residual = np.zeros_like(model)
-        for version in count(1):
+        group, residual, bits = Group(node, self.hyper, [model], optimiser), np.zeros_like(model), self.hyper.bits
+        if self.hyper.ring == "measured" and not node.restarted:
+            group.members = await self.measured_ring(node)
+        while True:
             gradient = (await node.gradient(model, raw=True)).vector + residual
-            chunks = [gradient[part] for part in split_evenly(len(gradient), self.hyper.chunks)]
-            total = await self.total(node, ring, chunks)
-            if self.hyper.bits and self.hyper.feedback:
-                sent = np.concatenate([fake_quantise(chunk, self.hyper.bits, len(ring)) for chunk in chunks])
-                residual = gradient - sent
-            optimiser.step(model, total / np.float32(len(ring)), node.lr, raw=True)  # W <- W - lr * G / N
-            if node.rank == 0:  # replicas are bitwise identical
-                node.snapshot(model, version)
-
-    async def total(self, node: Node, ring: list[str], chunks: Sequence[Vector]) -> Vector:
-        """All-reduce the chunks concurrently and concatenate the sums."""
-        bits = self.hyper.bits
-        tasks = [node.spawn(node.all_reduce(ring, f"chunk {i}", chunk, bits=bits)) for i, chunk in enumerate(chunks)]
-        return np.concatenate([await task for task in tasks])
+            mean = await group.average(lambda _: ("chunk", bits), gradient, self.hyper.chunks)  # G / N
+            if bits and self.hyper.feedback and group.contributed:
+                chunks = [gradient[part] for part in split_evenly(len(gradient), self.hyper.chunks)]
+                residual = gradient - np.concatenate([fake_quantise(part, bits, len(group.members)) for part in chunks])
+            optimiser.step(model, mean, node.lr, raw=True)  # W <- W - lr * G / N
+            group.snapshot(model)
 
     async def measured_ring(self, node: Node) -> list[str]:
         """Time a model transfer from each peer in turn, and return the ring order computed by rank 0."""

@@ -14,7 +14,7 @@ uses the full learning rate, as in the paper. The server applies the workload's 
 from dataclasses import dataclass
 from typing import Literal
 
-from testbed.api import Algorithm, Node
+from testbed.api import Algorithm, Node, serve_model
 
 
 @dataclass(frozen=True)
@@ -33,18 +33,19 @@ class ASGD(Algorithm[Hyper]):
     reference = "Dean et al., Large Scale Distributed Deep Networks, 2012"
     family = "asynchronous"
     status = "faithful"
+    fault_tolerance = "full"
 
     async def server(self, node: Node) -> None:
         model, optimiser, version = node.initial_model(), node.optimiser(), 0
         lr_scale = 1 / len(node.workers) if self.hyper.step == "shared" else 1.0
-        await node.broadcast(node.workers, "model", model, version=version)
+        await serve_model(node, "model", lambda: (model, version))
         while True:
             update = await node.recv("gradient")
             node.log("staleness", version - update.version, update.sender)
             optimiser.step(model, update.vector, lr_scale * node.lr)  # W <- W - lr * g
             version += 1
             node.snapshot(model, version)
-            node.spawn(node.send(update.sender, "model", model, version=version))
+            node.post(update.sender, "model", model, version=version)
 
     async def worker(self, node: Node) -> None:
         while True:

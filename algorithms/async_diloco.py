@@ -15,12 +15,13 @@ The paper starts from a pretrained model. Stale updates can hurt training from s
 warm-up of synchronous DiLoCo rounds.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated
 
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, DelayedNesterov, Node
+from testbed.api import Algorithm, DelayedNesterov, Node, PeerLostError, serve_model
 
 
 @dataclass(frozen=True)
@@ -51,15 +52,19 @@ class AsyncDiLoCo(Algorithm[Hyper]):
     reference = "Liu et al., Asynchronous Local-SGD Training for Language Modeling, 2024, arXiv:2401.09135"
     family = "local steps"
     status = "reconstructed"
+    fault_tolerance = "full"
 
     async def server(self, node: Node) -> None:
         hyper, model, version = self.hyper, node.initial_model(), 0
         outer_optimiser = DelayedNesterov(hyper.outer_lr, hyper.outer_momentum, hyper.every or len(node.workers))
         speeds = dict[str, float]()
+        await serve_model(node, "model", lambda: (model, version), now=False)
         while True:
+            updates = []
             if version < hyper.synchronous_rounds * len(node.workers):
-                updates = await node.gather("change", node.workers)
-            else:
+                with suppress(PeerLostError):  # while a worker is lost, the warm-up is asynchronous
+                    updates = await node.gather("change", node.workers)
+            if not updates:
                 updates = [await node.recv("change")]
                 if hyper.grace:
                     await node.sleep(hyper.grace)
@@ -74,14 +79,17 @@ class AsyncDiLoCo(Algorithm[Hyper]):
             for update in updates:
                 ratio = speeds[update.sender] / max(speeds.values()) if hyper.dynamic else 1.0
                 meta = {"steps": max(1, round(ratio * hyper.local_steps))}
-                node.spawn(node.send(update.sender, "model", model, version=version, meta=meta))
+                node.post(update.sender, "model", model, version=version, meta=meta)
 
     async def worker(self, node: Node) -> None:
         model, version, steps = node.initial_model(), 0, self.hyper.local_steps
+        if node.restarted:
+            reply = await node.recv("model", node.server)
+            model, version = reply.vector, reply.version
         while True:
             start = node.now()
             pseudo_grad = model - await node.train(model, steps, reset=False)
             meta = {"speed": steps / (node.now() - start)}
             await node.send(node.server, "change", pseudo_grad, version=version, meta=meta)
             reply = await node.recv("model", node.server)
-            model, version, steps = reply.vector, reply.version, reply.meta["steps"]
+            model, version, steps = reply.vector, reply.version, reply.meta.get("steps", steps)

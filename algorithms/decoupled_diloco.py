@@ -34,8 +34,10 @@ from testbed.api import (
     count_fragment_values,
     count_quantised_bytes,
     dequantise,
+    gather_quorum,
     outer_step,
     quantise,
+    serve_model,
     weighted_mean,
 )
 
@@ -74,6 +76,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
     reference = "Douillard et al., Decoupled DiLoCo for Resilient Distributed Pre-training, 2026, arXiv:2604.21428"
     family = "local steps"
     status = "reconstructed"
+    fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:
         def subscribe(name: str, after: int = 0) -> Task[Message]:
@@ -81,9 +84,10 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
 
         fragments, bits = self.cuts(node), self.hyper.bits
         lengths = count_fragment_values(node.payload_tensors, len(fragments), "balanced")
+        model = (await node.recv("model", node.server)).vector if node.restarted else node.initial_model()
         requests = [subscribe(f"ask {p}") for p in range(len(fragments))]
         updates = [subscribe(f"fragment {p}") for p in range(len(fragments))]
-        model, base, steps = node.initial_model(), node.initial_model(), [0] * len(fragments)
+        base, steps = model.copy(), [0] * len(fragments)
         while True:
             start = node.now()
             model = await node.train(model, 1, reset=False)
@@ -112,6 +116,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         self.step_time, self.quorum_time = 0.0, 0.0  # moving averages of the step time and time to quorum, in seconds
         fragments, in_flight = self.cuts(node), list[Task[None]]()
         self.lengths = count_fragment_values(node.payload_tensors, len(fragments), "balanced")
+        await serve_model(node, "model", lambda: (self.model, 0), now=False)
         for version in count(1):
             await node.sleep(self.hyper.local_steps * self.step_time / len(fragments))
             if len(in_flight) == min(self.hyper.under_way, len(fragments)):
@@ -123,8 +128,8 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         """Take an outer step on one fragment."""
         start = node.now()
         node.publish(self.model[:0], version, name=f"ask {p}")
-        replies = await node.gather_some(
-            f"change {p}", node.workers, version=version, quorum=min(self.hyper.quorum, len(node.workers)),
+        replies = await gather_quorum(
+            node, f"change {p}", node.workers, version=version, quorum=min(self.hyper.quorum, len(node.workers)),
             grace=lambda: self.grace(node.now() - start),
         )  # fmt: skip
         for reply in replies:

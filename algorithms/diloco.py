@@ -20,6 +20,8 @@ With eta = 1 and m = 0, this is post-local SGD (Lin et al. 2018, arXiv:1808.0721
 `eager: true` overlaps the all-reduce with the next round (Kale et al. 2025, arXiv:2502.12996). Each worker averages
 its current pseudo-gradient with its peers' pseudo-gradients from the previous round, so the replicas differ. The rule
 for the first round, D = D_i / N, is reconstructed.
+
+`timeout`, `quorum` and rejoining workers are extensions in the manner of torchft; see `testbed.api.Group`.
 """
 
 from dataclasses import dataclass
@@ -29,11 +31,11 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, Optimiser, Task, Vector, fake_quantise, outer_step
+from testbed.api import Algorithm, Group, GroupOptions, Node, Optimiser, Task, Vector, fake_quantise, outer_step
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(GroupOptions):
     """Hyperparameters of DiLoCo."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 50
@@ -53,6 +55,11 @@ class Hyper:
     eager: bool = False
     """Whether to use eager updates, which overlap the all-reduce with the next round."""
 
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.eager and (self.timeout or self.quorum):
+            raise ValueError("eager updates need all workers in every round; remove eager, or timeout and quorum")
+
 
 class DiLoCo(Algorithm[Hyper]):
     """Local training with an outer Nesterov step on the averaged pseudo-gradient."""
@@ -61,16 +68,48 @@ class DiLoCo(Algorithm[Hyper]):
     reference = "Douillard et al., DiLoCo: Distributed Low-Communication Training, 2023, arXiv:2311.08105"
     family = "local steps"
     status = "faithful"
+    fault_tolerance = "quorum"
+
+    def accepts_restart(self, role: str) -> bool:
+        return not self.hyper.eager
 
     async def worker(self, node: Node) -> None:
+        hyper, model, optimiser = self.hyper, node.initial_model(), node.optimiser()
+        velocity, residual = np.zeros_like(model), np.zeros_like(model)
+        group = Group(node, hyper, [model, velocity], optimiser if hyper.synchronous_steps else None)
+        while group.version < hyper.synchronous_steps or not hyper.eager:
+            inner_lr, is_warm_up = node.lr, group.version < hyper.synchronous_steps
+            if not group.is_synchronised:
+                update = np.zeros_like(model)
+            elif is_warm_up:
+                update = (await node.gradient(model, raw=True)).vector
+            else:
+                update = model - await self.train_locally(node, model, optimiser) + residual  # D_i
+            mean = await group.average(self.describe_round, update)
+            if group.version <= hyper.synchronous_steps:
+                optimiser.step(model, mean, node.lr, raw=True)
+            else:
+                if hyper.bits and hyper.feedback and group.contributed:
+                    residual = update - fake_quantise(update, hyper.bits, len(group.members))
+                self.step(model, velocity, mean, node.lr / inner_lr)
+            group.snapshot(model)
+        await self.train_eagerly(node, model, optimiser)
+
+    def describe_round(self, version: int) -> tuple[str, int | None]:
+        """Return the tag and the quantisation bit width of a round's all-reduce."""
+        is_warm_up = version <= self.hyper.synchronous_steps
+        return (f"models {version}", None) if is_warm_up else (f"changes {version}", self.hyper.bits)
+
+    def step(self, model: Vector, velocity: Vector, mean: Vector, lr_ratio: float) -> None:
+        """Take an outer step in place. `lr_ratio` is the change of the inner learning rate during the round."""
+        lr, momentum, nesterov = self.hyper.outer_lr, self.hyper.outer_momentum, self.hyper.nesterov
+        model[:], velocity[:] = outer_step(model, velocity, mean, lr, momentum, nesterov=nesterov)
+        if not nesterov:
+            velocity *= np.float32(lr_ratio)
+
+    async def train_eagerly(self, node: Node, model: Vector, optimiser: Optimiser) -> None:
+        """Train with eager updates, in which the peers' pseudo-gradients are one round stale."""
         hyper, num_workers = self.hyper, np.float32(len(node.workers))
-        model, optimiser = node.initial_model(), node.optimiser()
-        for version in range(1, hyper.synchronous_steps + 1):
-            gradient = await node.gradient(model, raw=True)
-            mean = await node.all_reduce(node.workers, f"models {version}", gradient.vector) / num_workers
-            optimiser.step(model, mean, node.lr, raw=True)
-            if node.rank == 0:
-                node.snapshot(model, version)
         velocity, previous, residual = np.zeros_like(model), np.zeros_like(model), np.zeros_like(model)
         pending: Task[Vector] | None = None
         for version in count(hyper.synchronous_steps + 1):
@@ -79,19 +118,12 @@ class DiLoCo(Algorithm[Hyper]):
             reduction = node.spawn(node.all_reduce(node.workers, f"changes {version}", pseudo_grad, bits=hyper.bits))
             if hyper.bits and hyper.feedback:
                 residual = pseudo_grad - fake_quantise(pseudo_grad, hyper.bits, len(node.workers))
-            if not hyper.eager:
-                mean = await reduction / num_workers
-            else:  # the peers' pseudo-gradients are one round stale
-                mean = (pseudo_grad - previous) / num_workers
-                if pending is not None:
-                    mean += await pending / num_workers
-                previous, pending = pseudo_grad, reduction
-            lr, momentum = hyper.outer_lr, hyper.outer_momentum
-            model, velocity = outer_step(model, velocity, mean, lr, momentum, nesterov=hyper.nesterov)
-            if not hyper.nesterov:
-                velocity *= np.float32(node.lr / inner_lr)
-            if hyper.eager or node.rank == 0:  # replicas differ only with eager updates
-                node.snapshot(model, version)
+            mean = (pseudo_grad - previous) / num_workers
+            if pending is not None:
+                mean += await pending / num_workers
+            previous, pending = pseudo_grad, reduction
+            self.step(model, velocity, mean, node.lr / inner_lr)
+            node.snapshot(model, version)
 
     async def train_locally(self, node: Node, model: Vector, optimiser: Optimiser) -> Vector:
         """Return the model after H local steps, reusing the optimiser state from any synchronous warm-up."""

@@ -11,8 +11,12 @@ Fragmentation", The Web Conference 2025 (arXiv:2410.12918).
 Sending overlaps with training, so no worker blocks. A communication straggler contributes some fresh fragments in
 every round instead of a complete but stale model. The paper uses J = 6 for 60 workers; the defaults of F and H are
 illustrative.
+
+Failure handling is an extension: recipients are drawn from the live peers, and a restarted worker begins with a peer's
+model.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from typing import Annotated
@@ -21,7 +25,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, Task, Vector
+from testbed.api import Algorithm, Node, PeerLostError, Task, Vector
 
 
 @dataclass(frozen=True)
@@ -43,9 +47,10 @@ class DivShare(Algorithm[Hyper]):
     reference = "Biswas et al., Boosting Asynchronous Decentralized Learning, 2025, arXiv:2410.12918"
     family = "gossip"
     status = "faithful"
+    fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:
-        model = node.initial_model()
+        model: Vector = await node.join(lambda: model)
         permutation = np.random.default_rng(0).permutation(len(model))  # identical on all workers
         fragments = np.array_split(permutation, self.hyper.fragments)
         send_task: Task[None] | None = None
@@ -67,9 +72,10 @@ class DivShare(Algorithm[Hyper]):
 
     async def send(self, node: Node, model: Vector, fragments: list[npt.NDArray[np.int64]], version: int) -> None:
         """Send each fragment to J random peers, sequentially and in random order."""
-        fanout = min(self.hyper.receivers, len(node.peers))
-        recipients = [node.rng.choice(node.peers, fanout, replace=False) for _ in fragments]
+        fanout = min(self.hyper.receivers, len(live_peers := node.live_peers))
+        recipients = [node.rng.choice(live_peers, fanout, replace=False) for _ in fragments]
         queue = [(index, str(peer)) for index, peers in enumerate(recipients) for peer in peers]
         for position in node.rng.permutation(len(queue)):
             index, peer = queue[position]
-            await node.send(peer, f"fragment {index}", model[fragments[index]], version=version)
+            with suppress(PeerLostError):
+                await node.send(peer, f"fragment {index}", model[fragments[index]], version=version)

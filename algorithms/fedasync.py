@@ -20,7 +20,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, Vector
+from testbed.api import Algorithm, Node, Vector, serve_model
 
 
 @dataclass(frozen=True)
@@ -49,10 +49,11 @@ class FedAsync(Algorithm[Hyper]):
     reference = "Xie et al., Asynchronous Federated Optimization, 2019, arXiv:1903.03934"
     family = "asynchronous"
     status = "faithful"
+    fault_tolerance = "full"
 
     async def server(self, node: Node) -> None:
         model, version = node.initial_model(), 0
-        await node.broadcast(node.workers, "model", model, version=version)
+        await serve_model(node, "model", lambda: (model, version))
         while True:
             update = await node.recv("trained")
             staleness = version - update.version  # s = t - tau
@@ -62,7 +63,7 @@ class FedAsync(Algorithm[Hyper]):
             node.log("staleness", staleness, update.sender)
             node.log("weight", float(weight), update.sender)
             node.snapshot(model, version)
-            node.spawn(node.send(update.sender, "model", model, version=version))
+            node.post(update.sender, "model", model, version=version)
 
     def sigma(self, staleness: int) -> float:
         """Evaluate the staleness function."""

@@ -9,6 +9,8 @@ from Decentralized Data", AISTATS 2017 (arXiv:1602.05629), algorithm 1.
     worker k:  w_k = W_t after E local SGD steps;  send w_k
 
 E counts steps rather than the paper's epochs, as in all built-in algorithms. Local momentum is reset in every round.
+
+`timeout`, `quorum` and rejoining workers are extensions; S_t is then the set of workers whose updates arrive in time.
 """
 
 from dataclasses import dataclass
@@ -17,11 +19,11 @@ from typing import Annotated
 
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, weighted_mean
+from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters of FedAvg."""
 
     local_steps: Annotated[int, Ge(0), Le(1_000_000)] = 10
@@ -38,13 +40,14 @@ class FedAvg(Algorithm[Hyper]):
     reference = "McMahan et al., Communication-Efficient Learning of Deep Networks, 2017, arXiv:1602.05629"
     family = "local steps"
     status = "faithful"
+    fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
-        model = node.initial_model()
+        model, self.rounds = node.initial_model(), Rounds(node, self.hyper)
         for version in count():
             clients = self.choose(node)
-            await node.broadcast(clients, "model", model, version=version)
-            updates = await node.gather("trained", clients, version=version)
+            await self.rounds.broadcast(clients, "model", model, version=version)
+            updates = await self.rounds.gather("trained", clients, version=version)
             weights = [message.meta["samples"] for message in updates]
             model = weighted_mean([message.vector for message in updates], weights)  # W_{t+1} = sum_k (n_k / n_S) w_k
             node.snapshot(model, version + 1)
@@ -52,14 +55,11 @@ class FedAvg(Algorithm[Hyper]):
     def choose(self, node: Node) -> list[str]:
         """Sample the participating workers S_t and return them in rank order."""
         num_clients = max(int(self.hyper.fraction * len(node.workers) + 1e-9), 1)  # 0.29 * 100 is 28.999...
-        if num_clients == len(node.workers):
-            return list(node.workers)
-        ranks = node.rng.choice(len(node.workers), num_clients, replace=False)
-        return [node.workers[rank] for rank in sorted(ranks)]
+        return self.rounds.sample(num_clients)
 
     async def worker(self, node: Node) -> None:
         while True:
-            message = await node.recv("model", node.server)
+            message = await recv_latest(node, "model", node.server)
             local_model = await node.train(message.vector, self.hyper.local_steps)
             meta = {"samples": node.num_samples}
             await node.send(node.server, "trained", local_model, version=message.version, meta=meta)

@@ -17,7 +17,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node
+from testbed.api import Algorithm, Node, serve_model
 
 
 @dataclass(frozen=True)
@@ -40,12 +40,13 @@ class FedBuff(Algorithm[Hyper]):
     reference = "Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation, 2022, arXiv:2106.06639"
     family = "asynchronous"
     status = "faithful"
+    fault_tolerance = "full"
 
     async def server(self, node: Node) -> None:
         model, version = node.initial_model(), 0
         capacity = self.hyper.buffer or -(-len(node.workers) // 2)
         buffer, num_buffered = np.zeros_like(model), 0
-        await node.broadcast(node.workers, "model", model, version=version)
+        await serve_model(node, "model", lambda: (model, version))
         while True:
             update = await node.recv("change")
             staleness = version - update.version
@@ -56,7 +57,7 @@ class FedBuff(Algorithm[Hyper]):
                 model -= np.float32(self.hyper.server_lr / capacity) * buffer
                 buffer, num_buffered, version = np.zeros_like(model), 0, version + 1
                 node.snapshot(model, version)
-            node.spawn(node.send(update.sender, "model", model, version=version))
+            node.post(update.sender, "model", model, version=version)
 
     async def worker(self, node: Node) -> None:
         while True:

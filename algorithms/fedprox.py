@@ -24,11 +24,11 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Message, Node, Vector, weighted_mean
+from testbed.api import Algorithm, Message, Node, RoundOptions, Rounds, Vector, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters of FedProx."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
@@ -49,17 +49,21 @@ class FedProx(Algorithm[Hyper]):
     reference = "Li et al., Federated Optimization in Heterogeneous Networks, 2020, arXiv:1812.06127"
     family = "local steps"
     status = "faithful"
+    fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
         model, steps = node.initial_model(), [self.hyper.local_steps] * len(node.workers)
+        rounds, speeds = Rounds(node, self.hyper), dict[str, float]()
         for version in count():
-            await node.broadcast(node.workers, "model", model, version=version, meta={"steps": steps})
-            updates = await node.gather("trained", node.workers, version=version)
+            await rounds.broadcast(node.workers, "model", model, version=version, meta={"steps": steps})
+            updates = await rounds.gather("trained", node.workers, version=version)
             model = self.mean(model, updates)
             node.snapshot(model, version + 1)
             if self.hyper.partial:
-                speeds = [message.meta["speed"] for message in updates]
-                steps = [max(1, round(self.hyper.local_steps * speed / max(speeds))) for speed in speeds]
+                speeds |= {message.sender: message.meta["speed"] for message in updates}
+                fastest = max(speeds.values())
+                ratios = [self.hyper.local_steps * speeds.get(worker, fastest) / fastest for worker in node.workers]
+                steps = [max(1, round(ratio)) for ratio in ratios]
 
     def mean(self, model: Vector, updates: list[Message]) -> Vector:
         """Aggregate the local models into the next global model."""
@@ -73,7 +77,7 @@ class FedProx(Algorithm[Hyper]):
     async def worker(self, node: Node) -> None:
         rho = np.float32(self.hyper.proximal)
         while True:
-            message = await node.recv("model", node.server)
+            message = await recv_latest(node, "model", node.server)
             start, steps = node.now(), message.meta["steps"][node.rank]
             model, optimiser = message.vector.copy(), node.optimiser()
             probe, probe_optimiser = np.zeros(1, np.float32), node.optimiser()  # measures a_i with unit gradients

@@ -18,6 +18,7 @@ class Local(Algorithm[NoHyper]):
     reference = "Zinkevich et al., Parallelized Stochastic Gradient Descent, 2010"
     family = "control"
     status = "faithful"
+    fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:
         model = node.initial_model()

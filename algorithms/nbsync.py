@@ -21,6 +21,8 @@ waiting for a pull, which saves a round trip and matches the other built-in algo
 If local training nearly converges within a round, the staleness makes the global model oscillate. On a quadratic with
 curvature h and optimum 0, W_{r+1} = W_r - s W_{r-1} with s = 1 - (1 - lr h)^n. The error contracts by sqrt(s) per
 round, compared with 1 - s for FedAvg. `n_max` bounds n; see `experiments/nbsync-swings.yaml`.
+
+`timeout`, `quorum` and rejoining workers are extensions; N is then the number of updates that arrive in time.
 """
 
 from dataclasses import dataclass
@@ -30,11 +32,11 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Message, Node, Vector, weighted_mean
+from testbed.api import Algorithm, Message, Node, RoundOptions, Rounds, Vector, poll_latest, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters of NBSync."""
 
     server_lr: Annotated[float, Gt(0)] = 1.0
@@ -55,14 +57,16 @@ class NBSync(Algorithm[Hyper]):
     reference = "Zhou et al., NBSync, IEEE TSC, 2023, 10.1109/TSC.2023.3304312"
     family = "local steps"
     status = "faithful"
+    fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
-        model = node.initial_model()
+        model, rounds = node.initial_model(), Rounds(node, self.hyper)
+        rounds.offer(node.workers, "model", model, version=0)
         for version in count():
-            updates = await node.gather("change", node.workers, version=version)
+            updates = await rounds.gather("change", node.workers, version=version)
             model += np.float32(self.hyper.server_lr) * self.mean(updates)  # W_{r+1} = W_r + (1/N) sum_i delta_i
             node.snapshot(model, version + 1)
-            await node.broadcast(node.workers, "model", model, version=version + 1)
+            await rounds.broadcast(node.workers, "model", model, version=version + 1)
 
     def mean(self, pushed: list[Message]) -> Vector:
         """Average the updates, optionally normalised by step count."""
@@ -72,21 +76,24 @@ class NBSync(Algorithm[Hyper]):
         return weighted_mean(deltas)
 
     async def worker(self, node: Node) -> None:
-        base = node.initial_model()
+        base, round = node.initial_model(), 0
+        if node.restarted:
+            first = await recv_latest(node, "model", node.server)
+            base, round = first.vector, first.version
         model = await node.train(base, 1)
         sent_delta = model - base  # portion of model - base that has already been sent
-        self.push(node, sent_delta, 1, round=0)
+        self.push(node, sent_delta, 1, round)
         reset = False
-        for round in count(1):
+        while True:
             steps, message = 0, None
             while message is None:
                 if steps == self.hyper.n_max > 0:
-                    message = await node.recv("model", node.server)
+                    message = await recv_latest(node, "model", node.server)
                 else:
                     model = await node.train(model, 1, reset=reset)
                     steps, reset = steps + 1, False
-                    message = node.poll("model", node.server)
-            self.push(node, model - base - sent_delta, steps, round)
+                    message = poll_latest(node, "model", node.server)
+            self.push(node, model - base - sent_delta, steps, message.version)
             model = base = message.vector
             sent_delta = np.zeros_like(base)
             reset = self.hyper.momentum == "reset"

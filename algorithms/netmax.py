@@ -38,9 +38,11 @@ Other differences from the paper:
 * A link that has been idle for `probe` periods is measured with an extra pull.
 * A learning rate change triggers an early policy update; lr * rho is held constant until then.
 * `prune: true` removes the slowest links if this lowers the cost and the graph remains connected.
+* Workers skip lost peers, policies cover the live workers, and a restarted worker begins with a peer's model.
 """
 
 import math
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from typing import Annotated, Literal
@@ -49,7 +51,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node
+from testbed.api import Algorithm, Node, PeerLostError, RoundOptions, Rounds, Vector
 
 Matrix = npt.NDArray[np.float64]
 SLACK = 0.1  # relative tolerance of a worker's mean iteration time around M t
@@ -82,12 +84,15 @@ class NetMax(Algorithm[Hyper]):
 
     Hyper = Hyper
     roles = ("monitor",)
+    stateless_roles = ("monitor",)
     reference = "Zhou et al., NetMax, ICDE 2021, arXiv:2009.05766"
     family = "gossip"
     status = "reconstructed"
+    fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:
-        model, optimiser, size = node.initial_model(), node.optimiser(), len(node.workers)
+        model: Vector = await node.join(lambda: model)
+        optimiser, size = node.optimiser(), len(node.workers)
         probs = [float(worker != node.name or size == 1) / max(1, size - 1) for worker in node.workers]
         lr_rho = max(probs) / 2  # every weight is 1/2
         self.iter_times, self.measured_at = [0.0] * size, [0.0] * size
@@ -100,19 +105,29 @@ class NetMax(Algorithm[Hyper]):
                 probs = policy.meta["chances"] if self.hyper.peers == "planned" else probs
                 for worker, prob in zip(node.workers, probs, strict=True):
                     node.log("chance", prob, worker)
-            peer, start_time = self.peer, self.start_time = int(node.rng.choice(size, p=probs)), node.now()
+            peer, start_time = self.peer, self.start_time = self.choose_peer(node, probs), node.now()
             pull_task = None if peer == node.rank else node.spawn(node.pull(node.workers[peer]))
             gradient = await node.gradient(model)
             self.learn(node, node.rank, node.now() - start_time)
             optimiser.step(model, gradient.vector, node.lr)  # x_half = x_i - lr * g
             if pull_task is not None:
                 node.publish(model, step)  # expose x_half while the pull is in flight
-                message, weight = await pull_task, min(0.5, lr_rho / probs[peer])  # the policy's upper bound
-                model -= np.float32(weight) * (model - message.vector)  # x_i = x_half - weight * (x_half - x_m)
-                self.learn(node, peer, node.now() - start_time)
-                node.log("weight", weight, message.sender)
+                with suppress(PeerLostError):
+                    message, weight = await pull_task, min(0.5, lr_rho / probs[peer])  # the policy's upper bound
+                    model -= np.float32(weight) * (model - message.vector)  # x_i = x_half - weight * (x_half - x_m)
+                    self.learn(node, peer, node.now() - start_time)
+                    node.log("weight", weight, message.sender)
             node.publish(model, step)
             node.snapshot(model, step)
+
+    def choose_peer(self, node: Node, probs: list[float]) -> int:
+        """Draw m from p_i, restricted to the live workers."""
+        if len(node.live_workers) < len(node.workers):
+            probs = [prob * node.is_alive(worker) for worker, prob in zip(node.workers, probs, strict=True)]
+            if not (total := sum(probs)):
+                return node.rank
+            probs = [prob / total for prob in probs]
+        return int(node.rng.choice(len(probs), p=probs))
 
     def learn(self, node: Node, peer: int, seconds: float) -> None:
         """Update T_i[m] <- beta T_i[m] + (1 - beta) t, initialising it with the first sample."""
@@ -126,7 +141,8 @@ class NetMax(Algorithm[Hyper]):
             request = await node.recv("report")
             times = list(self.iter_times)
             times[self.peer] = max(times[self.peer], times[node.rank], node.now() - self.start_time)
-            await node.send(request.sender, "seconds", meta={"seconds": times}, version=request.version)
+            with suppress(PeerLostError):
+                await node.send(request.sender, "seconds", meta={"seconds": times}, version=request.version)
             for peer, last_measured in enumerate(self.measured_at):
                 idle = node.now() - last_measured > self.hyper.probe * self.hyper.period
                 if idle and self.hyper.probe and peer not in (node.rank, self.peer):
@@ -135,25 +151,34 @@ class NetMax(Algorithm[Hyper]):
     async def measure(self, node: Node, peer: int) -> None:
         """Probe the link to a peer with an extra pull."""
         start_time, self.measured_at[peer] = node.now(), math.inf  # suppresses further probes until this one completes
-        await node.pull(node.workers[peer])
-        self.learn(node, peer, max(node.now() - start_time, self.iter_times[node.rank]))
+        try:
+            await node.pull(node.workers[peer])
+        except PeerLostError:
+            self.measured_at[peer] = node.now()
+        else:
+            self.learn(node, peer, max(node.now() - start_time, self.iter_times[node.rank]))
 
     async def monitor(self, node: Node) -> None:
-        policy_lr = node.lr
+        policy_lr, rounds = node.lr, Rounds(node, RoundOptions(quorum=1))
         for version in count(1) if len(node.workers) > 1 and self.hyper.period else ():
             for _ in range(10):  # wake early if the learning rate changes
                 if abs(node.lr - policy_lr) <= 0.1 * policy_lr:
                     await node.sleep(self.hyper.period / 10)
             policy_lr = node.lr
-            await node.broadcast(node.workers, "report", version=version)
-            reports = await node.gather("seconds", node.workers, version=version)
-            times = fill_unmeasured(np.array([message.meta["seconds"] for message in reports]))
+            await rounds.broadcast(node.workers, "report", None, version=version)
+            reports = await rounds.gather("seconds", node.workers, version=version, record=False)
+            ranks = [node.workers.index(message.sender) for message in reports]
+            if len(ranks) < 2:
+                continue
+            times = fill_unmeasured(np.array([message.meta["seconds"] for message in reports])[:, ranks])
             has_compute_times = np.diag(times).all()
             best = find_best_policy(times, self.hyper) if has_compute_times else None
             node.log("planned", 0.0 if best is None else best.cost)
             if best is not None:
-                for worker, probs in zip(node.workers, best.probs.tolist(), strict=True):
-                    node.spawn(node.send(worker, "policy", meta={"chances": probs, "lr_rho": best.lr_rho}))
+                probs = np.zeros((len(ranks), len(node.workers)))
+                probs[:, ranks] = best.probs
+                for message, row in zip(reports, probs.tolist(), strict=True):
+                    node.post(message.sender, "policy", meta={"chances": row, "lr_rho": best.lr_rho})
 
 
 def fill_unmeasured(times: Matrix) -> Matrix:

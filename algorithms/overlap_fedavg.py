@@ -20,11 +20,11 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, Node, weighted_mean
+from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters of Overlap-FedAvg."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
@@ -43,13 +43,15 @@ class OverlapFedAvg(Algorithm[Hyper]):
     reference = "Zhou et al., Compensated Overlap-FedAvg, 2021, arXiv:2012.06706"
     family = "local steps"
     status = "reconstructed"
+    fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
         weight, u = np.float32(self.hyper.compensation), np.float32(self.hyper.momentum)
         prev_model = model = node.initial_model()
-        velocity = np.zeros_like(model)
+        velocity, rounds = np.zeros_like(model), Rounds(node, self.hyper)
+        rounds.offer(node.workers, "model", model, version=0)
         for version in count(1):
-            updates = await node.gather("trained", node.workers, version=version)
+            updates = await rounds.gather("trained", node.workers, version=version)
             sizes = [message.meta["samples"] for message in updates]
             deltas = [prev_model - message.vector for message in updates]
             pseudo_grad = weighted_mean(deltas, sizes)  # G
@@ -57,13 +59,15 @@ class OverlapFedAvg(Algorithm[Hyper]):
             velocity = u * (velocity + correction) + pseudo_grad + correction
             prev_model, model = model, model - velocity
             node.snapshot(model, version)
-            await node.broadcast(node.workers, "model", model, version=version)
+            await rounds.broadcast(node.workers, "model", model, version=version)
 
     async def worker(self, node: Node) -> None:
-        model = node.initial_model()
-        for version in count(1):
+        model, received, version = node.initial_model(), -2 if node.restarted else 0, 1
+        while True:
+            if received < version - 2:  # the first two rounds both begin with the same model
+                message = await recv_latest(node, "model", node.server)
+                model, received, version = message.vector, message.version, max(version, message.version + 1)
             local_model = await node.train(model, self.hyper.local_steps)
             meta = {"samples": node.num_samples}
             node.spawn(node.send(node.server, "trained", local_model, version=version, meta=meta))
-            if version > 1:  # the first two rounds both begin with the initial model
-                model = (await node.recv("model", node.server)).vector
+            version += 1

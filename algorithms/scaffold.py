@@ -14,6 +14,8 @@ Sending the control variates c_i and c doubles the traffic of `fedavg`.
     worker i:  y = y - eta ((1 - m) (g(y) - c_i + c) + m G),  G = (x_prev - x) / (eta K)
 
 The workload's optimiser contributes only weight decay. AdamW's decay is applied to y and excluded from c and G.
+
+With `timeout` or `quorum` (extensions), x and c are the means over the workers whose updates arrive in time.
 """
 
 from dataclasses import dataclass
@@ -23,11 +25,11 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, Node, weighted_mean
+from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(RoundOptions):
     """Hyperparameters of SCAFFOLD."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
@@ -46,20 +48,27 @@ class SCAFFOLD(Algorithm[Hyper]):
     reference = "Karimireddy et al., SCAFFOLD, 2020, arXiv:1910.06378"
     family = "local steps"
     status = "faithful"
+    fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
-        size = len(node.initial_model())
+        x, rounds = node.initial_model(), Rounds(node, self.hyper)
+        rounds.offer(node.workers, "mean", np.pad(x, (0, len(x) * self.hyper.control)), version=0)
         for version in count(1):
-            messages = await node.gather("own", node.workers, version=version)
+            messages = await rounds.gather("own", node.workers, version=version)
             mean = weighted_mean([message.vector for message in messages])  # concatenation of x and c
-            node.snapshot(mean[:size], version)
-            await node.broadcast(node.workers, "mean", mean, version=version)
+            node.snapshot(mean[: len(x)], version)
+            await rounds.broadcast(node.workers, "mean", mean, version=version)
 
     async def worker(self, node: Node) -> None:
         steps, m, beta = self.hyper.local_steps, np.float32(self.hyper.momentum), np.float32(1 - self.hyper.momentum)
         x = node.initial_model()
         c_i = c = direction = np.zeros_like(x)  # control variates and G
-        for version in count(1):
+        version = 0
+        if node.restarted:
+            message = await recv_latest(node, "mean", node.server)
+            x, version = message.vector[: len(x)], message.version
+            c_i = c = message.vector[len(x) :] if self.hyper.control else c  # no correction until c_i is known
+        while True:
             eta, y, grad_sum = np.float32(node.lr), x.copy(), np.zeros_like(x)
             decay = node.optimiser().decay_factor(node.lr)
             for _ in range(steps):
@@ -68,10 +77,11 @@ class SCAFFOLD(Algorithm[Hyper]):
                 grad_sum += gradient
             if self.hyper.control:
                 c_i = grad_sum / np.float32(steps)
-            await node.send(node.server, "own", np.append(y, c_i) if self.hyper.control else y, version=version)
-            mean = (await node.recv("mean", node.server)).vector
-            x *= decay**steps  # keeps weight decay out of G
+            await node.send(node.server, "own", np.append(y, c_i) if self.hyper.control else y, version=version + 1)
+            message = await recv_latest(node, "mean", node.server)
+            mean, num_rounds, version = message.vector, message.version - version, message.version
+            x *= decay ** (steps * num_rounds)  # keeps weight decay out of G
             previous, x = x, mean[: len(x)]
-            direction = (previous - x) / (eta * np.float32(steps))
+            direction = (previous - x) / (eta * np.float32(steps * max(num_rounds, 1)))
             if self.hyper.control:
                 c = mean[len(x) :]

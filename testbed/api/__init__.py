@@ -16,15 +16,18 @@ from testbed.api.client_updates import (
     WorkerMomentumOptions,
     clip_and_add_noise,
 )
-from testbed.api.datatypes import Gradient, Message, Tensor, Vector
+from testbed.api.datatypes import Gradient, MembershipEvent, Message, Seconds, Tensor, Vector
 from testbed.api.encryption import Cipher, EncryptionOptions
 from testbed.api.errors import ComputeError, DeadlineExceededError, PeerLostError, TestbedError
 from testbed.api.graph_planning import plan_graph, spectral_gap
 from testbed.api.graphs import Graph, GraphKind, build_graph, build_ring, mixing_weights
+from testbed.api.group import Group, GroupOptions
+from testbed.api.membership import Membership
 from testbed.api.node import Node, Optimiser, Task
 from testbed.api.options import Options, RunSettings
 from testbed.api.outer_optimisers import DelayedNesterov, outer_step
 from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
+from testbed.api.rounds import RoundOptions, Rounds, gather_quorum, poll_latest, recv_latest, serve_model
 from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
@@ -55,6 +58,10 @@ __all__ = [
     "Gradient",
     "Graph",
     "GraphKind",
+    "Group",
+    "GroupOptions",
+    "Membership",
+    "MembershipEvent",
     "Message",
     "NoHyper",
     "Node",
@@ -63,7 +70,10 @@ __all__ = [
     "PeerLost",
     "PeerLostError",
     "PrivacyOptions",
+    "RoundOptions",
+    "Rounds",
     "RunSettings",
+    "Seconds",
     "ServerOptimiser",
     "ServerOptimiserOptions",
     "Task",
@@ -88,6 +98,7 @@ __all__ = [
     "dequantise",
     "fake_quantise",
     "fragments",
+    "gather_quorum",
     "graph_of",
     "largest",
     "mixing_weights",
@@ -95,10 +106,13 @@ __all__ = [
     "packed",
     "parts",
     "plan_graph",
+    "poll_latest",
     "quantise",
+    "recv_latest",
     "ring",
     "rounded",
     "select_krum",
+    "serve_model",
     "shares",
     "sparse_mean",
     "sparse_vector",

@@ -40,9 +40,24 @@ class Algorithm(ABC, Generic[H]):
     """Algorithm family: `synchronous`, `asynchronous`, `local steps`, `compression`, `gossip` or `control`."""
     status: ClassVar[str] = ""
     """Fidelity to the paper: `faithful`, or `reconstructed` if details were inferred or changed."""
+    fault_tolerance: ClassVar[str] = "none"
+    """Behaviour when workers fail. With `none`, the algorithm may stall, and crashed workers are not restarted. With
+    `quorum`, it accepts restarted workers but waits for them unless its `timeout` or `quorum` is set. With `full`, it
+    also continues without them.
+    """
+    stateless_roles: ClassVar[tuple[str, ...]] = ()
+    """Subset of `roles` that can restart after a crash. Nodes with other roles stay down."""
 
     def __init__(self, hyper: H) -> None:
         self.hyper = hyper
+
+    def accepts_restart(self, role: str) -> bool:
+        """Return whether a crashed node restarts when its host recovers. Override it if hyperparameters decide.
+
+        Args:
+            role: Role of the node.
+        """
+        return self.fault_tolerance != "none" if role == "worker" else role in self.stateless_roles
 
     @abstractmethod
     async def worker(self, node: Node) -> None:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Annotated, Any, Literal, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 
 Vector: TypeAlias = npt.NDArray[np.float32]
 """One-dimensional float32 array, such as a flattened model or gradient."""
+Seconds: TypeAlias = Annotated[float, "seconds"]
+"""Type of a hyperparameter that experiment files may give as a number of seconds or with a unit, such as `500 ms`."""
+MembershipEvent: TypeAlias = Literal["lost", "recovered", "restarted"]
+"""Change of a peer's status. A `recovered` peer responds again and has kept its state; a `restarted` peer has none."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ class TestbedError(Exception):
 
 
 class PeerLostError(TestbedError):
-    """A peer has failed or exited permanently.
+    """A peer has failed, does not respond or does not exist.
 
     Args:
         peer: Name of the peer, stored as `peer`.

@@ -2,7 +2,8 @@
 
 Blocking communication takes a `deadline`, which is a timeout in seconds; None blocks until the run ends. It raises
 `DeadlineExceededError` on timeout, and `PeerLostError` if the peer has failed or does not exist. Nodes that have
-communicated with a peer detect its failure after one message latency; other nodes detect it when they send to it.
+communicated with a peer detect its crash after one message latency; other nodes detect it when they send to it. A
+silent or paused peer is lost after the experiment's `failure_timeout`. A node that does not catch the error stalls.
 
 If the workload sets `payload`, message sizes are scaled in proportion to vector length. Compressed sizes are not
 proportional to the model size, so sending operations accept `payload_bytes`: the size of the vector (or of each part)
@@ -17,6 +18,7 @@ from typing import Any, Literal, Protocol, TypeVar
 import numpy as np
 
 from testbed.api.datatypes import Gradient, Message, Tensor, Vector
+from testbed.api.membership import Membership
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -26,7 +28,7 @@ class Task(Awaitable[T_co], Protocol[T_co]):
     """Handle of a concurrent task. Awaiting it returns the task's result or raises its exception.
 
     An exception that is never retrieved fails the run: immediately if the handle is no longer referenced, otherwise at
-    the end of the run.
+    the end of the run. A `PeerLostError` that results from a scheduled failure only ends the task.
     """
 
     @property
@@ -92,11 +94,22 @@ class Optimiser(Protocol):
                 L2 penalty.
         """
 
+    def get_state(self) -> tuple[Vector, int]:
+        """Return the momentum buffers as one vector, which is empty for plain SGD, and the number of steps taken."""
+
+    def set_state(self, buffers: Vector, steps: int) -> None:
+        """Replace the state with the result of another optimiser's `get_state`.
+
+        Args:
+            buffers: Momentum buffers.
+            steps: Number of steps taken.
+        """
+
     def copy(self) -> Optimiser:
         """Return an independent copy of the optimiser and its state, for example for a speculative step."""
 
 
-class Node(Protocol):
+class Node(Membership, Protocol):
     """A worker, parameter server or other participant in a run."""
 
     name: str
@@ -294,6 +307,33 @@ class Node(Protocol):
             PeerLostError: If the peer has failed or does not exist.
         """
 
+    def post(
+        self,
+        peer: str,
+        tag: str,
+        vector: Vector | None = None,
+        *,
+        version: int = 0,
+        meta: dict[str, Any] | None = None,
+        payload_bytes: int | None = None,
+    ) -> Task[None]:
+        """Send a message in the background. It is dropped if the peer has crashed, and queued if it does not respond.
+
+        Args:
+            peer: Destination node.
+            tag: Message tag.
+            vector: Payload, copied at the time of the call.
+            version: Algorithm-defined counter, such as the round.
+            meta: JSON-serialisable metadata.
+            payload_bytes: Size of the vector for a named payload model.
+
+        Returns:
+            A task that finishes when `send` would return.
+
+        Raises:
+            PeerLostError: If the peer does not exist.
+        """
+
     async def recv(
         self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
     ) -> Message:
@@ -326,6 +366,23 @@ class Node(Protocol):
 
         Raises:
             PeerLostError: If no message is queued and the sender has failed or does not exist.
+        """
+
+    def on_message(self, tag: str, callback: Callable[[Message], None]) -> None:
+        """Pass all messages with a tag to a callback instead of queueing them, beginning with those already queued.
+
+        Args:
+            tag: Tag to match.
+            callback: Function that takes the message.
+        """
+
+    def discard(self, tag: str, senders: Sequence[str], version: int) -> None:
+        """Drop queued and future messages that are no longer needed.
+
+        Args:
+            tag: Tag to match.
+            senders: Senders to match.
+            version: Highest version to drop.
         """
 
     def broadcast(

@@ -72,16 +72,15 @@ class RunObserver:
             ComputeError: If a replica contains non-finite values.
         """
         replicas = [slot for slot in self._slots if slot.header[Slot.KIND] == Job.REPLICA]
-        failed_hosts = self._run.get_failed_hosts(time)
-        for slot in replicas:
-            if slot.text in failed_hosts:  # exclude replicas of failed workers
+        for slot in replicas if self._run.failures else ():
+            if self._run.has_outage(slot.text, min(float(slot.floats[Slot.TIME]), time), time):
                 slot.header[Slot.KIND] = 0
         if not any(slot.header[Slot.KIND] for slot in replicas):
             return
         self._channel.slot.floats[Slot.TIME] = time
         self._channel.slot.header[Slot.SAMPLES] = count_processed(self._slots)
         per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
-        self._channel.submit(Job.REPLICAS, steps=per_worker)
+        self._channel.submit(Job.REPLICAS, steps=per_worker, reset=bool(self._run.failures))
         self._channel.wait()
         self._channel.slot.header[Slot.NUM_SUBMITTED] += 1
 
@@ -159,5 +158,6 @@ class SlotBackend:
         slot = self._snapshots.slot
         slot.write_input(model)
         slot.text = node
+        slot.floats[Slot.TIME] = time
         slot.header[Slot.VERSION] = version
         slot.header[Slot.KIND] = Job.REPLICA

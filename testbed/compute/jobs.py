@@ -73,4 +73,5 @@ def _collect_replicas(slots: Sequence[Slot], request: Slot) -> Replicas:
     nodes, versions = tuple(slot.text for slot in live), tuple(int(slot.header[Slot.VERSION]) for slot in live)
     models = np.stack([slot.read_input() for slot in live])
     num_samples, per_worker = int(request.header[Slot.SAMPLES]), bool(request.header[Slot.STEPS])
-    return Replicas(float(request.floats[Slot.TIME]), num_samples, nodes, versions, models, per_worker)
+    time, is_varying = float(request.floats[Slot.TIME]), bool(request.header[Slot.RESET])
+    return Replicas(time, num_samples, nodes, versions, models, per_worker, is_varying)

@@ -33,6 +33,8 @@ class Replicas:
     """Parameters, with one row per node."""
     per_worker: bool
     """Whether to evaluate each replica as well as the mean, at the cost of one evaluation per replica."""
+    is_varying: bool = False
+    """Whether failures change the set of replicas during the run, so that even a single one is reported as the mean."""
 
     def __post_init__(self) -> None:
         for node, model in zip(self.nodes, self.models, strict=True):
@@ -47,7 +49,7 @@ def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Eval
     distance (the consensus distance). Bitwise identical replicas are evaluated once. If only one worker submits a
     model, the result is a single evaluation without a distance.
     """
-    if len(replicas.nodes) == 1:
+    if len(replicas.nodes) == 1 and not replicas.is_varying:
         (node,), (version,) = replicas.nodes, replicas.versions
         yield from evaluate(objective, Snapshot(node, replicas.time, version, replicas.samples, replicas.models[0]))
         return
@@ -87,13 +89,14 @@ class LatestReplicas:
     def capture(self, time: float, samples: int, final: bool = False) -> Replicas | None:
         """Return the replicas of the workers alive at `time` in rank order, or None if there are none.
 
-        If `final` is true, the replicas are marked for individual evaluation.
+        A replica from before an outage is omitted. If `final` is true, the replicas are marked for individual
+        evaluation.
         """
-        workers, failed_hosts = self._run.network.workers, self._run.get_failed_hosts(time)
-        snapshots = [self._latest[name] for name in workers if name in self._latest and name not in failed_hosts]
+        latest = (self._latest[name] for name in self._run.network.workers if name in self._latest)
+        snapshots = [item for item in latest if not self._run.has_outage(item.node, item.time, time)]
         if not snapshots:
             return None
         names, versions = tuple(item.node for item in snapshots), tuple(item.version for item in snapshots)
         models = np.stack([item.model for item in snapshots])
         per_worker = self._run.evaluates_each_worker(self._run.horizon.time if final else time)
-        return Replicas(time, samples, names, versions, models, per_worker)
+        return Replicas(time, samples, names, versions, models, per_worker, bool(self._run.failures))

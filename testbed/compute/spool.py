@@ -30,6 +30,7 @@ class Spool:
         if isinstance(item, Replicas):
             models = item.models
             header = {"nodes": item.nodes, "versions": item.versions, "per_worker": item.per_worker}
+            header["is_varying"] = item.is_varying
         else:
             models = item.model
             header = {"node": item.node, "version": item.version}
@@ -58,4 +59,5 @@ def consume_file(path: Path) -> Snapshot | Replicas:
         return Snapshot(model=models, **header)
     names, versions = tuple(header["nodes"]), tuple(header["versions"])
     models = models.reshape(len(names), -1)
-    return Replicas(header["time"], header["samples"], names, versions, models, header["per_worker"])
+    flags = header["per_worker"], header["is_varying"]
+    return Replicas(header["time"], header["samples"], names, versions, models, *flags)

@@ -55,6 +55,7 @@ class AlgorithmDescription:
     hparams: tuple[HyperparameterInfo, ...]
     text: str
     """Module docstring."""
+    fault_tolerance: str = "none"
 
     def to_dict(self) -> dict[str, Any]:
         """Convert to a dictionary for JSON output."""
@@ -95,7 +96,7 @@ def _describe(name: str, config: AlgorithmConfig) -> AlgorithmDescription:
     summary = (inspect.cleandoc(cls.__doc__ or module_doc).splitlines() or [""])[0]
     roles, hyperparameters = (*cls.roles, "worker"), tuple(_describe_hyperparameters(cls.Hyper))
     return AlgorithmDescription(
-        name, summary, roles, cls.reference, cls.family, cls.status, hyperparameters, module_doc
+        name, summary, roles, cls.reference, cls.family, cls.status, hyperparameters, module_doc, cls.fault_tolerance
     )
 
 

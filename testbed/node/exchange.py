@@ -135,10 +135,22 @@ class ExchangeProtocol:
             return False
         return True
 
-    def on_peer_lost(self, peer: str, reason: str) -> None:
-        """Handle the loss of a peer."""
+    def on_peer_joined(self, peer: str, is_restarted: bool) -> None:
+        """Handle the return of a peer."""
+        self._lost_peers.pop(peer, None)
+        if is_restarted:
+            self._last_seq.pop(peer, None)
+
+    def on_peer_lost(self, peer: str, reason: str, is_disconnected: bool) -> None:
+        """Handle the loss of a peer. A peer that is only suspected may resume, and must not be left waiting."""
         self._lost_peers[peer] = reason
-        self._queue = [request for request in self._queue if request.sender != peer]
+        if is_disconnected:
+            self._queue = [request for request in self._queue if request.sender != peer]
+        else:
+            if peer in self._rejected_peers:
+                self._post(peer, FREE, None, 0, {})
+            if peer in (self._partner, self._busy_peer):
+                self._post(peer, CANCEL, None, self._seq, {})
         self._clear_rejection(peer)
         self._speculation = ("", 0) if self._speculation[0] == peer else self._speculation
         if peer == self._partner and self._response is not None and not self._response.done():
@@ -172,7 +184,8 @@ class ExchangeProtocol:
             self._queue.append(message)
         elif self._partner:
             self._last_seq[message.sender] = message.version
-            self._rejected_peers[message.sender] = None
+            if message.sender not in self._lost_peers:  # its last request may arrive after the reset
+                self._rejected_peers[message.sender] = None
             self._post(message.sender, BUSY, None, message.version, {})
         else:
             self._reply(message)

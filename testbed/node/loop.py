@@ -63,6 +63,10 @@ class HighResSelector(selectors.EpollSelector):
             raise OSError(error, os.strerror(error))
         return list(self._decode_events(_EVENT.iter_unpack(self._events.raw[: _EVENT.size * count])))
 
+    def resume(self) -> None:
+        """Refresh the clock, and poll for I/O before any timer fires."""
+        self.now, self._skipped_polls = time.monotonic(), _MAX_SKIPPED_POLLS
+
     def _decode_events(self, events: Iterable[tuple[int, ...]]) -> Iterable[tuple[selectors.SelectorKey, int]]:
         keys = self.get_map()
         for mask, fd in events:
@@ -82,6 +86,10 @@ class HighResLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._high_res_selector.now
+
+    def resume(self) -> None:
+        """Notify the loop that a callback has blocked the process."""
+        self._high_res_selector.resume()
 
 
 class RealTimeLoop(HighResLoop):

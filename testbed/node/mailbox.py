@@ -40,10 +40,14 @@ class Mailbox:
         """Disconnect reason for each lost peer."""
         self._stale_versions: dict[tuple[str, str], int] = {}
         """Highest version to discard, by tag and sender."""
+        self.handlers: dict[str, Callable[[Message], None]] = {}
+        """Callbacks by tag, for messages that are not queued."""
 
     def put(self, message: Message) -> None:
         """Deliver a message to the first matching waiter, or queue it. Stale messages are dropped."""
-        if not self._is_stale(message) and not self._wake_waiter(message):
+        if message.tag in self.handlers:
+            self.handlers[message.tag](message)
+        elif not self._is_stale(message) and not self._wake_waiter(message):
             seq = next(self._seq)
             for key in self._get_keys(message):
                 self._unread[key][seq] = message

@@ -1,7 +1,7 @@
 """Implementation of the node API on top of a transport and a compute backend.
 
-The transport may be TCP or the simulated network. Higher-level operations are in `testbed.node.point_to_point` and
-`testbed.node.collectives`.
+The transport may be TCP or the simulated network. Higher-level operations are in `testbed.node.point_to_point`,
+`testbed.node.collectives` and `testbed.node.membership`.
 """
 
 from __future__ import annotations
@@ -10,24 +10,26 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import partial
 from itertools import count, islice
 from typing import Any, TypeVar
 
 from testbed.api import ComputeError, DeadlineExceededError, Gradient, Message, PeerLostError, Vector
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
+from testbed.node.failure_detector import PONG
 from testbed.node.mailbox import Mailbox, RequiredPeers
+from testbed.node.membership import JOIN, MembershipMixin
 from testbed.node.payload import Payload
 from testbed.node.placement import NodePlacement, Participants
-from testbed.node.point_to_point import CONTROL_PREFIX, PointToPointMixin
+from testbed.node.point_to_point import CONTROL_PREFIX
 from testbed.node.processing_time import MessageProcessor
 from testbed.node.protocols import FrameTransport, RecordWriter
 from testbed.node.quorum import Quorum
-from testbed.node.tasks import TaskHandle
+from testbed.node.tasks import TaskHandle, TaskSet
 from testbed.node.wire_format import Frame, FrameHeader, pack
 from testbed.spec.engines import ENGINES
-from testbed.spec.run import RunSpec
+from testbed.spec.run import PAUSE, RunSpec
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition.iid_sampling import make_node_rng
 from testbed.workload.step_time import StepTimeSampler
@@ -35,7 +37,7 @@ from testbed.workload.step_time import StepTimeSampler
 T = TypeVar("T")
 
 
-class NodeImpl(PointToPointMixin):
+class NodeImpl(MembershipMixin):
     """Implementation of `testbed.api.Node`. Times are in seconds since the start of training."""
 
     def __init__(
@@ -66,11 +68,23 @@ class NodeImpl(PointToPointMixin):
         self._pending_snapshot: tuple[float, int, Vector, int] | None = None  # time, version, model and samples
         self.num_samples = backend.dataset_size
         self.samples, self.batch = self.num_samples, self.batch_size  # backward-compatible aliases
+        self._placement = placement
+        self._pauses = [failure for failure in run.get_outages(placement.host) if failure.kind == PAUSE]
+        self._has_optimiser_state = False
+        self.tasks = TaskSet(self.is_expected)
         self._init_point_to_point()
+        self._init_membership()
         self._payload = Payload(run.workload, self.tensors, len(backend.initial))
         self.payload_tensors = self._payload.tensors
         slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
         self._processor = MessageProcessor(run.compute, slowdown, self.tasks, self._record_span)
+
+    def restart(self) -> NodeImpl:
+        """Return a node without this node's state. Its random and sample streams continue rather than repeat."""
+        node = NodeImpl(self._run, self._placement, self._participants, self._backend, self._records)
+        node.start_time, node.on_end, node.rng = self.start_time, self.on_end, self.rng
+        node._offset, node._step_times = self._offset, self._step_times
+        return node
 
     @property
     def lr(self) -> float:
@@ -84,10 +98,6 @@ class NodeImpl(PointToPointMixin):
 
     def nearest(self, role: str) -> str:
         return self._participants.find_nearest(self.name, role)
-
-    @cached_property
-    def peers(self) -> Sequence[str]:
-        return [name for name in self.workers if name != self.name]
 
     # Time
 
@@ -116,6 +126,8 @@ class NodeImpl(PointToPointMixin):
     async def train(self, model: Vector, steps: int, *, batch: int | None = None, reset: bool = True) -> Vector:
         if steps == 0:
             return model.copy()
+        # The backend outlives a crash, but its optimiser state must not.
+        reset, self._has_optimiser_state = reset or (self.restarted and not self._has_optimiser_state), True
         vector, _ = await self._compute(Job.TRAIN, model, steps, batch, reset)
         return vector
 
@@ -154,6 +166,9 @@ class NodeImpl(PointToPointMixin):
                         await self._backend.wait()
                         result, cpu_time = self._backend.collect(), self._backend.cpu_time
                     duration = self._step_times.sample_duration(steps, size, start, cpu_time)
+                    for pause in self._pauses:
+                        if start <= pause.time < start + duration:
+                            duration += min(pause.end, self._run.horizon.time) - pause.time
                     await asyncio.sleep(duration - (self.now() - start))  # subtract the time already elapsed
                     if result is None:
                         await self._backend.wait(self.start_time + start + duration)
@@ -231,12 +246,25 @@ class NodeImpl(PointToPointMixin):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
+        frame = self._pack(tag, vector, version, meta, payload_bytes)
+        frame.num_receivers = len(peers)
+        return self._send(list(peers), tag, frame, deadline)
+
+    def post(
+        self, peer: str, tag: str, vector: Vector | None = None, *, version: int = 0,
+        meta: dict[str, Any] | None = None, payload_bytes: int | None = None,
+    ) -> TaskHandle[None]:  # fmt: skip
+        self._check_peers(peer)
+        frame = self._pack(tag, vector, version, meta, payload_bytes)
+        return self.tasks.spawn(self._send_quietly(peer, tag, frame, self._restarts.get(peer)))
+
+    def _pack(
+        self, tag: str, vector: Vector | None, version: int, meta: dict[str, Any] | None, payload_bytes: int | None
+    ) -> Frame:
         # The caller may modify the vector while the send is in progress.
         vector = None if vector is None else vector.copy()
         padding = 0 if vector is None else self._compute_padding(vector.nbytes, payload_bytes)
-        frame = pack(tag, version, self.now(), meta, vector, padding)
-        frame.num_receivers = len(peers)
-        return self._send(list(peers), tag, frame, deadline)
+        return pack(tag, version, self.now(), meta, vector, padding)
 
     def _compute_padding(self, size: int, payload_bytes: int | None) -> int:
         """Return the padding for a vector. Sockets cannot apply negative padding, so the excess is recorded."""
@@ -269,12 +297,29 @@ class NodeImpl(PointToPointMixin):
             if error is not None:
                 raise error
 
-    async def _send_frame(self, peer: str, frame: Frame) -> None:
+    async def _send_quietly(self, peer: str, tag: str, frame: Frame, restarts: int | None) -> None:
+        """Send a frame even if the peer is suspected. Drop it if the peer is disconnected or has restarted since."""
+        if peer == self.name:
+            self._loop_back(frame)
+        elif restarts == self._restarts.get(peer):
+            if tag not in (JOIN, PONG):
+                self._watch(peer)
+            with suppress(PeerLostError), self._record_span("send", peer, frame.size - len(frame.header)):
+                await self.wait_for(self._transmit(peer, frame), f"{tag!r} to be sent to {peer}", None)
+
+    def _send_frame(self, peer: str, frame: Frame) -> Coroutine[Any, Any, None]:
+        if self._detector is None or not self._is_monitored(peer) or peer in self._disconnected:
+            return self._transmit(peer, frame)
+        return self._detector.guard(peer, partial(self._transmit, peer, frame))
+
+    async def _transmit(self, peer: str, frame: Frame) -> None:
         """Send a frame, marking the peer as lost if it is unreachable (e.g. it exited before connecting)."""
+        restarts = self._restarts.get(peer)
         try:
             await self.transport.send(peer, frame)
         except PeerLostError as error:
-            self.on_peer_lost(peer, error.reason)
+            if restarts == self._restarts.get(peer):
+                self.on_peer_lost(peer, error.reason)
             raise
 
     def recv(
@@ -289,6 +334,8 @@ class NodeImpl(PointToPointMixin):
             self._check_peers(sender)
         if (message := self.mailbox.pop(tag, sender, version)) is not None:
             return message
+        if sender is not None:
+            self._watch(sender)
         with self._record_span("recv", sender or ""):
             description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
             return await self.wait_for(self.mailbox.wait(tag, sender, version, required), description, timeout)
@@ -296,9 +343,20 @@ class NodeImpl(PointToPointMixin):
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
         return self.mailbox.pop(tag, sender, version)
 
+    def on_message(self, tag: str, callback: Callable[[Message], None]) -> None:
+        self.mailbox.handlers[tag] = callback
+        while (message := self.mailbox.pop(tag, None)) is not None:
+            callback(message)
+
+    def discard(self, tag: str, senders: Sequence[str], version: int) -> None:
+        self.mailbox.discard_up_to(tag, senders, version)
+
     async def gather(
         self, tag: str, senders: Sequence[str], *, version: int | None = None, deadline: float | None = None
     ) -> list[Message]:
+        for sender in senders if self._detector is not None else ():
+            self._watch(sender)
+
         async def recv_all() -> list[Message]:
             messages: list[Message] = []
             try:
@@ -321,6 +379,8 @@ class NodeImpl(PointToPointMixin):
         if not 0 < quorum <= len(set(senders)):
             raise ValueError(f"invalid quorum: expected 1 to {len(set(senders))} (the number of senders), got {quorum}")
         self._check_peers(*senders)
+        for sender in senders:
+            self._watch(sender)
         expiry = math.inf if deadline is None else self.now() + deadline
         collector = Quorum(self.mailbox, tag, senders, version)
         try:
@@ -368,13 +428,11 @@ class NodeImpl(PointToPointMixin):
             "messages", source=sender, target=self.name, tag=header.tag, version=header.version,
             bytes=header.size, sent=header.send_time, arrived=self.now(),
         )  # fmt: skip
+        if self._run.failures:
+            self._observe(sender, vector)
         message = Message(sender, header.tag, header.version, vector, header.meta)
         unscaled = round((header.payload + header.padding) / self._run.workload.scale)
         self._processor.aggregate(sender, unscaled, partial(self._dispatch, message))
-
-    def on_peer_lost(self, peer: str, reason: str) -> None:
-        """Handle a lost peer after processing its pending messages."""
-        self._processor.aggregate(peer, 0, partial(super().on_peer_lost, peer, reason))
 
     def _dispatch(self, message: Message) -> None:
         if not (message.tag.startswith(CONTROL_PREFIX) and self.handle_control(message)):

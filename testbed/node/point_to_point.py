@@ -6,14 +6,13 @@ Requests and replies use reserved tags and bypass the mailbox.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable
 from itertools import count
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from testbed.api import Message, PeerLostError, Vector
+from testbed.api import Message, PeerLostError, Task, Vector
 from testbed.node.collectives import CollectivesMixin
 from testbed.node.exchange import ExchangeProtocol
 from testbed.node.mailbox import Mailbox
@@ -22,6 +21,8 @@ from testbed.node.tasks import TaskSet
 CONTROL_PREFIX = "\0"
 """Prefix of reserved tags."""
 PULL, PULL_REPLY = "\0pull", "\0pulled"
+CURRENT_MODEL = "\0model"
+"""Name under which a restarted worker pulls a peer's model."""
 
 
 class PointToPointMixin(CollectivesMixin):
@@ -30,8 +31,21 @@ class PointToPointMixin(CollectivesMixin):
     mailbox: Mailbox
     indices: dict[str, int]
 
+    tasks: TaskSet
+
+    if TYPE_CHECKING:  # implemented by the node
+
+        def post(
+            self, peer: str, tag: str, vector: Vector | None = None, *, version: int = 0,
+            meta: dict[str, Any] | None = None, payload_bytes: int | None = None,
+        ) -> Task[None]: ...  # fmt: skip
+
+        def _watch(self, peer: str) -> None: ...
+
     def _init_point_to_point(self) -> None:
-        self.tasks = TaskSet()
+        self._disconnected: set[str] = set()
+        """Lost peers whose connections are closed, as opposed to those that are only suspected."""
+        self._get_model: Callable[[], Vector] = lambda: np.empty(0, np.float32)
         self._published: dict[str, tuple[int, Vector, int | None]] = {}
         self._pull_requests: list[Message] = []
         self._pulls: dict[int, tuple[str, asyncio.Future[Message]]] = {}
@@ -41,14 +55,7 @@ class PointToPointMixin(CollectivesMixin):
     def _post(
         self, peer: str, tag: str, vector: Vector | None, version: int, meta: dict[str, Any], nbytes: int | None = None
     ) -> None:
-        """Send a message in the background, ignoring `PeerLostError`."""
-        send = self.send(peer, tag, vector, version=version, meta=meta, payload_bytes=nbytes)
-        self.tasks.spawn(self._try_send(send))
-
-    @staticmethod
-    async def _try_send(send: Coroutine[Any, Any, None]) -> None:
-        with suppress(PeerLostError):  # reported to the operations waiting on this peer
-            await send
+        self.post(peer, tag, vector, version=version, meta=meta, payload_bytes=nbytes)
 
     def handle_control(self, message: Message) -> bool:
         """Handle a request or reply. Return False for an application message."""
@@ -63,11 +70,19 @@ class PointToPointMixin(CollectivesMixin):
             return self._exchanges.handle_control(message)
         return True
 
-    def on_peer_lost(self, peer: str, reason: str) -> None:
-        """Fail all operations that are waiting on a lost peer."""
+    def _resume_operations(self, peer: str, is_restarted: bool) -> None:
+        """Allow operations with a peer again."""
+        self._disconnected.discard(peer)
+        self.mailbox.lost_peers.pop(peer, None)
+        self._exchanges.on_peer_joined(peer, is_restarted)
+
+    def _fail_operations(self, peer: str, reason: str, is_disconnected: bool) -> None:
+        """Fail all operations that are waiting on a lost peer. The requests of a suspected peer are still served."""
         self.mailbox.on_peer_lost(peer, reason)
-        self._exchanges.on_peer_lost(peer, reason)
-        self._pull_requests = [request for request in self._pull_requests if request.sender != peer]
+        self._exchanges.on_peer_lost(peer, reason, is_disconnected)
+        if is_disconnected:
+            self._disconnected.add(peer)
+            self._pull_requests = [request for request in self._pull_requests if request.sender != peer]
         for target, future in self._pulls.values():
             if target == peer and not future.done():
                 future.set_exception(PeerLostError(peer, reason))
@@ -79,12 +94,13 @@ class PointToPointMixin(CollectivesMixin):
         self._pull_requests = [request for request in self._pull_requests if not self._serve_pull(request)]
 
     def _serve_pull(self, request: Message) -> bool:
-        entry = self._published.get(request.meta["name"])
+        name = request.meta["name"]
+        entry = (0, self._get_model(), None) if name == CURRENT_MODEL else self._published.get(name)
         after = request.meta["after"]
         if entry is None or (after is not None and entry[0] <= after):
             return False
         version, vector, payload_bytes = entry
-        meta = {"pull": request.meta["pull"], "name": request.meta["name"]}
+        meta = {"pull": request.meta["pull"], "name": name}
         self._post(request.sender, PULL_REPLY, vector, version, meta, payload_bytes)
         return True
 
@@ -106,6 +122,8 @@ class PointToPointMixin(CollectivesMixin):
             return await future
         finally:
             del self._pulls[pull_id]
+            if future.done() and not future.cancelled():
+                future.exception()  # the send may have failed first
 
     # Pairwise exchange
 
@@ -115,4 +133,5 @@ class PointToPointMixin(CollectivesMixin):
         self._exchanges.register(give, take, at_once)
 
     async def exchange(self, peer: str, *, deadline: float | None = None) -> Message:
+        self._watch(peer)
         return await self.wait_for(self._exchanges.exchange(peer), f"an exchange with {peer}", deadline)

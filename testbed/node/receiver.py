@@ -12,7 +12,7 @@ import asyncio
 import socket
 import struct
 from collections.abc import Callable
-from typing import cast
+from typing import Any, cast
 
 import numpy as np
 
@@ -74,6 +74,8 @@ class FrameReceiver(asyncio.BufferedProtocol):
         """Name of the connected peer. Empty before HELLO and after the disconnect has been reported."""
         self.sender = ""
         """Name of the peer, retained after it disconnects."""
+        self.hello: dict[str, Any] = {}
+        """Metadata of the HELLO frame."""
         self._final_stats = TcpStats()
         self.conn_id = 0
         """Connection ID: 0 for the control connection, 1 and up for successive bulk connections."""
@@ -174,6 +176,7 @@ class FrameReceiver(asyncio.BufferedProtocol):
                 raise FrameError(f"invalid hello frame: expected keys name and bulk, got {header.meta}")
             self.peer = self.sender = str(header.meta["name"])
             self.conn_id = int(header.meta["bulk"])
+            self.hello = header.meta
             self._on_hello(self)
             return
         if not self.peer:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import traceback
-from collections.abc import Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator
 from itertools import count
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -22,8 +22,8 @@ class TaskHandle(Generic[T]):
     garbage-collected, which a reference cycle through the exception can delay indefinitely.
     """
 
-    def __init__(self, task: asyncio.Task[T]) -> None:
-        self._task = task
+    def __init__(self, task: asyncio.Task[T], is_expected: Callable[[BaseException], bool]) -> None:
+        self._task, self._is_expected = task, is_expected
         self._awaited = False
         task.add_done_callback(self._on_done)  # also keeps this handle alive until the task finishes
 
@@ -46,10 +46,11 @@ class TaskHandle(Generic[T]):
 
     @property
     def unawaited_error(self) -> BaseException | None:
-        """Exception raised by the task, unless the task was awaited."""
+        """Exception raised by the task, unless the task was awaited or the exception is expected."""
         if self._awaited or not self._task.done() or self._task.cancelled():
             return None
-        return self._task.exception()
+        error = self._task.exception()
+        return None if error is None or self._is_expected(error) else error
 
     def __del__(self) -> None:
         if (error := self.unawaited_error) is not None:
@@ -60,7 +61,8 @@ class TaskHandle(Generic[T]):
 class TaskSet:
     """Strong references to a node's tasks, in creation order. asyncio holds only weak references."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_expected: Callable[[BaseException], bool] = lambda error: False) -> None:
+        self._is_expected = is_expected
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._handles: WeakValueDictionary[int, TaskHandle[Any]] = WeakValueDictionary()
         self._ids = count()
@@ -74,7 +76,7 @@ class TaskSet:
 
     def spawn(self, coro: Coroutine[Any, Any, T]) -> TaskHandle[T]:
         """Schedule a coroutine and return a handle that reports unretrieved exceptions."""
-        handle = self._handles[next(self._ids)] = TaskHandle(self.start(coro))
+        handle = self._handles[next(self._ids)] = TaskHandle(self.start(coro), self._is_expected)
         return handle
 
     def find_unawaited_error(self) -> BaseException | None:

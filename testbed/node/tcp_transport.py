@@ -8,12 +8,16 @@ connections. Connections are unidirectional, and frame contents are opaque to th
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
+from collections import Counter
 from collections.abc import Callable
+from functools import partial
 from typing import cast
 
 from testbed.api import PeerLostError, Vector
 from testbed.network.model import Tcp
+from testbed.node.incarnations import Incarnation
 from testbed.node.receiver import FrameReceiver
 from testbed.node.sender import FrameSender
 from testbed.node.striping import ReorderBuffer, StripeAssembler, StripedSender
@@ -59,12 +63,17 @@ class TcpTransport:
     """A node's TCP connections to its peers.
 
     A peer is lost when its control connection closes. If a bulk connection closes, only the message in flight is lost,
-    and the next vector opens a new connection.
+    and the next vector opens a new connection. Given an `incarnation`, a lost peer can restart and connect again.
     """
 
     def __init__(
-        self, name: str, addresses: Addresses, tcp: Tcp, deliver: DeliverCallback, on_lost: PeerLostCallback
-    ) -> None:
+        self, name: str, addresses: Addresses, tcp: Tcp, deliver: DeliverCallback, on_lost: PeerLostCallback,
+        incarnation: Incarnation | None = None,
+    ) -> None:  # fmt: skip
+        self._incarnation = incarnation
+        self._resets: Counter[str] = Counter()
+        """Number of times that all connections to a peer were discarded because it restarted."""
+        self._aborted = False
         self._name, self._addresses, self._tcp = name, addresses, tcp
         self._deliver, self._on_lost = deliver, on_lost
         self._outgoing: dict[tuple[str, bool], asyncio.Future[FrameSender | StripedSender]] = {}
@@ -104,13 +113,16 @@ class TcpTransport:
         """
         if peer not in self._addresses:
             raise PeerLostError(peer, f"no such node; expected one of {', '.join(self._addresses)}")
+        resets = self._resets[peer]
         # Preserve call order while the connection is being established.
         async with self._locks.setdefault((peer, frame.vector is not None), asyncio.Lock()):
-            control = cast(FrameSender, await self._get_connection(peer, False))
+            if self._aborted:  # a task that was cancelled is cleaning up
+                return
+            control = cast(FrameSender, await self._get_connection(peer, False, resets))
             if frame.vector is None:
                 await control.send(frame)
             else:
-                bulk = await self._get_connection(peer, True)
+                bulk = await self._get_connection(peer, True, resets)
                 await bulk.send(frame, control)
 
     def get_stats(self) -> dict[str, TcpStats]:
@@ -124,13 +136,32 @@ class TcpTransport:
 
     def abort(self) -> None:
         """Reset every connection, as if this process had been killed."""
+        self._aborted = True
         if self._server is not None:
             self._server.close()
-        for future in self._outgoing.values():
-            if future.done() and not future.cancelled() and future.exception() is None:
-                future.result().close(reset=True)
-        for receiver in self._incoming:
+        self._disconnect(lambda peer: True, list(self._incoming))
+
+    def _disconnect(self, is_affected: Callable[[str], bool], receivers: list[FrameReceiver]) -> None:
+        """Reset some incoming connections and the outgoing connections to some peers, without reporting a loss."""
+        for key in [key for key in self._outgoing if is_affected(key[0])]:
+            self._outgoing.pop(key).cancel()
+        for sender in self._all_outgoing:
+            if is_affected(sender.peer):
+                sender.close(reset=True)
+        for receiver in receivers:
+            del self._incoming[receiver]
             receiver.reset()
+
+    def _discard_peer(self, peer: str, keep: FrameReceiver) -> None:
+        """Discard the connections to the previous incarnation of a peer."""
+        self._mark_lost(peer, "restarted")
+        self._disconnect(peer.__eq__, [item for item in self._incoming if item.peer == peer and item is not keep])
+        for by_connection in self._bulk_receivers, self._pending_short:
+            for key in [key for key in by_connection if key[0] == peer]:
+                del by_connection[key]
+        for by_peer in self._buffers, self._num_opened, self._lost_peers:
+            by_peer.pop(peer, None)
+        self._resets[peer] += 1
 
     def _accept(self) -> FrameReceiver:
         receiver = FrameReceiver(self._on_frame, self._on_close, self._on_hello)
@@ -139,6 +170,12 @@ class TcpTransport:
         return receiver
 
     def _on_hello(self, receiver: FrameReceiver) -> None:
+        if self._incarnation is not None:
+            discard = partial(self._discard_peer, receiver.peer, receiver)
+            is_lost = receiver.peer in self._lost_peers
+            if self._aborted or not self._incarnation.accept(receiver.peer, receiver.hello, is_lost, discard):
+                self._disconnect(lambda peer: False, [receiver])
+                return
         if receiver.conn_id:
             key = receiver.peer, receiver.conn_id
             self._bulk_receivers[key] = receiver
@@ -146,7 +183,9 @@ class TcpTransport:
                 receiver.expect_short(seq)
 
     def _on_close(self, receiver: FrameReceiver, reason: str, is_corrupt: bool) -> None:
-        self._incoming.pop(receiver, None)
+        if receiver not in self._incoming:  # closed by this node
+            return
+        del self._incoming[receiver]
         if self._bulk_receivers.pop((receiver.peer, receiver.conn_id), None) is not None:
             self._get_buffer(receiver.peer).mark_closed(receiver.conn_id)
         if is_corrupt or not receiver.conn_id:
@@ -181,15 +220,22 @@ class TcpTransport:
         else:
             self._pending_short.setdefault(key, []).append(header.version)
 
-    async def _get_connection(self, peer: str, bulk: bool) -> FrameSender | StripedSender:
-        if peer in self._lost_peers:
-            raise PeerLostError(peer, self._lost_peers[peer])
+    async def _get_connection(self, peer: str, bulk: bool, resets: int = 0) -> FrameSender | StripedSender:
+        """Return a connection to the incarnation of a peer that was current after `resets` resets."""
+        if peer in self._lost_peers or resets != self._resets[peer]:
+            raise PeerLostError(peer, self._lost_peers.get(peer, "restarted"))
         future = self._outgoing.get((peer, bulk))
         if future is None or (bulk and future.done() and not future.exception() and future.result().closed):
+            if self._incarnation is not None:
+                self._incarnation.begin_session(peer)
             striped = bulk and self._tcp.streams > 1
             future = asyncio.ensure_future(self._open_streams(peer) if striped else self._open(peer, bulk))
             self._outgoing[peer, bulk] = future
-        return future.result() if future.done() else await asyncio.shield(future)
+        if not future.done():
+            await asyncio.wait([future])  # cancelling the caller leaves the connection to other senders
+        if future.cancelled() or resets != self._resets[peer]:
+            raise PeerLostError(peer, "restarted")
+        return future.result()
 
     async def _open_streams(self, peer: str) -> StripedSender:
         socks = await asyncio.gather(*(self._connect_socket(peer) for _ in range(self._tcp.streams)))
@@ -206,7 +252,8 @@ class TcpTransport:
         self._all_outgoing.append(connection)
         if not bulk:
             connection.on_close(lambda reason: self._mark_lost(peer, reason))
-        await connection.send(pack(HELLO, 0, 0.0, {"name": self._name, "bulk": connection.conn_id}))
+        session = {} if self._incarnation is None else self._incarnation.describe_session(peer)
+        await connection.send(pack(HELLO, 0, 0.0, {"name": self._name, "bulk": connection.conn_id, **session}))
         connection.reset_predictor()
         return connection
 
@@ -220,12 +267,22 @@ class TcpTransport:
             sock = socket.socket()
             sock.setblocking(False)
             configure_socket(sock, self._tcp)
+            peer_start = self._incarnation and self._incarnation.get_peer_start(peer)
             try:
                 await asyncio.get_running_loop().sock_connect(sock, self._addresses[peer])
             except TimeoutError:
                 sock.close()
             except OSError as error:
                 sock.close()
+                if self._incarnation is not None and error.errno == errno.EINVAL:  # this host is still isolated
+                    await asyncio.sleep(1e-3)
+                    continue
+                if self._incarnation is not None and self._incarnation.get_peer_start(peer) != peer_start:
+                    continue  # it has started listening since
+                self._mark_lost(peer, error.strerror or str(error))
                 raise PeerLostError(peer, error.strerror or str(error)) from error
+            except asyncio.CancelledError:
+                sock.close()
+                raise
             else:
                 return sock

@@ -35,6 +35,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs", "hosts are isolated, ranks have their own random state, and polling threads wake on events"),
     ("model.custom", "frozen batch norm keeps its statistics, and other buffers are reset at every step"),
     ("partition.natural.custom", "groups that are named after sites or workers stay there"),
+    ("compute.failures", "algorithms continue or stall after a failure, and crashed workers can restart"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

@@ -457,7 +457,7 @@ class RunSpec:
         """Whether early stopping is disabled, as it is in emulations with background traffic or SDN."""
         return (bool(self.traffic) or self.network.forwarding == "sdn") and ENGINES[self.engine].emulated
 
-    @property
+    @cached_property
     def detects_failures(self) -> bool:
         """Whether nodes exchange heartbeats, which they need only for outages that reset no connection."""
         return any(failure.kind != CRASH for failure in self.failures)
@@ -466,9 +466,20 @@ class RunSpec:
         """Return the hosts that are down or paused at `time`."""
         return {failure.host for failure in self.failures if failure.time <= time < failure.end}
 
+    def get_outages(self, host: str) -> list[Failure]:
+        """Return the outages of a host in chronological order."""
+        return self._outages.get(host, [])
+
     def has_outage(self, host: str, start: float, end: float) -> bool:
         """Return whether a host is down or paused at any time from `start` to `end`."""
-        return any(item.host == host and item.time <= end and start < item.end for item in self.failures)
+        return any(failure.time <= end and start < failure.end for failure in self.get_outages(host))
+
+    @cached_property
+    def _outages(self) -> dict[str, list[Failure]]:
+        outages: dict[str, list[Failure]] = {}
+        for failure in self.failures:
+            outages.setdefault(failure.host, []).append(failure)
+        return outages
 
     @cached_property
     def changes(self) -> tuple[Change, ...]:

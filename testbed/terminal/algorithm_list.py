@@ -12,6 +12,12 @@ from rich.text import Text
 
 from testbed.node.algorithm_info import AlgorithmDescription
 
+FAULT_TOLERANCE = {
+    "none": "may stall; crashed workers are not restarted",
+    "quorum": "waits unless timeout or quorum is set; workers can rejoin",
+    "full": "continues; workers can rejoin",
+}
+
 
 def format_json(algorithms: Iterable[AlgorithmDescription]) -> str:
     """Serialise algorithm descriptions as JSON."""
@@ -53,6 +59,7 @@ def _render_summary(info: AlgorithmDescription) -> RenderableType:
     lines: list[RenderableType] = [Text(info.summary)] if info.summary else []
     fields = {"roles": ", ".join(info.roles), "family": info.family, "status": info.status}
     lines.append(Text("; ".join(f"{key}: {value}" for key, value in fields.items() if value), style="dim"))
+    lines.append(Text(f"worker failures: {FAULT_TOLERANCE.get(info.fault_tolerance, info.fault_tolerance)}", "dim"))
     if info.hparams:
         lines.append(Padding(settings, (0, 0, 0, 2)))
     if info.reference:

@@ -39,6 +39,17 @@ class Optimiser:
         """Return an independent copy with the same state."""
         return Optimiser(self._workload, None if self._moments is None else self._moments.copy(), self.steps)
 
+    def get_state(self) -> tuple[Vector, int]:
+        """Return a copy of the buffers in use, and the number of steps."""
+        moments = np.empty(0, np.float32) if self._moments is None else self._moments
+        num_used = len(moments) if self._workload.optimiser in ADAPTIVE_OPTIMISERS else len(moments) // 2
+        return moments[:num_used].copy(), self.steps
+
+    def set_state(self, buffers: Vector, steps: int) -> None:
+        """Replace the state with a result of `get_state`."""
+        unused = 0 if self._workload.optimiser in ADAPTIVE_OPTIMISERS else len(buffers)
+        self._moments, self.steps = np.pad(buffers, (0, unused)) if len(buffers) else None, steps
+
     @property
     def max_norm(self) -> float | None:
         """Gradient clipping threshold, or None if clipping is disabled."""

@@ -12,6 +12,7 @@ from operator import itemgetter
 from typing import Any
 
 from testbed.compute.client import RunObserver
+from testbed.emulation.outages import set_reachable
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Participants, RunError
 from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.status import report_status
@@ -19,9 +20,10 @@ from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.node.participant import LIMIT_REACHED
+from testbed.node.supervisor import get_isolation_margin
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import STOP_GRACE_PERIOD
-from testbed.spec.run import RunSpec
+from testbed.spec.run import SILENT, RunSpec
 
 HEARTBEATS_PER_RUN = 200
 """Minimum number of heartbeats, which distinguish a slow run from a hung one."""
@@ -38,7 +40,7 @@ class RunSchedule:
         self, run: RunSpec, plan: Plan, net: Any, monitor: RunObserver, start: float, journal: Journal,
         tick: Callable[[float], None],
     ) -> None:  # fmt: skip
-        self._run, self._monitor = run, monitor
+        self._run, self._net, self._monitor = run, net, monitor
         self._start, self._journal, self._tick = start, journal, tick
         self._end, self._real_time = run.horizon.time, ENGINES[run.engine].real_time
         self._last_capture_time = 0.0
@@ -85,7 +87,20 @@ class RunSchedule:
         min_heartbeats = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
         num_heartbeats = max(HEARTBEATS_PER_RUN, min_heartbeats)
         heartbeats = ((horizon.time * i / num_heartbeats, self._send_heartbeat) for i in range(num_heartbeats + 1))
-        return merge(changes, snapshots, checks, samples, heartbeats, key=itemgetter(0))
+        return merge(changes, self._list_isolations(), snapshots, checks, samples, heartbeats, key=itemgetter(0))
+
+    def _list_isolations(self) -> list[tuple[float, Callable[[float], None]]]:
+        """Return the actions that disconnect and reconnect silent hosts."""
+        changes = []
+        for failure in self._run.failures:
+            if failure.kind == SILENT:
+                recovery = failure.end - get_isolation_margin(self._run, failure)
+                changes += [(failure.time, failure.host, False), (recovery, failure.host, True)]
+        changes = sorted(change for change in changes if change[0] < self._run.horizon.time)
+        return [(when, partial(self._set_reachable, host, reachable)) for when, host, reachable in changes]
+
+    def _set_reachable(self, host: str, reachable: bool, _: float) -> None:
+        set_reachable(self._net, host, reachable)
 
     def _capture(self, when: float) -> None:
         self._monitor.capture_replicas(when)

@@ -6,6 +6,7 @@ import asyncio
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from heapq import merge
 from itertools import chain, repeat
 from operator import itemgetter
@@ -18,14 +19,16 @@ from testbed.engines.sim.cross_traffic import BackgroundSender
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.engines.sim.loop import SimLoop
 from testbed.engines.sim.monitor import MonitoredBackend, MonitoredFlowScheduler
+from testbed.engines.sim.pausing import PausableLoop
+from testbed.engines.sim.supervisor import NodeSupervisor
 from testbed.engines.sim.transport import SimTransport
 from testbed.network.model import FRAME_SIZE, Link
 from testbed.node.node import NodeImpl
-from testbed.node.placement import NodePlacement, Participants, place_nodes
-from testbed.node.tasks import get_fatal_error, get_task_error
+from testbed.node.placement import Participants, place_nodes
+from testbed.node.tasks import get_fatal_error
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.rng import RngStream, make_rng
-from testbed.spec.run import RunSpec
+from testbed.spec.run import PAUSE, RunSpec
 from testbed.workload.objective import Objective
 
 SAMPLES_PER_RUN = 40
@@ -105,15 +108,13 @@ class _Simulation:
         self._schedule = self._build_schedule(evaluate)
         self._next_action = next(self._schedule)
         self._results = SimulationResult()
-        self._nodes: dict[str, NodeImpl] = {}
+        self._nodes: dict[str, NodeSupervisor] = {}
         self._transports: dict[str, SimTransport] = {}
-        self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._dead_nodes: set[str] = set()
         self._error: BaseException | None = None
         self._stopped = False
         self._end_time = run.horizon.time
         """End time of the run, which early stopping may reduce."""
-        self._loop = SimLoop(self._advance)
+        self._loop = (PausableLoop if any(item.kind == PAUSE for item in run.failures) else SimLoop)(self._advance)
         self._workers: dict[str, MonitoredBackend] = {}
         self._scheduler: MonitoredFlowScheduler
 
@@ -123,16 +124,17 @@ class _Simulation:
         try:
             loop.run_until_complete(self._start())
             loop.run_forever()
-            for name, node in self._nodes.items():
-                if name not in self._dead_nodes:
-                    self._error = self._error or node.tasks.find_unawaited_error()
+            for supervisor in self._nodes.values():
+                if supervisor.is_up:
+                    self._error = self._error or supervisor.node.tasks.find_unawaited_error()
+                    supervisor.node.record_stall()
         finally:
             self._stopped = True
             self._shut_down()
         if self._error is not None:
             raise self._error
-        for node in self._nodes.values():
-            node.submit_final_snapshot()
+        for supervisor in self._nodes.values():
+            supervisor.node.submit_final_snapshot()
         self._results.end_time, self._results.num_samples = loop.time(), self._counter.samples
         return self._results
 
@@ -141,25 +143,22 @@ class _Simulation:
         self._scheduler = MonitoredFlowScheduler(self._run.network)
         hosts, participants = {spec.name: spec.host for spec in specs}, Participants(self._run, specs)
         rng = make_rng(self._run.seed, RngStream.EVENTS, len(self._run.events))  # lower indices belong to the events
+        make_transport = partial(SimTransport, hosts, self._scheduler, self._run, rng, self._transports)
         for spec in specs:
             rank = spec.rank if spec.role == "worker" else -1
             backend = MonitoredBackend(self._objective, rank, self._counter, self._on_snapshot)
             if spec.role == "worker":
                 self._workers[spec.name] = backend
-            node = self._nodes[spec.name] = NodeImpl(self._run, spec, participants, backend, self._results)
-            node.transport = transport = SimTransport(
-                spec.name, hosts, self._scheduler, self._run, rng, self._transports, node.deliver, node.on_peer_lost
-            )
+            node = NodeImpl(self._run, spec, participants, backend, self._results)
             node.on_end = self._request_stop
-            for peer in participants.get_initial_peers(spec):
-                transport.connect(peer)
-        self._nodes[specs[0].name].snapshot(self._objective.initial, 0)
+            outages = self._run.get_outages(spec.host)
+            self._nodes[spec.name] = NodeSupervisor(node, outages, self._make_algorithm, make_transport, self._fail)
         for spec in specs:
-            task = self._loop.create_task(getattr(self._make_algorithm(), spec.role)(self._nodes[spec.name]))
-            self._tasks[spec.name] = task
-            task.add_done_callback(self._on_task_done)
-        for failure in self._run.failures:
-            self._loop.call_at(failure.time, self._kill_nodes, [spec for spec in specs if spec.host == failure.host])
+            for peer in participants.get_initial_peers(spec):
+                self._transports[spec.name].connect(peer)
+        self._nodes[specs[0].name].node.snapshot(self._objective.initial, 0)
+        for supervisor in self._nodes.values():
+            supervisor.start()
         for traffic, schedule in zip(self._run.traffic, self._run.generate_traffic(), strict=True):
             BackgroundSender(self._scheduler, traffic.source, traffic.target, schedule)
         for change in self._run.changes:
@@ -180,17 +179,6 @@ class _Simulation:
         sentinel = math.inf, self._sample
         return chain(merge(evaluations, zip(times, repeat(self._sample), strict=False), key=itemgetter(0)), [sentinel])
 
-    def _kill_nodes(self, specs: list[NodePlacement]) -> None:
-        for spec in specs:
-            self._dead_nodes.add(spec.name)
-            self._tasks[spec.name].remove_done_callback(self._on_task_done)
-            self._tasks[spec.name].cancel()
-            self._nodes[spec.name].tasks.cancel()
-            self._transports[spec.name].abort()
-
-    def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        self._fail(get_task_error(task))
-
     def _fail(self, error: BaseException | None) -> None:
         """Stop the run on an error, retaining only the first one."""
         if error is not None and not self._stopped:
@@ -206,7 +194,7 @@ class _Simulation:
         if self._stopped:
             return self._loop.time()
         if when is None:
-            if not self._scheduler.busy and any(not self._tasks[worker].done() for worker in self._run.network.workers):
+            if self._is_deadlocked():
                 raise DeadlockError(self._format_deadlock())
             when = horizon
         elif when > horizon:
@@ -225,8 +213,15 @@ class _Simulation:
             self._loop.stop()
         return when
 
+    def _is_deadlocked(self) -> bool:
+        """Return whether workers are blocked although no event is pending. After a failure, they have stalled."""
+        if self._scheduler.busy or any(failure.time <= self._loop.time() for failure in self._run.failures):
+            return False
+        return any((main := self._nodes[worker].main) and not main.done() for worker in self._run.network.workers)
+
     def _format_deadlock(self) -> str:
-        lines = [f"{name} waits for {item}" for name, node in self._nodes.items() for item in node.pending_ops.values()]
+        nodes = [supervisor.node for supervisor in self._nodes.values()]
+        lines = [f"{node.name} waits for {item}" for node in nodes for item in node.pending_ops.values()]
         return f"deadlock at {self._loop.time():g} s: {'; '.join(lines)}"
 
     def _sample(self, now: float) -> None:
@@ -247,9 +242,8 @@ class _Simulation:
 
     def _shut_down(self) -> None:
         """Cancel pending tasks so that they record their spans. Tasks that ignore cancellation are abandoned."""
-        for name, task in self._tasks.items():
-            task.cancel()
-            self._nodes[name].tasks.cancel()
+        for supervisor in self._nodes.values():
+            supervisor.stop()
         for _ in range(_FINAL_ITERATIONS):
             self._loop.run_until_complete(asyncio.sleep(0))
         self._loop.close()

@@ -26,29 +26,53 @@ from testbed.spec.run import RunSpec
 
 OnMessage = Callable[[str, FrameHeader, Vector], None]
 OnPeerLost = Callable[[str, str], None]
+PAUSED_BUFFER = 131072
+"""Size in bytes of the largest message that a paused node receives: Linux's initial receive buffer."""
+
+
+class _Unacknowledged:
+    """A message to a silent host, which blocks its connection."""
+
+    is_sending = False
+
+    def reschedule(self) -> None:
+        pass
+
+    def cancel(self) -> None:
+        pass
 
 
 class SimTransport:
-    """The transport of one simulated node. `registry` maps node names to their transports."""
+    """The transport of one incarnation of a simulated node. `registry` maps node names to their latest transports."""
 
     def __init__(
-        self, name: str, hosts: Mapping[str, str], scheduler: FlowScheduler, run: RunSpec, rng: np.random.Generator,
-        registry: dict[str, SimTransport], deliver: OnMessage, on_peer_lost: OnPeerLost,
+        self, hosts: Mapping[str, str], scheduler: FlowScheduler, run: RunSpec, rng: np.random.Generator,
+        registry: dict[str, SimTransport], name: str, deliver: OnMessage, on_peer_lost: OnPeerLost,
+        on_peer_restarted: Callable[[str], None],
     ) -> None:  # fmt: skip
         self._name, self._hosts, self._scheduler, self._registry = name, hosts, scheduler, registry
         self._slow_start, self._tcp, self._rng = run.sim.slow_start, run.tcp, rng
-        self._deliver, self._on_peer_lost = deliver, on_peer_lost
+        self._deliver, self._on_peer_lost, self._on_peer_restarted = deliver, on_peer_lost, on_peer_restarted
         self._connections: dict[tuple[str, int], Connection] = {}
         """Connections by (peer, stream). Stream 0 carries control messages, and the rest carry vectors."""
-        self._lost_peers: dict[str, str] = {}
+        self._peers: dict[str, SimTransport] = {}
+        """The incarnation of each peer to which the connections lead."""
+        self._senders: dict[str, SimTransport] = {}
+        """The incarnation of each peer from which the last message came."""
+        self._lost_peers: dict[SimTransport, str] = {}
         self._dead = False
+        self._silent: asyncio.Event | None = None
+        """While the host is silent, an event that is set when it recovers."""
+        self._paused: asyncio.Event | None = None
         self._loop = asyncio.get_running_loop()
-        self.num_received = 0
+        self._start_time = self._loop.time()
+        self.num_received: int = registry[name].num_received if name in registry else 0
         """Number of messages received."""
         registry[name] = self
 
     def connect(self, peer: str) -> None:
         """Mark all connections to `peer` as established, without a handshake."""
+        self._peers[peer] = self._registry[peer]
         for stream in range(self._tcp.streams + 1):
             self._get_connection(peer, stream).established = True
 
@@ -65,9 +89,12 @@ class SimTransport:
         """Send a message, returning as soon as its transmission has started."""
         if peer not in self._hosts:
             raise PeerLostError(peer, f"no such node; expected one of {', '.join(self._hosts)}")
-        deliver = partial(self._registry[peer].receive, self._name)
+        if self._dead:  # a task that was cancelled is cleaning up
+            return
+        target = self._peers.get(peer) or self._peers.setdefault(peer, self._registry[peer])
+        deliver = partial(target.receive, self)
         if frame.vector is None or self._tcp.streams == 1:
-            await self._transmit(peer, int(frame.vector is not None), frame.size, partial(deliver, frame))
+            await self._transmit(target, int(frame.vector is not None), frame.size, partial(deliver, frame))
             return
         stripes = split_frame(frame, self._tcp.streams)
         arrivals, total_size = count(1), sum(stripe.size for stripe in stripes)
@@ -76,10 +103,12 @@ class SimTransport:
             if next(arrivals) == len(stripes):
                 deliver(frame, total_size)
 
-        await asyncio.gather(*(self._transmit(peer, i, stripe.size, on_arrival) for i, stripe in enumerate(stripes, 1)))
+        sends = (self._transmit(target, i, stripe.size, on_arrival) for i, stripe in enumerate(stripes, 1))
+        await asyncio.gather(*sends)
 
-    async def _transmit(self, peer: str, stream: int, size: int, on_arrival: Callable[[], None]) -> None:
+    async def _transmit(self, target: SimTransport, stream: int, size: int, on_arrival: Callable[[], None]) -> None:
         """Send `size` bytes on a stream and call `on_arrival` when they are delivered."""
+        peer = target._name
         is_control, connection = stream == 0, self._get_connection(peer, stream)
         connection.pending_bytes += size
         try:
@@ -89,19 +118,36 @@ class SimTransport:
         try:
             # The control connection is established before any data connection.
             for required in () if connection.established else (self._get_connection(peer, 0), connection):
-                if peer not in self._lost_peers and not required.established:
-                    handshake = connection.losses.sample_handshake_delay(connection.reverse.loss)
-                    await asyncio.sleep(connection.rtt + handshake)
-                    if self._registry[peer]._dead:
-                        raise PeerLostError(peer, "connection refused")
+                if target not in self._lost_peers and not required.established:
+                    await self._shake_hands(target, connection)
                     required.established = True
-            if peer in self._lost_peers:
-                raise PeerLostError(peer, self._lost_peers[peer])
+            while target._paused is not None and size > PAUSED_BUFFER:
+                await target._paused.wait()
+            if target in self._lost_peers:
+                raise PeerLostError(peer, self._lost_peers[target])
         except BaseException:
             connection.send_lock.release()
             raise
-        on_sent = partial(self._on_sent, connection, on_arrival)
-        connection.outgoing = MessageSender(connection, size, is_control, self._slow_start, on_sent)
+        if target._silent is None:
+            on_sent = partial(self._on_sent, connection, on_arrival)
+            connection.outgoing = MessageSender(connection, size, is_control, self._slow_start, on_sent)
+        elif is_control:
+            connection.send_lock.release()
+        else:
+            connection.outgoing = _Unacknowledged()
+
+    async def _shake_hands(self, target: SimTransport, connection: Connection) -> None:
+        """Wait for a TCP handshake.
+
+        Raises:
+            PeerLostError: If the target's process no longer exists.
+        """
+        await asyncio.sleep(connection.rtt + connection.losses.sample_handshake_delay(connection.reverse.loss))
+        if target._silent is not None:
+            await target._silent.wait()
+            await asyncio.sleep(connection.rtt)
+        if target._dead:
+            raise PeerLostError(target._name, self._lost_peers.setdefault(target, "connection refused"))
 
     def _on_sent(self, connection: Connection, on_arrival: Callable[[], None], queue_delay: float) -> None:
         """Schedule the arrival of a fully transmitted message."""
@@ -117,31 +163,73 @@ class SimTransport:
             connection.outgoing = None
             connection.send_lock.release()
 
-    def receive(self, sender: str, frame: Frame, size: int | None = None) -> None:
+    def receive(self, sender: SimTransport, frame: Frame, size: int | None = None) -> None:
         """Deliver a message with a private copy of its vector. `size` is the total size of a striped message."""
-        if not self._dead:
+        if not self._dead and (self._senders.get(sender._name) is sender or self._accept(sender)):
             self.num_received += 1
             header, vector = frame.consume()
-            self._deliver(sender, header if size is None else header._replace(size=size), vector)
+            self._deliver(sender._name, header if size is None else header._replace(size=size), vector)
+
+    def _accept(self, sender: SimTransport) -> bool:
+        """Handle the first message from an incarnation of a peer. Return False if it has been replaced already."""
+        peer = sender._name
+        if (known := self._peers.get(peer, sender)) is not sender:
+            if known._start_time > sender._start_time:
+                return False
+            self.on_reset(known)
+            for stream in range(self._tcp.streams + 1):
+                self._connections.pop((peer, stream), None)
+        self._peers[peer] = self._senders[peer] = sender
+        if known is not sender or sender._start_time > self._start_time:
+            self._on_peer_restarted(peer)
+        return True
+
+    # Outages
 
     def abort(self) -> None:
         """Reset all connections. Each peer is notified after one propagation delay."""
+        if self._dead and self._silent is None:
+            return
+        self._stop_sending()
+        if self._silent is not None:
+            self._silent.set()
+            self._silent = None
+        for name, other in self._registry.items():
+            if other._peers.get(self._name) is self or self._peers.get(name) is other:
+                other._peers.setdefault(self._name, self)
+                self._loop.call_later(self._get_connection(name, 0).delay, other.on_reset, self)
+
+    def silence(self) -> None:
+        """Stop sending and acknowledging data, without notifying any peer."""
+        self._stop_sending()
+        self._silent = asyncio.Event()
+        for other in self._registry.values():
+            for stream in range(1, self._tcp.streams + 1) if other._peers.get(self._name) is self else ():
+                if (connection := other._connections.get((self._name, stream))) and connection.outgoing is not None:
+                    connection.outgoing.cancel()
+                    connection.outgoing = _Unacknowledged()
+
+    def pause(self) -> None:
+        """Stop reading, so that large messages to this node wait."""
+        self._paused = asyncio.Event()
+
+    def resume(self) -> None:
+        if self._paused is not None:
+            self._paused.set()
+            self._paused = None
+
+    def _stop_sending(self) -> None:
         self._dead = True
         for connection in self._connections.values():
             self._abort(connection)
-        for name, other in self._registry.items():
-            if name != self._name and (other.has_connection(self._name) or self.has_connection(name)):
-                self._loop.call_later(self._get_connection(name, 0).delay, other.on_reset, self._name)
 
-    def has_connection(self, peer: str) -> bool:
-        """Return whether a connection to `peer` has been initiated."""
-        return (peer, 0) in self._connections or (peer, 1) in self._connections
-
-    def on_reset(self, peer: str) -> None:
+    def on_reset(self, peer: SimTransport) -> None:
         """Handle a connection reset by `peer`."""
+        if self._peers.get(peer._name) is not peer:
+            return
         reason = self._lost_peers[peer] = "process exited"
         for stream in range(self._tcp.streams + 1):
-            if connection := self._connections.get((peer, stream)):
+            if connection := self._connections.get((peer._name, stream)):
                 self._abort(connection)
         if not self._dead:
-            self._on_peer_lost(peer, reason)
+            self._on_peer_lost(peer._name, reason)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, ClassVar
 
-from pydantic import Field, PydanticUserError, ValidationError, create_model
+from pydantic import BeforeValidator, Field, PydanticUserError, ValidationError, create_model
 from pydantic_core import InitErrorDetails
 
 from testbed.spec.catalogue import AlgorithmSchema, Context, is_path
@@ -31,6 +31,7 @@ from testbed.spec.parsing.diagnostics import (
     value_error,
 )
 from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import DURATION, parse_quantity
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.serialisation import serialise
 
@@ -196,10 +197,16 @@ def _build_schema(cls: type) -> type[_HParamsSection]:
     return section
 
 
+def _parse_seconds(value: Any) -> Any:
+    return parse_quantity(value, DURATION) if isinstance(value, str) else value
+
+
 def _accept_lists(hint: Any) -> Any:
-    """Relax a type so that tuples and sets accept YAML lists."""
+    """Relax a type so that tuples and sets accept YAML lists, and durations accept units."""
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if origin is Annotated:
+        if "seconds" in arguments[1:]:  # testbed.api.Seconds
+            arguments = (*arguments, BeforeValidator(_parse_seconds))
         return Annotated[_accept_lists(arguments[0]), *arguments[1:]]
     if origin in (typing.Union, types.UnionType):
         return functools.reduce(operator.or_, map(_accept_lists, arguments))

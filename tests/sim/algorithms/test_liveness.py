@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.api import PeerLostError
-from testbed.engines.sim.simulate import DeadlockError
 from testbed.spec.run import Failure
 from tests.support.heterogeneous import NAMES, VARIANTS, assert_progress, count_steps, run
 
@@ -26,10 +24,11 @@ def test_all_workers_progress_despite_straggler(name: str) -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_worker_failure_is_reported_or_tolerated(name: str) -> None:
-    """An algorithm must either fail with the name of the lost worker or continue without it."""
-    try:
-        result = run(name, 20.0, failures=(Failure("w3", 5.0),))
-    except (PeerLostError, DeadlockError) as error:
-        assert "w3" in str(error)
-    else:
-        count_steps(result, 19.0)
+    """An algorithm must either continue without the worker, or stall after it has learnt of the loss."""
+    result = run(name, 20.0, failures=(Failure("w3", 5.0),))
+    if "w3" not in {note["peer"] for note in result.notes if note["name"] == "stalled"}:
+        last_step = max(span["end"] for span in result.spans if span["phase"] == "compute")
+        if last_step < 19.0:  # blocked in a receive from any sender
+            assert "w3" in {note["peer"] for note in result.notes if note["name"] == "peer_lost"}
+        else:
+            count_steps(result, 19.0)

@@ -1,0 +1,281 @@
+"""Distribution of a model and collection of updates by a server, in the presence of failures and stragglers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from annotated_types import Ge, Le
+
+from testbed.api.datatypes import MembershipEvent, Message, Seconds, Vector
+from testbed.api.errors import DeadlineExceededError, PeerLostError
+from testbed.api.node import Node, Task
+
+
+@dataclass(frozen=True, kw_only=True)
+class RoundOptions:
+    """Base class for the hyperparameters of an algorithm that can finish a round without all workers."""
+
+    timeout: Annotated[Seconds, Ge(0), Le(1_000_000)] | None = None
+    """Seconds after which a round ends with a quorum of updates (extension); by default it awaits all live workers."""
+    quorum: Annotated[int, Ge(1), Le(1_000_000)] | None = None
+    """Minimum number of updates per round (extension); defaults to 1 with a timeout, and otherwise to all workers."""
+
+    def get_quorum(self, num_workers: int) -> int:
+        """Return the quorum of a round.
+
+        Args:
+            num_workers: Number of workers that are asked for an update.
+        """
+        return min(self.quorum or (num_workers if self.timeout is None else 1), num_workers)
+
+
+class Rounds:
+    """The server's side of synchronous rounds.
+
+    A round ends when it has a quorum of updates and either all live workers have replied or the timeout has passed.
+    Late updates are dropped. A worker that restarts receives the current model at once and may still join the round.
+
+    Args:
+        node: The server.
+        options: Hyperparameters. Unless they derive from `RoundOptions`, every round waits for all workers.
+    """
+
+    def __init__(self, node: Node, options: object = None) -> None:
+        self._node, self._options = node, options if isinstance(options, RoundOptions) else RoundOptions()
+        self._latest: tuple[str, Vector | None, int, dict[str, Any] | None] | None = None
+        self._recipients: Sequence[str] = ()
+        self._outdated: set[str] = set()
+        """Recipients to which the latest model has not been sent."""
+        self._senders: dict[str, Task[None]] = {}
+        self._missing: Sequence[str] = ()
+        self._num_needed = 0
+        """Number of updates that the round lacks for a quorum, once all live workers had their time."""
+        node.on_membership_change(self._on_change)
+
+    def sample(self, count: int) -> list[str]:
+        """Sample workers uniformly. With a timeout or quorum, lost workers are chosen only if too few others remain.
+
+        Args:
+            count: Number of workers.
+
+        Returns:
+            Their names in rank order.
+        """
+        node = self._node
+        if count >= len(node.workers):
+            return list(node.workers)
+        is_strict = self._options.timeout is None and self._options.quorum is None
+        pool = node.workers if is_strict else node.live_workers
+        if len(pool) < count:
+            chosen = {*pool, *[name for name in node.workers if not node.is_alive(name)][: count - len(pool)]}
+            return [name for name in node.workers if name in chosen]
+        return [pool[index] for index in sorted(node.rng.choice(len(pool), count, replace=False))]
+
+    def offer(
+        self,
+        workers: Sequence[str],
+        tag: str,
+        model: Vector | None,
+        *,
+        version: int,
+        meta: dict[str, Any] | None = None,
+    ) -> None:
+        """Set the model that restarted workers receive, without sending it to the others.
+
+        Args:
+            workers: Workers that already have the model.
+            tag: Message tag.
+            model: Model to send, or None for a request without one.
+            version: Version of the model.
+            meta: JSON-serialisable metadata.
+        """
+        self._latest = tag, None if model is None else model.copy(), version, meta
+        self._recipients, self._outdated = workers, set()
+
+    async def broadcast(
+        self,
+        workers: Sequence[str],
+        tag: str,
+        model: Vector | None,
+        *,
+        version: int,
+        meta: dict[str, Any] | None = None,
+    ) -> None:
+        """Send a model to the live workers among `workers`, and to the others when they return.
+
+        With a timeout, this does not block, and a worker whose link is still busy skips to the latest model.
+
+        Args:
+            workers: Destination workers.
+            tag: Message tag.
+            model: Model to send, or None for a request without one.
+            version: Version of the model.
+            meta: JSON-serialisable metadata.
+        """
+        node = self._node
+        self.offer(workers, tag, model, version=version, meta=meta)
+        live = [worker for worker in workers if node.is_alive(worker)]
+        if self._options.timeout is None:
+            self._outdated = set(workers).difference(live)
+            with suppress(PeerLostError):
+                await node.broadcast(live, tag, model, version=version, meta=meta)
+        else:
+            self._outdated = set(workers)
+            for worker in live:
+                self._update(worker)
+
+    async def gather(self, tag: str, workers: Sequence[str], *, version: int, record: bool = True) -> list[Message]:
+        """Receive the updates of a round. The timeout starts with this call.
+
+        Args:
+            tag: Tag to match.
+            workers: Workers that were asked for an update.
+            version: Version to match.
+            record: Whether to record the updates as accepted, if a timeout or quorum may drop others.
+
+        Returns:
+            At most one update per worker, in the order of `workers`.
+        """
+        node, options = self._node, self._options
+        expiry = None if options.timeout is None else node.now() + options.timeout
+        try:
+            updates = await node.gather(tag, workers, version=version, deadline=options.timeout)
+        except (PeerLostError, DeadlineExceededError):
+            updates = await self._gather_quorum(tag, workers, version, expiry)
+            node.discard(tag, node.workers, version)
+        if record and (options.timeout is not None or options.quorum is not None):
+            for update in updates:
+                node.log_accepted(update.sender, version)
+        return updates
+
+    async def _gather_quorum(
+        self, tag: str, workers: Sequence[str], version: int, expiry: float | None
+    ) -> list[Message]:
+        node, quorum = self._node, self._options.get_quorum(len(workers))
+        received: dict[str, Message] = {}
+        for worker in workers:
+            remaining = None if expiry is None else expiry - node.now()
+            if remaining is None or remaining > 0:
+                with suppress(PeerLostError, DeadlineExceededError):
+                    received[worker] = await node.recv(tag, worker, version=version, deadline=remaining)
+        while True:
+            while (message := node.poll(tag, version=version)) is not None:
+                received.setdefault(message.sender, message)
+            self._missing = [worker for worker in workers if worker not in received]
+            self._num_needed = quorum - (len(workers) - len(self._missing))
+            self._report_stall()
+            if self._num_needed <= 0:
+                return [received[worker] for worker in workers if worker in received]
+            message = await node.recv(tag, version=version)
+            received.setdefault(message.sender, message)
+
+    def _report_stall(self) -> None:
+        lost = [worker for worker in self._missing if not self._node.is_alive(worker)]
+        self._node.set_stalled(lost if len(self._missing) - len(lost) < self._num_needed else ())
+
+    def _on_change(self, peer: str, event: MembershipEvent) -> None:
+        self._report_stall()
+        if event == "restarted" and peer in self._recipients:
+            self._outdated.add(peer)
+        if event != "lost" and peer in self._outdated:
+            self._update(peer)
+
+    def _update(self, worker: str) -> None:
+        if worker not in self._senders or self._senders[worker].done:
+            self._senders[worker] = self._node.spawn(self._send_latest(worker))
+
+    async def _send_latest(self, worker: str) -> None:
+        while worker in self._outdated and self._latest is not None and self._node.is_alive(worker):
+            self._outdated.remove(worker)
+            tag, model, version, meta = self._latest
+            await self._node.post(worker, tag, model, version=version, meta=meta)
+
+
+async def gather_quorum(
+    node: Node, tag: str, workers: Sequence[str], *, quorum: int, version: int, grace: float | Callable[[], float] = 0.0
+) -> list[Message]:
+    """Receive updates like `Node.gather_some`, but wait for workers to return if too few remain for a quorum.
+
+    The updates are recorded as accepted.
+
+    Args:
+        node: The server.
+        tag: Tag to match.
+        workers: Workers to receive from.
+        quorum: Minimum number of updates.
+        version: Version to match.
+        grace: Grace period in seconds, or a function that computes it when the quorum is reached.
+
+    Returns:
+        At most one update per worker, in the order of `workers`.
+    """
+    while True:
+        with suppress(PeerLostError):
+            updates = await node.gather_some(tag, workers, quorum=quorum, version=version, grace=grace)
+            break
+        node.set_stalled([worker for worker in workers if not node.is_alive(worker)])
+        await node.wait_for_peer()
+        node.set_stalled(())
+    for update in updates:
+        node.log_accepted(update.sender, version)
+    return updates
+
+
+def poll_latest(node: Node, tag: str, sender: str) -> Message | None:
+    """Receive the newest queued message without blocking, and drop the older ones.
+
+    Args:
+        node: Receiving node.
+        tag: Tag to match.
+        sender: Sender to match.
+
+    Returns:
+        The message, or None if none is queued.
+
+    Raises:
+        PeerLostError: If the sender has failed.
+    """
+    latest = None
+    while (message := node.poll(tag, sender)) is not None:
+        latest = message
+    return latest
+
+
+async def recv_latest(node: Node, tag: str, sender: str) -> Message:
+    """Receive a message like `Node.recv`, but skip to the newest, as a worker that has missed rounds should.
+
+    Args:
+        node: Receiving node.
+        tag: Tag to match.
+        sender: Sender to match.
+
+    Raises:
+        PeerLostError: If the sender has failed.
+    """
+    message = await node.recv(tag, sender)
+    return poll_latest(node, tag, sender) or message
+
+
+async def serve_model(node: Node, tag: str, get_model: Callable[[], tuple[Vector, int]], *, now: bool = True) -> None:
+    """Send an asynchronous server's model to all workers, and again to each worker that restarts.
+
+    Args:
+        node: The server.
+        tag: Message tag.
+        get_model: Callback that returns the current model and its version.
+        now: Whether to send the model now. If false, only restarted workers receive it.
+    """
+
+    def on_change(peer: str, event: MembershipEvent) -> None:
+        if event == "restarted" and peer in node.workers:
+            model, version = get_model()
+            node.post(peer, tag, model, version=version)
+
+    node.on_membership_change(on_change)
+    if now:
+        model, version = get_model()
+        with suppress(PeerLostError):
+            await node.broadcast(node.workers, tag, model, version=version)

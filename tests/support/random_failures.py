@@ -1,0 +1,122 @@
+"""Seeded random failure schedules, and the properties that every algorithm must have under them.
+
+`FAILURE_SCHEDULES=1000` or `FAILURE_SCHEDULES=200-300` selects other seeds than the sample that the tests use.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+import os
+from collections import Counter
+
+import numpy as np
+
+from testbed.network.model import Tcp
+from testbed.node.algorithm_loader import find_algorithm, make_algorithm
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import AlgorithmConfig, Compute, Failure, Jitter, RunSpec, Workload
+from tests.support.heterogeneous import NAMES, SETTINGS, build_random_star
+
+HORIZON, LAST_RECOVERY, FAILURE_TIMEOUT = 14.0, 7.0, 1.0
+VARIANTS = {
+    "adpsgd": [{"graph": "exponential"}, {"at_once": False}, {"paced": "all"}, {"ahead": 0}],
+    "allreduce": [{"chunks": 1}, {"bits": 8}],
+    "async_diloco": [{"grace": 0.05}, {"synchronous_rounds": 5}],
+    "decoupled_diloco": [{"quorum": 1}, {"quorum": 2}],
+    "diloco": [{"synchronous_steps": 20}, {"bits": 4}],
+    "fedavg": [{"fraction": 0.5}],
+    "nbsync": [{"n_max": 3}],
+    "netmax": [{"period": 1.0}],
+}
+TOLERANT = [name for name in NAMES if find_algorithm(AlgorithmConfig(name, name)).fault_tolerance != "none"]
+
+
+def list_seeds(default: range) -> range:
+    first, _, last = os.environ.get("FAILURE_SCHEDULES", "").rpartition("-")
+    return range(int(first or 0), int(last)) if last else default
+
+
+def generate_run(seed: int, engine: str) -> RunSpec:
+    """Even seeds cycle through the algorithms that accept rejoining workers, and odd seeds through all algorithms."""
+    rng = np.random.default_rng(seed)
+    names = NAMES if seed % 2 else TOLERANT
+    name, size = names[seed // 2 % len(names)], int(rng.integers(2, 7))
+    variants = [{}, *VARIANTS.get(name, [])]
+    hyper = {**SETTINGS.get(name, {}), **variants[rng.integers(len(variants))]}
+    if find_algorithm(AlgorithmConfig(name, name)).fault_tolerance == "quorum":
+        options = [{}, {"quorum": 1}, {"timeout": 1.0}, {"timeout": 0.1, "quorum": 2}, {"timeout": 1.5, "quorum": 2}]
+        hyper |= options[rng.integers(len(options))]
+    network = build_random_star(size, seed)
+    hosts = [host for host in network.workers if rng.random() < 0.6] or [network.workers[0]]
+    failures = [item for host in hosts + ["server"] * (rng.random() < 0.1) for item in _generate_outages(rng, host)]
+    compute = Compute(0.05, tuple(rng.uniform(1, 2, size).tolist()), Jitter("lognormal", 0.2))
+    return RunSpec(
+        f"failures-{seed}", AlgorithmConfig(name, name, hyper=hyper), seed, network,
+        Tcp(streams=int(rng.choice([1, 1, 1, 2]))), Workload("digits", "softmax", batch=16, lr=0.02, momentum=0.5),
+        compute, Horizon(HORIZON, 1.0, 0.99), engine, tuple(sorted(failures, key=lambda item: (item.time, item.host))),
+        failure_timeout=FAILURE_TIMEOUT,
+    )  # fmt: skip
+
+
+def _generate_outages(rng, host):
+    """Times are often multiples of 0.5 s, so that outages of different hosts coincide."""
+    time = 0.0
+    for index in range(rng.integers(1, 4)):
+        is_late_join = index == 0 and rng.random() < 0.15
+        time += 0.0 if is_late_join else float(rng.choice([rng.uniform(0.001, 3), rng.uniform(0.001, 0.1)]))
+        time = math.ceil(2 * time) / 2 if rng.random() < 0.3 else time
+        duration = float(rng.choice([0.004, 0.05, 0.5, 2.0, rng.uniform(0.01, 3)]))
+        kind = "crash" if is_late_join else str(rng.choice(["crash", "silent", "pause"]))
+        if time + duration > LAST_RECOVERY or rng.random() < 0.1:
+            yield Failure(host, min(time, LAST_RECOVERY), None, kind)
+            return
+        yield Failure(host, time, duration, kind)
+        time += duration
+
+
+def check_run(run: RunSpec, tables: dict[str, list[dict]]) -> None:
+    """Assert the properties of a finished run, given its `messages`, `spans` and `notes` rows."""
+    messages, spans, notes = tables["messages"], tables["spans"], tables["notes"]
+    steps = [span for span in spans if span["phase"] == "compute"]
+
+    def is_down(node, time):
+        outages = run.get_outages(node.rpartition("@")[2])
+        return any(failure.time + 2e-3 < time < failure.end - 2e-3 for failure in outages)
+
+    for row in messages:
+        assert not is_down(row["source"], row["sent"]) and not is_down(row["target"], row["arrived"]), row
+    assert not [span for span in steps if is_down(span["node"], span["start"])]
+    for note in notes:
+        if note["name"] == "peer_lost":  # only failed peers are lost, and never before the failure
+            assert run.has_outage(note["peer"].rpartition("@")[2], 0.0, note["time"]), note
+
+    accepted = Counter((note["peer"], note["value"]) for note in notes if note["name"] == "accepted")
+    assert max(accepted.values(), default=1) == 1, accepted.most_common(1)
+    jobs = Counter(span["node"] for span in steps)
+    if run.algorithm.name in ("asgd", "async_diloco", "fedasync", "fedbuff"):  # one note per update that is applied
+        assert Counter(note["peer"] for note in notes if note["name"] == "staleness") <= jobs
+    elif run.algorithm.name != "decoupled_diloco":  # which sends several fragments per step
+        assert Counter(worker for worker, _ in accepted) <= jobs
+
+    _check_progress(run, steps, [note for note in notes if note["name"] == "stalled"])
+
+
+def _check_progress(run, steps, stalls):
+    """With a quorum and a server, all survivors must be training at the end. Otherwise a stall must be recorded."""
+    algorithm, workers = make_algorithm(run.algorithm), run.network.workers
+    server_failed = any(item.kind != "pause" or not item.duration for item in run.get_outages("server"))
+    if algorithm.fault_tolerance == "none" or (server_failed and "server" in algorithm.roles):
+        return
+    survivors = set(workers) - run.get_failed_hosts(HORIZON)
+    hyper = dataclasses.asdict(algorithm.hyper)
+    quorum = hyper.get("quorum") or (len(workers) if hyper.get("timeout", 0) is None else 1)
+    if hyper.get("fraction", 1) < 1:
+        if survivors != set(workers):
+            return
+    elif len(survivors) < min(quorum, len(workers)):
+        assert stalls or not survivors
+        return
+    assert not stalls, stalls
+    active = {span["node"] for span in steps if span["start"] > HORIZON - 4}
+    assert active == survivors, (active, survivors)
