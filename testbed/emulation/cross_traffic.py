@@ -46,6 +46,10 @@ class BackgroundTraffic:
             for index, (flow, schedule) in enumerate(zip(traffic, schedules, strict=True))
         ]
 
+    def list_connections(self) -> list[tuple[tuple[str, int], tuple[str, int]]]:
+        """Return the address and port of both ends of each flow."""
+        return [(sender.tx.getsockname(), sender.tx.getpeername()) for sender in self._senders]
+
     def send(self, start: float, end: float) -> None:
         """Run the schedules from `start` to `end` on the monotonic clock. Excess traffic is backlogged."""
         poll, payload, buffer = select.poll(), memoryview(bytes(_CHUNK_SIZE)), bytearray(2 * _CHUNK_SIZE)

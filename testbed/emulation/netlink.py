@@ -74,11 +74,11 @@ def pack_tcmsg(index: int, handle: int = 0, parent: int = 0) -> bytes:
 
 
 class Netlink:
-    """A NETLINK_ROUTE socket bound to one network namespace."""
+    """A netlink socket bound to one network namespace."""
 
-    def __init__(self, namespace: int) -> None:
+    def __init__(self, namespace: int, protocol: int = socket.NETLINK_ROUTE) -> None:
         with use_netns(namespace):
-            self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+            self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
         self._socket.settimeout(_TIMEOUT)
         self._socket.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
         self._socket.setsockopt(_SOL_NETLINK, _NETLINK_EXT_ACK, 1)
@@ -120,7 +120,7 @@ class Netlink:
             packet += self._pack_message(msg_type, flags | REQUEST | (ACK if is_last else 0), body)
             labels[self._sequence] = label
         last_sequence = self._sequence
-        self._socket.send(packet)
+        self._socket.send(self._frame(packet, last_sequence))
         first_error: OSError | None = None
         while True:
             for msg_type, sequence, flags, body in self._receive():
@@ -129,6 +129,10 @@ class Netlink:
                 first_error = first_error or _parse_error(body, flags, labels[sequence])
                 if sequence == last_sequence:
                     return first_error
+
+    def _frame(self, packet: bytes, sequence: int) -> bytes:
+        """Return the datagram for a batch whose last request has the given sequence number."""
+        return packet
 
     def dump(self, msg_type: int, body: bytes, label: str) -> list[bytes]:
         """Send a dump request and return the bodies of all messages in the reply."""

@@ -95,6 +95,8 @@ class Site:
     """Channel between each host and the router, in both directions."""
     up_rate: float | None = None
     """Bandwidth in bit/s from each host to the router, if it differs from that of `lan`."""
+    nat_timeout: float | None = None
+    """Idle timeout in seconds of the NAT on the router, which applies only to programs; None if there is no NAT."""
 
     @property
     def uplink(self) -> Channel:

@@ -36,6 +36,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("model.custom", "frozen batch norm keeps its statistics, and other buffers are reset at every step"),
     ("partition.natural.custom", "groups that are named after sites or workers stay there"),
     ("compute.failures", "algorithms continue or stall after a failure, and crashed workers can restart"),
+    ("engine.programs.failures", "a crash resets the connections of a program instead of closing them"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -44,6 +45,7 @@ _AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd",
 FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "flow_model": lambda run: ENGINES[run.engine].simulated,
     "engine.programs": lambda run: run.algorithm.programs,
+    "engine.programs.failures": lambda run: run.algorithm.programs and run.failures,
     "engine.virtual.large_payload": lambda run: (
         run.engine == "virtual" and len(run.network.workers) * (run.workload.payload or 0) * run.workload.scale > 128e6
     ),

@@ -26,7 +26,7 @@ _UNITS = {
     "RATE": ("rate", "up_rate", "aggregation", *COMPRESSION_METHODS),
     "DURATION": (
         "delay", "step", "base", "time", "evaluate_every", "at", "lasts", "on", "off", "round_trip", "flap", "period",
-        "every", "last", "day", "mttf", "mttr", "after", "duration", "failure_timeout",
+        "every", "last", "day", "mttf", "mttr", "after", "duration", "failure_timeout", "nat_timeout",
     ),
     "SIZE": ("queue", "buffer", "payload", "size", "memory"),
     "SHARE": ("loss", "goodput"),

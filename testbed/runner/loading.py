@@ -49,7 +49,7 @@ def read_document(document: Document, file: Path, engine: str | None = None) -> 
 def warn_about_ignored_settings(sweep: Sweep) -> None:
     """Log how measurement files were read, ineffective settings, and adjustments to the data or the model."""
     from testbed.node.algorithm_loader import build_catalogue
-    from testbed.spec.expand import list_container_warnings
+    from testbed.spec.expand import list_container_warnings, list_nat_warnings
     from testbed.spec.sections.algorithm_options import list_option_warnings
     from testbed.workload.checks import list_workload_warnings
 
@@ -58,7 +58,8 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
         for config in sweep.configs
         for text in (*config.experiment.network.format_imports(), *list_container_warnings(config.experiment))
     ]
-    warnings += [text for config in sweep.configs for text in config.experiment.failures.imports]
+    for config in sweep.configs:
+        warnings += [*config.experiment.failures.imports, *list_nat_warnings(config.experiment)]
     first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
     warnings += [text for run in first_runs.values() for text in list_workload_warnings(run)]
     warnings += list_option_warnings(sweep.runs, build_catalogue())

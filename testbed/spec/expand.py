@@ -95,3 +95,13 @@ def list_container_warnings(experiment: Experiment) -> list[str]:
     if container.cpus is not None and engine.needs_kernel and len(labels) < len(experiment.algorithms):
         warnings.append("workers.container.cpus is ignored on the virtual engine; use compute.slowdown")
     return warnings
+
+
+def list_nat_warnings(experiment: Experiment) -> list[str]:
+    """Return a warning if the network has NAT and the experiment has algorithms, which are not subject to it."""
+    labels = [algorithm.label for algorithm in experiment.algorithms if not algorithm.programs]
+    if not labels or not any(site.nat_timeout for site in experiment.network.network.sites):
+        return []
+    return [
+        f"nat applies only to programs, so it is ignored for {', '.join(labels)}: all their hosts accept connections"
+    ]

@@ -244,6 +244,8 @@ class ProgramSpec:
     """Whether this is a background service, which is stopped when the other programs exit."""
     cuda_as_cpu: bool = False
     """Whether PyTorch's CUDA devices are mapped to the CPU, and NCCL to gloo."""
+    env: tuple[str, ...] = ()
+    """Additional environment variables, as NAME=VALUE."""
 
     @property
     def argv(self) -> list[str]:

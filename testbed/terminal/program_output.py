@@ -43,7 +43,7 @@ def format_outcome(outcome: ProgramResult) -> str:
         elapsed = max(outcome.exit_times.values(), default=outcome.time)
         duration = f"{elapsed:.3f} s" if elapsed >= 1 else f"{elapsed * 1e3:.1f} ms"
         parts = [f"{format_count(len(outcome.exit_codes), 'program')} finished in {duration} (virtual time)"]
-    parts += [f"{host} failed at {time:g} s as scheduled" for host, time in outcome.crash_times.items()]
+    parts += outcome.describe_outages()
     if outcome.total_bytes is not None:
         scope = " summed over links" if outcome.usage and outcome.total_bytes else ""
         parts.append(f"WAN traffic: {outcome.total_bytes / 1e6:,.3f} MB{scope}")

@@ -9,6 +9,7 @@ import pytest
 
 from testbed.record import load_results
 from tests.support.cli import VENV_PATH, run_cli
+from tests.support.program_outages import check_nat, check_outages, run_outages
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}
@@ -45,3 +46,9 @@ def test_step_time_matches_virtual_engine(tmp_path: Path) -> None:
     # Sending 2.9 MB at 40 Mbit/s takes 0.6 s. It starts after the 0.4 s step, or after a third of it with overlap.
     assert seconds["virtual"] == {"overlapping": pytest.approx(0.8, abs=0.1), "sequential": pytest.approx(1.0, abs=0.1)}
     assert seconds["live"] == pytest.approx(seconds["virtual"], rel=0.12)  # allow for a busy machine
+
+
+def test_every_kind_of_outage_and_nat(tmp_path: Path) -> None:
+    lines = run_outages(tmp_path, "live")
+    check_outages(tmp_path, lines, tolerance=0.4)
+    check_nat(lines)

@@ -153,6 +153,13 @@ CASES: dict[str, Case] = {
         "programs": {"program": [{"run": "sh program.sh", "on": "w1"}]},
         "horizon": {"time": "5 s"},
     },
+    "virtual.programs.failures": {
+        **VIRTUAL,
+        "algorithms": None,
+        "programs": {"program": [{"run": "sh program.sh", "on": "w1"}]},
+        "failures": {"w1": {"at": "0.5 s", "duration": "1 s"}},
+        "horizon": {"time": "5 s"},
+    },
 }
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from testbed.record.results import load
 from tests.support.cli import run_cli
+from tests.support.program_outages import check_nat, check_outages, run_outages
 
 EXPERIMENT = """
 network:
@@ -46,3 +47,13 @@ def test_traffic_and_failures_apply(tmp_path: Path, kernel: Path) -> None:
     sent = results.links[results.links["port"] == "site1>hub"]["bytes"].max()
     assert sent == pytest.approx(7.5 * 2e6 / 8 * 1514 / 1448, rel=0.05)
     assert results.notes[results.notes["name"] == "steps charged"]["value"].tolist() == [0, 0, 0]
+
+
+def test_every_kind_of_outage_and_nat(tmp_path: Path, kernel: Path) -> None:
+    lines = run_outages(tmp_path, "virtual")
+    check_outages(tmp_path, lines, tolerance=0.005)
+    check_nat(lines)
+    # Background traffic passes the NAT in both directions, and continues while the programs of its target crash.
+    links = load(tmp_path / "results/x").links
+    for port in ("hub>clinic", "clinic>hub"):
+        assert links[links["port"] == port]["bytes"].max() == pytest.approx(9 * 1e6 / 8 * 1514 / 1448, rel=0.1)

@@ -14,6 +14,10 @@ def describe_topology(topology: Topology) -> str:
     parts = [f"{count} {noun}{'s' if count != 1 else ''}" for count, noun in counts]
     if network.server:
         parts.append(f"server in {network.get_site(network.server).name}")
+    for timeout in dict.fromkeys(site.nat_timeout for site in network.sites if site.nat_timeout):
+        names = [site.name for site in network.sites if site.nat_timeout == timeout]
+        sites = " and ".join(names) if len(names) <= 2 else f"{len(names)} sites"
+        parts.append(f"{sites} behind NAT (idle timeout {timeout:,.0f} s)")
     return f"{network.name}: {', '.join(parts)}"
 
 

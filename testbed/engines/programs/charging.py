@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from testbed.engines.programs.host_setup import HOOKS_DIR, SCRATCH_DIR, ensure_dir, is_virtual_time
 from testbed.engines.programs.launch_env import CHARGE_COMMAND
 from testbed.record.host_usage import HostUsage
-from testbed.spec.run import RunSpec
+from testbed.spec.run import PAUSE, RunSpec
 
 CHARGING_DIR = SCRATCH_DIR / "compute"
 """Directory that is shared with the programs; see `testbed_compute.device` for its contents."""
@@ -46,7 +46,10 @@ def set_up_charging(run: RunSpec, hosts: Sequence[str], schedules: Mapping[str, 
     for name in ("schedules", SPANS_DIR, "stages"):
         ensure_dir(f"{CHARGING_DIR.name}/{name}")
     compute = run.compute
-    settings = {"step": compute.step, "flops": compute.flops, "origin": start, "virtual_time": is_virtual_time()}
+    settings: dict[str, Any] = {"step": compute.step, "flops": compute.flops, "origin": start}
+    settings["virtual_time"] = is_virtual_time()
+    pauses = [(item.host, item.time, item.end) for item in run.failures if item.kind == PAUSE and item.duration]
+    settings |= {"pauses": pauses} if pauses else {}
     (CHARGING_DIR / "settings.json").write_text(json.dumps(settings))
     for host, schedule in schedules.items():
         (CHARGING_DIR / "schedules" / host).write_text(json.dumps(schedule))

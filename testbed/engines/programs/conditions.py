@@ -1,4 +1,4 @@
-"""Guest-side background traffic, host failures and traffic counters for a run of programs."""
+"""Guest-side background traffic, process control and traffic counters for a run of programs."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Any
 from testbed.emulation.build import get_namespace_fd
 from testbed.emulation.cross_traffic import BackgroundTraffic
 from testbed.emulation.namespaces import use_netns
+from testbed.emulation.sockets import Connection
 from testbed.spec.run import RunSpec
 
 
@@ -24,6 +25,10 @@ class TrafficProcess:
         self._traffic = None
         if run.traffic:
             self._traffic = BackgroundTraffic(net, run.traffic, run.generate_traffic(), run.tcp.congestion)
+
+    def list_connections(self) -> list[Connection]:
+        """Return the connection of each flow."""
+        return self._traffic.list_connections() if self._traffic else []
 
     def start(self, start: float) -> None:
         """Send from the monotonic time `start` until the horizon, in a child process."""
@@ -63,14 +68,14 @@ class Hosts:
         """Return the bytes that a host has sent. Unlike the sum over links, this counts each packet once."""
         return self._read_tx_bytes(host) - self._baseline[host]
 
-    def crash(self, host: str) -> None:
-        """Kill every process of the programs on a host, including daemons and ranks started through `ssh`."""
-        namespace, killed = os.fstat(self._namespaces[host]).st_ino, set(self._infrastructure)
-        while pids := [pid for pid in _list_pids() if pid not in killed and _get_namespace(pid) == namespace]:
-            killed.update(pids)  # scan again, in case one of them has just forked
+    def send_signal(self, host: str, number: signal.Signals) -> None:
+        """Signal every process of the programs on a host, including daemons and ranks started through `ssh`."""
+        namespace, seen = os.fstat(self._namespaces[host]).st_ino, set(self._infrastructure)
+        while pids := [pid for pid in _list_pids() if pid not in seen and _get_namespace(pid) == namespace]:
+            seen.update(pids)  # scan again, in case one of them has just forked
             for pid in pids:
                 with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
+                    os.kill(pid, number)
 
     def _read_tx_bytes(self, host: str) -> int:
         with use_netns(self._namespaces[host]):

@@ -34,6 +34,8 @@ PRIVATE_DIRS = {"HOME": "home", "TMPDIR": "tmp"}
 """Variables that name a host's private directories, with the parents of these directories in `SCRATCH_DIR`."""
 HOOKS_DIR = SCRATCH_DIR / "python"
 """Mount point of the modules that run in the user's interpreter: `sitecustomize` and `warm_start`."""
+OUTAGES_DIR = SCRATCH_DIR / "outages"
+"""Directory with a file for each host that is down or paused, which contains the kind of the outage."""
 PRIORITY = 1
 """SCHED_FIFO priority of programs. The session runs one level higher, to forward their output immediately."""
 SSH_SHIM = f"""#!/bin/sh
@@ -46,6 +48,11 @@ host=${{1#*@}}; shift
 case $host in localhost | 127.*) exec sh -c "$*" ;; esac
 [ -f {SCRATCH_DIR}/ssh/"$host" ] || {{ echo "ssh: unknown host $host" >&2; exit 255; }}
 . {SCRATCH_DIR}/ssh/"$host"
+while [ -e "$outage" ]; do
+    [ "$(cat "$outage")" != crash ] || {{ echo "ssh: connect to host $host: Connection refused" >&2; exit 255; }}
+    [ $((waited += 1)) -le 1200 ] || {{ echo "ssh: connect to host $host: Connection timed out" >&2; exit 255; }}
+    sleep 0.1
+done
 enter() {{ exec nsenter --mount="$ns/mnt" --uts="$ns/uts" --ipc="$ns/ipc" --net="$ns/net" "$@"; }}
 # The command keeps its PID namespace, so in a container it needs a matching /proc.
 [ -z "$boot_id" ] || enter unshare --mount-proc sh -c 'cd "$0"; mount --bind "$2" "$3" 2>/dev/null; eval "$1"' \
@@ -130,6 +137,7 @@ def _build_login_script(host: str, workers: Sequence[str]) -> str:
         lines = [f"ns={SCRATCH_DIR}/ns/{host} boot_id="]
         for variable, name in PRIVATE_DIRS.items():
             lines.append(f"case ${variable} in {SCRATCH_DIR}/*) {variable}={SCRATCH_DIR}/{name}/{host} ;; esac")
+    lines.append(f"outage={OUTAGES_DIR / host} waited=0")
     if host in workers:
         lines += [f"export {name}={value}" for name, value in build_rank_env(workers.index(host), len(workers)).items()]
     return "".join(f"{line}\n" for line in lines)

@@ -55,13 +55,16 @@ class ChildProcess(NamedTuple):
     stderr_fd: int
 
 
-def start_processes(processes: Sequence[Process]) -> list[ChildProcess]:
-    """Start each process on its host, such that they are scheduled in the given order."""
+def start_processes(processes: Sequence[Process], preload: bool = True) -> list[ChildProcess]:
+    """Start each process on its host, such that they are scheduled in the given order.
+
+    If `preload` is set, this may block while it imports modules.
+    """
     for process in processes:
         configure_accelerate(process.host, process.environment)
     processes = [replace(process, command=adapt_command(process)) for process in processes]
     command = resolve_command(processes[0])
-    modules = find_preloads(command) if len(processes) > 1 or get_launcher_modules(command) else []
+    modules = find_preloads(command) if preload and (len(processes) > 1 or get_launcher_modules(command)) else []
     reverse = processes[::-1]  # lowering a SCHED_FIFO priority moves a task to the front of its new queue
     return ((modules and _start_warm(reverse, modules)) or [_spawn(process) for process in reverse])[::-1]
 

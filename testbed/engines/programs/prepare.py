@@ -32,20 +32,21 @@ def prepare_programs(
         programs: Programs in start order.
         run: The run that provides the network and the container image.
         cwd: Working directory of the programs.
-        extra_env: Additional variables, as NAME or NAME=VALUE.
+        extra_env: Additional variables, as NAME or NAME=VALUE. They override those of a program.
         file: Source of the programs, for error messages.
 
     Raises:
         UserError: If an executable, host or variable does not exist.
     """
     image = None if run.container is None else prepare_image(run.container.image)
-    env = _build_env(extra_env, image)
+    extra_env = tuple(extra_env)
+    common_env = _build_env(extra_env, image)
     if image is not None:
-        validate_workdir(image, env["PATH"], cwd)
+        validate_workdir(image, common_env["PATH"], cwd)
     result: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
-        argv = program.command
+        argv, env = program.command, _build_env((*program.env, *extra_env), image)
         try:
             if argv[0] == CHARGE_COMMAND:
                 pass  # installed when the hosts start

@@ -92,7 +92,7 @@ class ProgramRecords:
             if code
         ]
         session_errors = [outcome.error] if outcome.error and outcome.total_bytes is None else []
-        hints = [f"{host} failed at {time:g} s as scheduled" for host, time in outcome.crash_times.items()]
+        hints = outcome.describe_outages()
         hints += [CUDA_HINT] if outcome.needs_cuda and not self._maps_cuda else []
         return "; ".join(exit_errors + session_errors + (hints if exit_errors else []))
 

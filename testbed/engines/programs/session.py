@@ -23,6 +23,7 @@ from typing import Any
 
 from testbed.emulation.build import build_network, raise_network_limits
 from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure_fidelity
+from testbed.emulation.nat import enable_nat
 from testbed.emulation.probe import format_mismatches
 from testbed.emulation.shaping import apply_shaping
 from testbed.emulation.shared_resources import was_oom_killed
@@ -36,9 +37,10 @@ from testbed.engines.programs.host_setup import PRIORITY, get_state_dir, is_virt
 from testbed.engines.programs.isolation import find_discarded_paths
 from testbed.engines.programs.launch_env import METRIC_PREFIX, Process, Program
 from testbed.engines.programs.launcher import start_processes
+from testbed.engines.programs.outages import Outages
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
-from testbed.spec.run import Failure, RunSpec
+from testbed.spec.run import PAUSE, Failure, RunSpec
 from testbed.spec.serialisation import deserialise, serialise
 
 MAX_LINE_LENGTH = 1 << 16
@@ -70,14 +72,17 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
     fidelity_path = run_dir / "fidelity.json" if config["record"] else None
     with guard_resources(net, fidelity_path, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
         traffic = TrafficProcess(run, net)
+        connections = traffic.list_connections()
+        enable_nat(net, plan, run.network, connections)
         hosts = Hosts(net, run.network.hosts)
+        outages = Outages(net, hosts, run.failures, connections)
         start = time.monotonic()
         set_up_charging(run, run.network.hosts, config["schedules"], start)
         traffic.start(start)
         journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
         programs = deserialise(list[Program], config["programs"])
-        session = _Session(programs, run.failures, hosts.crash)
+        session = _Session(programs, outages)
         running = session.supervise(start, _Schedule(run, ports, config["record"], sample), run.horizon.time)
         ports.sample(min(time.monotonic() - start, run.horizon.time))
         traffic.stop()
@@ -140,15 +145,13 @@ class _Schedule:
 class _Session:
     """The pending and running programs of a session."""
 
-    def __init__(self, programs: list[Program], failures: Sequence[Failure], crash: Callable[[str], None]) -> None:
-        """Create a session in which `crash` kills the processes of a failing host."""
+    def __init__(self, programs: list[Program], outages: Outages) -> None:
         starts = accumulate(program.delay for program in programs)
         self._pending = list(zip(starts, programs, strict=True))
         """Programs and their start times, in chronological order."""
-        self._failures, self._crash = list(failures), crash
-        self._recovery_times: dict[str, float] = {}
+        self._outages = outages
         self._started: list[tuple[_Process, Program]] = []
-        """Each process, with a program that would start it again."""
+        """Each live process, with a program that would start it again."""
         self._selector = selectors.PollSelector()
         self.used_hosts: set[str] = set()
 
@@ -159,18 +162,19 @@ class _Session:
         """
         while (self._list_running() or self.list_pending()) and (now := time.monotonic() - start) < timeout:
             schedule.run_until(now)
-            while self._failures and self._failures[0].time <= now:
-                self._fail(self._failures.pop(0))
+            for failure in self._outages.run_until(now):
+                self._fail(failure)
             while self._pending and self._pending[0][0] <= now:
-                self._start(self._pending.pop(0)[1], now)
+                self._start(self._pending.pop(0)[1])
             if not (self._list_running() or self.list_pending()):  # the remaining programs were on failed hosts
                 break
-            events = [*(when for when, _ in self._pending[:1]), *(failure.time for failure in self._failures[:1])]
+            events = [*(when for when, _ in self._pending[:1]), self._outages.next_time]
             for key, _ in self._selector.select(max(0.0, min(timeout, schedule.next_time, *events) - now)):
                 for report in key.data.read():
                     report_status(report.pop("state"), time=time.monotonic() - start, **report)
                 if key.data.closed:
                     self._selector.unregister(key.fd)
+                    os.close(key.fd)
         return self._list_running()
 
     def list_pending(self) -> dict[str, float]:
@@ -178,18 +182,19 @@ class _Session:
         return {proc.name: when for when, program in self._pending if not program.service for proc in program.processes}
 
     def _list_running(self) -> list[str]:
-        return [
-            process.name for process, program in self._started if process.returncode is None and not program.service
-        ]
+        self._started = [(process, program) for process, program in self._started if process.is_alive]
+        return [process.name for process, program in self._started if not program.service]
 
-    def _start(self, program: Program, now: float) -> None:
+    def _start(self, program: Program) -> None:
         available: list[Process] = []
         for spec in program.processes:
-            if self._recovery_times.get(spec.host, 0.0) <= now:
+            if (recovery := self._outages.get_recovery_time(spec.host)) is None:
                 available.append(spec)
             else:
-                self._start_on_recovery(replace(program, processes=(spec,)))
-        for spec, child in zip(available, start_processes(available) if available else [], strict=True):
+                self._postpone(replace(program, processes=(spec,)), recovery)
+        # In real time, preloading would delay the outages and link changes that are due in the meantime.
+        preload = is_virtual_time() or not self._outages.has_failures
+        for spec, child in zip(available, start_processes(available, preload) if available else [], strict=True):
             process = _Process(*child)
             self._started.append((process, replace(program, processes=(spec,))))
             self.used_hosts.add(spec.host)
@@ -197,17 +202,16 @@ class _Session:
                 self._selector.register(source.fd, selectors.EVENT_READ, source)
 
     def _fail(self, failure: Failure) -> None:
-        self._recovery_times[failure.host] = failure.time + (failure.duration or math.inf)
-        self._crash(failure.host)
-        report_status("crashed", host=failure.host, time=failure.time)
+        """Give up the processes that will not resume after an outage, and restart their programs when it ends."""
+        if failure.kind == PAUSE and failure.end < math.inf:
+            return
         for process, program in self._started:
-            if process.returncode is None and program.processes[0].host == failure.host:
+            if process.is_alive and program.processes[0].host == failure.host:
                 process.has_crashed = True
-                self._start_on_recovery(program)
+                self._postpone(program, failure.end)
 
-    def _start_on_recovery(self, program: Program) -> None:
-        """Schedule a single-process program for the time at which its host recovers, if it does."""
-        if (when := self._recovery_times[program.processes[0].host]) < math.inf:
+    def _postpone(self, program: Program, when: float) -> None:
+        if when < math.inf:
             self._pending = sorted([*self._pending, (when, program)], key=itemgetter(0))
 
 
@@ -223,6 +227,11 @@ class _Process:
         self.name, self.pid = name, pid
         streams = [_OutputStream(name, stdout_fd, False), _OutputStream(name, stderr_fd, True)]
         self.sources: list[_OutputStream | _ExitWatcher] = [*streams, _ExitWatcher(self, streams)]
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the process has neither exited nor been lost with its host."""
+        return self.returncode is None and not self.has_crashed
 
     def reap(self) -> int:
         """Reap the process and return its exit code."""

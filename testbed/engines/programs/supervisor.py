@@ -19,7 +19,7 @@ from testbed.engines.virtual.engine import PinnedGuest
 from testbed.engines.virtual.guest import compile_project
 from testbed.images.image import prepare_image
 from testbed.record.host_usage import HostUsage
-from testbed.spec.run import RunSpec
+from testbed.spec.run import CRASH, PAUSE, SILENT, Failure, RunSpec
 from testbed.spec.serialisation import serialise
 
 CUDA_ERROR = re.compile(
@@ -29,6 +29,7 @@ CUDA_ERROR = re.compile(
     r"|(requires?|needs?|[Nn]o) (a |at least \w+ )?(CUDA|GPU)|assert torch\.cuda\.|% torch\.cuda\.device_count"
 )
 """Output of programs that fail because there is no GPU."""
+MAX_LISTED_OUTAGES = 4
 
 
 class ProgramGuest(PinnedGuest):
@@ -78,13 +79,28 @@ class ProgramResult:
     not_started: dict[str, float] = field(default_factory=dict)
     """Start time of each process that was due after the time limit, excluding services."""
     crash_times: dict[str, float] = field(default_factory=dict)
-    """Time of each scheduled host failure that occurred. The processes that it killed have no exit code."""
+    """Time of each host's latest crash or silent loss. The processes that it killed have no exit code."""
     usage: dict[str, HostUsage] = field(default_factory=dict)
     """Totals of each host that took part; empty if the session was aborted."""
     out_of_memory: list[str] = field(default_factory=list)
     """Processes that the guest's OOM killer ended."""
     needs_cuda: bool = False
     """Whether the output contains an error about a missing GPU."""
+    outages: list[Failure] = field(default_factory=list)
+    """The outages that began before the programs ended."""
+
+    def describe_outages(self) -> list[str]:
+        """Return a phrase for each outage, or a single one if there are many."""
+        if len(self.outages) > MAX_LISTED_OUTAGES:
+            return [f"{len(self.outages):,} outages occurred as scheduled"]
+        return [f"{_describe_outage(failure)} as scheduled" for failure in self.outages]
+
+
+def _describe_outage(failure: Failure) -> str:
+    if not failure.time and failure.kind == CRASH:
+        return f"{failure.host} was absent" + (f" until {failure.end:g} s" if failure.duration else "")
+    verb = {SILENT: "became unreachable", PAUSE: "was paused"}.get(failure.kind, "failed")
+    return f"{failure.host} {verb} at {failure.time:g} s" + (f" for {failure.duration:g} s" if failure.duration else "")
 
 
 class ProgramSupervisor:
@@ -182,7 +198,8 @@ def _handle_report(report: dict[str, Any], outcome: ProgramResult, on_line: Line
         outcome.not_started = report["not_started"]
         outcome.usage = {host: HostUsage(**totals) for host, totals in report["usage"].items()}
         outcome.error = "reached the virtual time limit" if outcome.running or outcome.not_started else ""
-    elif state == "crashed":
-        outcome.crash_times[report["host"]] = report["time"]
+    elif state == "outage":
+        outcome.outages.append(failure := Failure(**report["failure"]))
+        outcome.crash_times |= {failure.host: failure.time} if failure.time and failure.kind != PAUSE else {}
     elif state == "failed":
         outcome.error = report["reason"]

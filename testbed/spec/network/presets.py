@@ -14,6 +14,7 @@ from testbed.spec.network.events import Events, validate_events
 from testbed.spec.network.forwarding import Forwarding
 from testbed.spec.network.links import LanSection, UpDownLink
 from testbed.spec.network.metadata import NetworkMetadata
+from testbed.spec.network.nat import Nat, with_nat
 from testbed.spec.network.roles import Roles, check_role_hosts, with_roles
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.network.traffic import Flows, validate_traffic
@@ -32,6 +33,7 @@ class Preset(NetworkMetadata):
     lan: LanSection = LanSection()
     roles: Roles = Field(default_factory=dict)
     forwarding: Forwarding = "routed"
+    nat: Nat = None
     events: Events = ()
     traffic: Flows = ()
     tcp: TcpSection = TcpSection()
@@ -46,8 +48,8 @@ class Preset(NetworkMetadata):
         """Build the network without role placements, raising `ValidationError` for inconsistent settings."""
 
     def to_network(self) -> Network:
-        """Build the network, including its forwarding mode and roles."""
-        return with_roles(replace(self.build(), forwarding=self.forwarding), self.roles)
+        """Build the network, including its forwarding mode, roles and NAT."""
+        return with_nat(with_roles(replace(self.build(), forwarding=self.forwarding), self.roles), self.nat)
 
     @model_validator(mode="after")
     def _check_references(self) -> Self:

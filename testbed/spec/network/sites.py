@@ -14,6 +14,7 @@ from testbed.spec.network.events import Events, validate_events
 from testbed.spec.network.forwarding import Forwarding
 from testbed.spec.network.links import LanSection, SiteLink
 from testbed.spec.network.metadata import NetworkMetadata
+from testbed.spec.network.nat import Nat, SiteNat, with_nat
 from testbed.spec.network.roles import Roles, check_role_hosts, with_roles
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.network.traffic import Flows, validate_traffic
@@ -31,6 +32,7 @@ class SiteSection(Section):
 
     hosts: Annotated[tuple[str, ...], Field(strict=False, examples=["[w1, w2]"])] = ()
     lan: LanSection = LanSection()
+    nat: SiteNat = None
 
 
 class SitesSection(NetworkMetadata):
@@ -47,6 +49,7 @@ class SitesSection(NetworkMetadata):
     workers: Annotated[tuple[str, ...] | None, Field(strict=False, examples=["[w1, w2]"])] = None
     routes: Annotated[Literal["least-delay", "fewest-links"], Field(examples=["least-delay"])] = "least-delay"
     forwarding: Forwarding = "routed"
+    nat: Nat = None
     events: Events = ()
     traffic: Flows = ()
     name: str = "custom"
@@ -146,11 +149,14 @@ class SitesSection(NetworkMetadata):
 
     def to_network(self) -> Network:
         """Build the network, including its roles."""
-        sites = tuple(Site(name, site.hosts, site.lan.to_channel()) for name, site in self.sites.items())
+        sites = tuple(
+            Site(name, site.hosts, site.lan.to_channel(), nat_timeout=site.nat.idle_timeout if site.nat else None)
+            for name, site in self.sites.items()
+        )
         links = tuple(Link(*link.between, *link.to_channels()) for link in self.links)
         workers = self._list_workers()
         network = Network(self.name, sites, links, workers, self.server, routes=self.routes, forwarding=self.forwarding)
-        return with_roles(network, self.roles)
+        return with_nat(with_roles(network, self.roles), self.nat)
 
 
 def _check_host_name(name: str) -> str:

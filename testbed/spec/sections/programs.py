@@ -12,7 +12,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, Valida
 
 from testbed.spec.catalogue import Context
 from testbed.spec.directory_names import is_valid_name
-from testbed.spec.parsing.diagnostics import field_error, quote, value_error
+from testbed.spec.parsing.diagnostics import field_error, format_expected, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.run import AlgorithmConfig, ProgramSpec
@@ -26,6 +26,17 @@ def _parse_hosts(value: Any) -> tuple[str, ...]:
     return tuple(names)
 
 
+def _parse_env(value: Any) -> tuple[str, ...]:
+    if not isinstance(value, dict):
+        raise value_error("a mapping such as {LOGLEVEL: INFO}", value)
+    for name, item in value.items():
+        if not re.fullmatch(r"[^=\0]+", name):
+            raise field_error(f"invalid variable name {quote(name)}.", name)
+        if not isinstance(item, (str, int, float)) or "\0" in str(item):
+            raise field_error(format_expected("a string or a number", item), name)
+    return tuple(f"{name}={str(item).lower() if isinstance(item, bool) else item}" for name, item in value.items())
+
+
 class ProgramSection(Section):
     """YAML schema of an external program."""
 
@@ -34,6 +45,7 @@ class ProgramSection(Section):
     after: Annotated[Duration, Field(examples=["5 s"])] = 0.0
     service: bool = False
     cuda_as_cpu: bool = False
+    env: Annotated[tuple[str, ...], PlainValidator(_parse_env), Field(examples=["{LOGLEVEL: INFO}"])] = ()
 
     @field_validator("run")
     @classmethod

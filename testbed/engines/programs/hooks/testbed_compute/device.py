@@ -2,7 +2,7 @@
 
 `testbed.engines.programs.charging` prepares the directory named by `TESTBED_PACE`:
 
-* `settings.json`: the step time or throughput, and the start of the run on the monotonic clock.
+* `settings.json`: the step time or throughput, the start of the run on the monotonic clock, and the hosts' pauses.
 * `schedules/HOST`: a worker's step time multipliers and slow phases. Other hosts compute in zero time.
 * `spans/HOST`: one line per compute interval, with its start, end, completed steps, seconds and model size.
 
@@ -56,6 +56,7 @@ class Device:
         """Size of the parameters of the latest step, if known."""
         self._factors: list[float] = schedule.get("factors", [0.0])
         self._phase_starts, self._phase_factors = zip(*schedule.get("slowdowns", [(0.0, 1.0)]))  # noqa: B905
+        self._pauses = [(start, end) for name, start, end in SETTINGS.get("pauses", ()) if name == host]
         self._spans_path = os.path.join(DIRECTORY, "spans", host) if is_enabled else ""
         self._step = self._count_recorded_steps() if len(self._factors) > 1 else 0
         self._pending = self._charged = self._start = self._end = self._overshoot = 0.0
@@ -91,12 +92,29 @@ class Device:
             self._record(0)
         if not self._charged:
             self._start = start
+        while self._pauses and self._pauses[0][0] < start + seconds:
+            pause_start, pause_end = self._pauses.pop(0)
+            if pause_end > start + used:
+                seconds -= self._wait_for_pause(start, pause_start, pause_end, used)
+                self._start, start, used = pause_end, pause_end, max(0.0, _now() - pause_end)
         time.sleep(max(0.0, seconds - used - self._overshoot))
         self._charged += seconds
         self._end = _now()
         self._overshoot = max(0.0, min(MAX_OVERSHOOT, self._overshoot + self._end - start - seconds))
         if not SETTINGS["virtual_time"]:
             self._cpu_time = time.thread_time()
+
+    def _wait_for_pause(self, start: float, pause_start: float, pause_end: float, used: float) -> float:
+        """Record the computation from `start` to a pause, wait until the pause ends, and return the seconds computed.
+
+        Timers keep running while a process is stopped, so a single sleep would count the pause as computation.
+        """
+        seconds = max(used, pause_start - start)
+        time.sleep(max(0.0, pause_end - _now()))
+        self._charged, self._end = self._charged + seconds, start + seconds
+        if self._charged:
+            self._record(0)
+        return seconds
 
     def _record(self, steps: int) -> None:
         if not self._charged:
