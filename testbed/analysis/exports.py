@@ -12,11 +12,14 @@ import pandas as pd
 from testbed.analysis.measures import confidence_intervals
 from testbed.analysis.measures.confidence_intervals import RATIO_INTERVAL_NAME, describe_interval, sample_median
 from testbed.analysis.measures.milestones import EPOCH_TIME, list_quantities, milestones
+from testbed.analysis.measures.outages import has_failures
+from testbed.analysis.measures.resilience import Incidents, find_incidents
 from testbed.analysis.measures.run_status import describe_degraded_runs
 from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures.speedup import compare_times, compute_ratio, find_slowest, scale_resolution
 from testbed.analysis.measures.summary import get_censoring_time, get_time_limits, get_time_resolution, summarise
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded, format_caveats
+from testbed.analysis.text.failures import format_stalls, list_failure_warnings
 from testbed.analysis.text.headline import (
     MISSING,
     format_control_warning,
@@ -60,6 +63,7 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
         * `factor_low`, `factor_high`: 95% confidence interval of `factor`. Unknown bounds are 0 or infinity.
         * `left_out`: network settings that the simulator ignored.
         * `degraded`: number of degraded runs.
+        * `stalled`, `stall`: if hosts fail, the number of stalled runs and a description of the first stall.
 
     Raises:
         ValueError: If the runs stopped at an easier target than one in `targets`.
@@ -90,7 +94,12 @@ def comparison_frame(results: Results, baseline: str = "", targets: Sequence[flo
     names = ["quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low", "factor_high", "baseline",
              "left_out"]  # fmt: skip
     frame = pd.DataFrame(rows, columns=["algorithm", "target", *names])
-    return frame.assign(degraded=frame["algorithm"].map(count_degraded(results)))
+    frame = frame.assign(degraded=frame["algorithm"].map(count_degraded(results)))
+    if has_failures(results):
+        incidents = find_incidents(results)
+        entries = [incidents.get(label, Incidents()) for label in frame["algorithm"]]
+        frame = frame.assign(stalled=[len(entry.stalls) for entry in entries], stall=list(map(format_stalls, entries)))
+    return frame
 
 
 def _compute_ci(results: Results, group: pd.DataFrame, base: pd.DataFrame, quantity: str) -> tuple[float, float]:
@@ -192,6 +201,7 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     num_seeds = max(results.done["algorithm"].value_counts(), default=0)
     legend = [f"Medians with {describe_interval(num_seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (num_seeds > 1)
     caveats = [*results.warnings, *format_caveats(describe_degraded_runs(results), collect_scale_errors(results))]
+    caveats += list_failure_warnings(find_incidents(results))
     notes = " ".join(legend + [f"Simulated times. {sim_note}."] * bool(sim_note) + [f"{line}." for line in caveats])
     if results.controls and (warning := format_control_warning(summarise(results))):
         notes = f"{warning} {notes}".strip()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import math
 from collections.abc import Callable
 from functools import cached_property
 from io import BytesIO
@@ -11,8 +12,13 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
+from testbed.analysis.measures.contributions import build_contribution_frame
 from testbed.analysis.measures.energy import build_energy_frame
+from testbed.analysis.measures.outages import has_failures
+from testbed.analysis.measures.recovery import build_outage_frame
+from testbed.analysis.measures.stalls import find_stalls
 from testbed.analysis.measures.sweep import get_axis_column
+from testbed.analysis.text.failures import format_stall
 from testbed.errors import UserError
 from testbed.record.results import Results as Records
 from testbed.record.saved_model import list_saved_models
@@ -23,6 +29,16 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from testbed.runner.comparison import Comparison
+
+
+def _add_stalls(records: Records) -> pd.DataFrame:
+    """Return the `runs` table with the columns `stalled` and `stalled_at`."""
+    by_run = find_stalls(records)
+    stalls = [by_run.get(key) for key in records.runs[["algorithm", "seed"]].itertuples(index=False, name=None)]
+    return records.runs.assign(
+        stalled=[format_stall(stall) if stall else "" for stall in stalls],
+        stalled_at=[stall.time if stall and not stall.is_partial else math.nan for stall in stalls],
+    )
 
 
 class Results:
@@ -51,8 +67,27 @@ class Results:
 
     @cached_property
     def runs(self) -> pd.DataFrame:
-        """One row per run: state, reason (if not done), degraded (fidelity problems), path."""
-        return self._get_table("runs")
+        """One row per run: state, reason (if not done), degraded (fidelity problems), path.
+
+        If hosts fail, `stalled` is a description such as "stalled at 12 s waiting for w3", or empty. `stalled_at` is
+        the time in seconds at which the whole run stalled, or NaN.
+        """
+        if not any(has_failures(records) for _, records in self._configs):
+            return self._get_table("runs")
+        return self._concat(_add_stalls)
+
+    @cached_property
+    def outages(self) -> pd.DataFrame:
+        """One row per outage: host, kind, start, end, and the `detection`, `recovery` and `rejoin` times in seconds."""
+        return self._concat(build_outage_frame)
+
+    @cached_property
+    def contributions(self) -> pd.DataFrame:
+        """One row per run and worker: uptime, accepted (updates), share, ignored, compute and lost_work (seconds).
+
+        Covers the runs that have failures or record accepted updates.
+        """
+        return self._concat(build_contribution_frame)
 
     @cached_property
     def metrics(self) -> pd.DataFrame:

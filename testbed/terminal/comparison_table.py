@@ -8,6 +8,7 @@ from rich.text import Text
 
 from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
+from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table, format_short_stalls, list_failure_warnings
 from testbed.analysis.text.headline import (
     MISSING,
     format_joules,
@@ -67,6 +68,22 @@ def build_score_table(summary: Summary) -> Table | None:
     return scores
 
 
+def build_outage_table(summary: Summary) -> Table | None:
+    """Build the table of recovery times and lost work. Return None if no host failed."""
+    if not (rows := format_outage_table(summary.outages, summary.incidents)):
+        return None
+    table = Table(
+        caption=Text(OUTAGE_NOTE), caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False
+    )
+    for index, heading in enumerate(rows[0]):
+        no_wrap = not index and max(len(row[0]) for row in rows) <= MAX_UNWRAPPED_NAME
+        text = Text(heading.replace(" ", "\n", 1))
+        table.add_column(text, justify="right" if index else "left", overflow="fold", no_wrap=no_wrap)
+    for row in rows[1:]:
+        table.add_row(*(Text(cell.replace(" (", "\n(")) for cell in row))
+    return table
+
+
 def _has_energy(summary: Summary) -> bool:
     return any(row.energy for row in summary.algorithms)
 
@@ -86,9 +103,10 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     costs = ["" if row.is_control else f"of {format_megabytes(row.total_bytes)}"]
     if row.energy:
         costs += [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]
+    times = [*format_time_range(row), *filter(None, [format_short_stalls(row.incidents)])]
     return [
         _stack(Text(row.algorithm, style="bold"), f"{row.num_seeds} seed{'s' if row.num_seeds != 1 else ''}"),
-        _stack(Text(format_seconds(row.time.value, row.limit), style="bold"), *format_time_range(row)),
+        _stack(Text(format_seconds(row.time.value, row.limit), style="bold"), *times),
         *[_stack(Text(MISSING if row.epoch is None else format_number(row.epoch.value)))] * _has_epochs(summary),
         _stack(Text("control" if row.is_control else format_short_speedup(row.speedup))),
         _stack(Text(format_megabytes(row.bytes_to_target)), *costs),
@@ -142,6 +160,7 @@ def _list_notes(summary: Summary) -> list[str]:
         notes.append(f"Simulated times. {summary.sim_caveat}.")
     notes += summary.version_warnings
     notes += [f"{line}." for line in (*summary.payload_warnings, *summary.program_usage, *summary.program_warnings)]
+    notes += [f"{line}." for line in list_failure_warnings(summary.incidents)]
     notes += [f"Not counted: {run}" for run in summary.excluded]
     notes += [f"Degraded: {run}" for run in summary.degraded]
     if scaling := format_scale_warning(summary.scale_errors):

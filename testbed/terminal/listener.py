@@ -36,11 +36,13 @@ def build_result_table(comparison: Comparison) -> Table:
 
 
 def format_tables(comparison: Comparison) -> Group:
-    """Return the result table, followed by the score table of any decentralised methods."""
-    from testbed.terminal.comparison_table import build_score_table
+    """Return the result table, followed by the tables on decentralised methods and outages if they apply."""
+    from testbed.terminal.comparison_table import build_outage_table, build_score_table
 
-    scores = build_score_table(comparison.summary) if isinstance(comparison, ExperimentComparison) else None
-    return Group(build_result_table(comparison), *filter(None, [scores]))
+    if isinstance(comparison, SweepComparison):
+        return Group(build_result_table(comparison))
+    details = build_score_table(comparison.summary), build_outage_table(comparison.summary)
+    return Group(build_result_table(comparison), *filter(None, details))
 
 
 class ProgressListener(Listener):

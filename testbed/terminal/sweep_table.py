@@ -10,9 +10,10 @@ from rich.text import Text
 
 from testbed.analysis.measures.link_speed import UTILISATION_LEVELS
 from testbed.analysis.measures.sweep import SweepSummary, find_winner
+from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.headline import MISSING, format_number, format_seconds
 from testbed.analysis.text.link_speed import FORMULA, MEASURED, build_bandwidth_rows, list_bandwidth_notes
-from testbed.analysis.text.sweep import describe_lead, format_fastest
+from testbed.analysis.text.sweep import describe_lead, format_fastest, list_sweep_failure_warnings
 
 WRAP_WIDTH = 80
 """Table width in columns above which cells may wrap."""
@@ -41,10 +42,14 @@ def build_sweep_table(sweep: SweepSummary) -> Table:
         times = {row.algorithm: format_seconds(row.time.value, row.limit) for row in summary.algorithms}
         fastest = find_winner(summary)
         epochs = {row.algorithm: f"\n{format_number(row.epoch.value)} s" for row in summary.algorithms if row.epoch}
+        stalls = {
+            label: f"\n{text}" for label, entry in summary.incidents.items() if (text := format_short_stalls(entry))
+        }
         cells = []
         for label in sweep.algorithms:
             style = "bold" if label == fastest else ""
-            cells.append(Text.assemble((times.get(label, MISSING), style), (epochs.get(label, ""), "not bold dim")))
+            details = epochs.get(label, "") + stalls.get(label, "")
+            cells.append(Text.assemble((times.get(label, MISSING), style), (details, "not bold dim")))
         table.add_row(*map(Text, values.values()), *cells)
     return table
 
@@ -77,4 +82,4 @@ def _list_notes(sweep: SweepSummary) -> list[str]:
 
 
 def _list_caveats(sweep: SweepSummary) -> list[str]:
-    return [f"{line}." for line in (sweep.sim_caveat, *sweep.caveats) if line]
+    return [f"{line}." for line in (sweep.sim_caveat, *sweep.caveats, *list_sweep_failure_warnings(sweep)) if line]

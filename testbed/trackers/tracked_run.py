@@ -13,6 +13,8 @@ import pandas as pd
 from testbed.analysis.measures.curves import RUN_KEY, add_bytes_sent, add_progress, compute_scores
 from testbed.analysis.measures.milestones import EPOCH_TIME, QUANTITIES, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.stalls import find_stalls
+from testbed.analysis.text.failures import format_stall
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS
@@ -63,6 +65,7 @@ def build_tracked_runs(
     """Yield the finished runs of an experiment, or of the matrix configuration given by `values`."""
     curves = _build_curves(records)
     target_costs = milestones(records).set_index(["algorithm", "seed"])
+    stalls = find_stalls(records)
     for run in records.done.to_dict("records"):
         label, seed, run_dir = run["algorithm"], run["seed"], RunDir(Path(run["path"]))
         rows = curves[(curves["algorithm"] == label) & (curves["seed"] == seed)]
@@ -72,6 +75,9 @@ def build_tracked_runs(
         results |= {"time_per_epoch": float(costs[EPOCH_TIME])} if EPOCH_TIME in costs else {}
         results |= {f"final_{name}": float(curve[name].iloc[-1]) for name in list_curves(curve)}
         tags = {"degraded": run["degraded"]} if run["degraded"] else {}
+        if stall := stalls.get((label, seed)):
+            tags["stalled"] = format_stall(stall)
+            results |= {} if stall.is_partial else {"stalled_at": stall.time}
         tags |= {f"matrix.{axis}": value for axis, value in values.items()}
         files = (run_dir.path / "spec.yaml", figure)
         yield TrackedRun(

@@ -14,6 +14,8 @@ from testbed.spec.metric import Metric
 from testbed.web.summary import Curve
 
 PLOT_SIZE = 1000
+STRIP_HEIGHT = 60
+"""Height of the strip that shows how many hosts are down."""
 DASHES = {"-": "", "--": "6 4", "-.": "9 3 2 3", ":": "2 3"}
 """SVG dash array in pixels for each Matplotlib line style."""
 
@@ -35,6 +37,8 @@ class Line:
     path: str
     band: str
     """SVG path of the range over seeds; empty for a single seed."""
+    stalls: tuple[tuple[float, float], ...] = ()
+    """Positions of the stalled runs, in percent from the left and the top."""
 
 
 @dataclass(frozen=True)
@@ -55,6 +59,9 @@ class Chart:
     targets: tuple[Tick, ...]
     x_ticks: tuple[Tick, ...]
     y_ticks: tuple[Tick, ...]
+    downtime: str = ""
+    """SVG path of the number of hosts that are down, along the bottom edge."""
+    downtime_label: str = ""
 
     @property
     def legend(self) -> list[LineStyle]:
@@ -73,6 +80,8 @@ def plot_curves(
 ) -> Chart:
     """Plot curves on shared axes, clipping outliers such as the initial scores."""
     goals = sorted(set(targets))
+    profiles = {id(curve.downtime): curve.downtime for _, curve in curves}.values()
+    horizon = max([horizon, *(float(profile.edges[-1]) for profile in profiles if profile)])
     horizon = horizon or 1.0  # zero if only the initial models were evaluated
     controls = [curve.scores[-1] for style, curve in curves if style.colour == CONTROL_GREY]
     low, high = _compute_limits([curve.scores for _, curve in curves], metric, goals, controls)
@@ -92,13 +101,22 @@ def plot_curves(
         if curve.range is not None:
             lower, upper = (_find_corners(xs, [to_y(score) for score in edge]) for edge in curve.range)
             band = _format_path([*upper, *reversed(lower)]) + "Z"
-        lines.append(Line(style, _format_path(_find_corners(xs, [to_y(score) for score in curve.scores])), band))
+        stalls = tuple((to_x(time) / 10, min(100.0, max(0.0, to_y(score) / 10))) for time, score in curve.stalls)
+        path = _format_path(_find_corners(xs, [to_y(score) for score in curve.scores]))
+        lines.append(Line(style, path, band, stalls))
+    strip = label = ""
+    if len(profiles) == 1 and (profile := next(iter(profiles))):  # experiments may have different outages
+        heights = [round(PLOT_SIZE - STRIP_HEIGHT * count / profile.counts.max()) for count in (*profile.counts, 0)]
+        strip = _format_path([(0, PLOT_SIZE), *_find_corners(list(map(to_x, profile.edges)), heights)]) + "Z"
+        label = profile.label
     return Chart(
         title,
         tuple(lines),
         tuple(Tick(to_y(goal) / 10, metric.format_target(goal)) for goal in goals),
         tuple(Tick(to_x(time) / 10, f"{time:g}") for time in _choose_ticks(0.0, horizon)),
         tuple(Tick(to_y(score) / 10, metric.format_value(score)) for score in _choose_ticks(low, high)),
+        strip,
+        label,
     )
 
 

@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 from testbed.analysis.figures.styles import COLOURS
 from testbed.analysis.measures.confidence_intervals import describe_interval
+from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.headline import MISSING, format_number, format_score_range, format_seconds, format_time_range
 from testbed.record.provenance.collect import diff_provenance
 from testbed.record.run_dir import RunDir
@@ -133,8 +134,9 @@ def _format_cells(data: PageData, label: str) -> list[Cell]:
         return [(MISSING, "")] * 4
     result, metric, final = matches[0], summary.metric, matches[0].final
     score_range = "".join(format_score_range(metric, final, result.num_seeds)) if final else ""
+    notes = *format_time_range(result), format_short_stalls(result.incidents)
     return [
-        (format_seconds(result.time.value, result.limit), "; ".join(format_time_range(result))),
+        (format_seconds(result.time.value, result.limit), "; ".join(filter(None, notes))),
         (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
         (metric.format_value(final.value, 1) if final else MISSING, score_range),
         (f"{result.num_reached} of {result.num_seeds}", ""),

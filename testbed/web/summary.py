@@ -12,8 +12,11 @@ from typing import TypeAlias
 import numpy as np
 from joblib import Memory
 
+from testbed.analysis.measures.contributions import list_counted_runs
 from testbed.analysis.measures.curves import compute_mean_curve, compute_target_scores
+from testbed.analysis.measures.outages import DowntimeProfile, compute_downtime_profile, has_failures
 from testbed.analysis.measures.run_status import describe_excluded_runs
+from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.text.caption import format_subtitle, list_warnings
 from testbed.analysis.text.explanation import drop_messages
@@ -49,6 +52,10 @@ class Curve:
     """Minimum and maximum over seeds, if there are several."""
     name: str = ""
     """Display name, which defaults to the label."""
+    stalls: Sequence[tuple[float, float]] = ()
+    """Time and final score of each stalled run."""
+    downtime: DowntimeProfile | None = field(default=None, compare=False)
+    """Hosts that were down during the experiment, if any."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +87,8 @@ def load_summary(path: Path, state: CacheKey, version: str) -> PageData:
     # The other tables are slow to load and only needed for traffic, energy and time breakdowns.
     tables = ("metrics", "classes", "links", "notes")
     results = drop_messages(load_results(path.parent, path.name, tables=tables))
+    if has_failures(results) or list_counted_runs(results):  # needed to detect stalls and ignored workers
+        results = drop_messages(load_results(path.parent, path.name, tables=(*tables, "spans")))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():
         specs.setdefault(label, spec)
@@ -93,11 +102,13 @@ def load_summary(path: Path, state: CacheKey, version: str) -> PageData:
 
 def _compute_curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
     """Compute each algorithm's curve up to the horizon or, if runs stop early, the last evaluation."""
-    steps = compute_target_scores(results)
+    steps = truncate_at_stalls(compute_target_scores(results), summary.stalls)
+    stalls, end = summary.get_stall_points(steps), max(summary.end_times.values(), default=summary.horizon)
+    downtime = compute_downtime_profile(results, end)
     ends_early = any(spec.can_stop_early for spec in results.specs.values())
     curves = []
     for label, runs in steps.groupby("algorithm", sort=False):
-        last = float(runs["time"].max()) if ends_early else summary.horizon
+        last = float(runs["time"].max()) if ends_early else summary.get_curve_end(str(label))
         points = np.unique(np.append(runs["time"].to_numpy(float), last))
         if len(points) > MAX_POINTS:
             points = points[np.linspace(0, len(points) - 1, MAX_POINTS).round().astype(int)]
@@ -105,7 +116,8 @@ def _compute_curves(results: Results, summary: Summary) -> tuple[Curve, ...]:
         times, scores, low, high = (curve[name].round(5).to_list() for name in ("time", "mean", "low", "high"))
         if times:
             band = (low, high) if curve["seeds"].iloc[0] > 1 else None
-            curves.append(Curve(str(label), times, scores, band, summary.display_names[str(label)]))
+            name = summary.display_names[str(label)]
+            curves.append(Curve(str(label), times, scores, band, name, stalls.get(str(label), ()), downtime))
     return tuple(curves)
 
 

@@ -21,12 +21,15 @@ from matplotlib.ticker import FuncFormatter
 from testbed.analysis.figures.fonts import register_fallback_fonts, sanitise_figure
 from testbed.analysis.figures.line_labels import label_hline
 from testbed.analysis.figures.metric_axis import set_score_axis
+from testbed.analysis.figures.outages import draw_downtime, mark_stalls
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import BLACK, GREY, LOG_SCALE_RATIO, Style, get_styles, style_axes
 from testbed.analysis.measures.curves import SCORE_TOLERANCE, add_bytes_sent, compute_mean_curve, compute_target_scores
 from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, summarise
 from testbed.analysis.text.caption import describe_replica_scores
+from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.headline import choose_byte_unit, format_headline, format_seconds
 from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
@@ -89,7 +92,7 @@ def plot_time_to_accuracy(results: Results, summary: Summary | None = None) -> F
     total_height = TOP_MARGIN + panel_height + BOTTOM_MARGIN
     # The footer already warns about excluded runs and undelivered models.
     title = format_headline(replace(summary.with_display_names(), excluded=(), delivery_warning=""))
-    notes = [describe_replica_scores(results)]
+    notes = [describe_replica_scores(results), *["Crosses mark stalled runs."] * bool(summary.stalls)]
     fig = create_screen_figure(results, title, total_height, notes, WIDTH, FONT_SCALE)
     fig.figure.set_layout_engine("none")  # line labels depend on fixed panel positions
     styles = get_styles(results)
@@ -119,10 +122,10 @@ def _draw_curve(axes: Axes, curve: pd.DataFrame, x_column: str, style: Style) ->
 
 def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style], results: Results) -> None:
     """Draw the left panel: the score against time, with the target, time-to-target markers and line labels."""
-    horizon = summary.horizon
+    horizon, steps = summary.horizon, truncate_at_stalls(steps, summary.stalls)
     ends, curves = {}, []
     for label, runs in steps.groupby("algorithm", sort=False):
-        grid = np.unique(np.append(runs["time"].to_numpy(dtype=float), summary.end_times.get(str(label), horizon)))
+        grid = np.unique(np.append(runs["time"].to_numpy(dtype=float), summary.get_curve_end(str(label))))
         curve = compute_mean_curve(runs, grid)
         _draw_curve(axes, curve, "time", styles[str(label)])
         if len(curve):
@@ -141,6 +144,8 @@ def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
             axes.set_xscale("log")
             axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
             axes.set_xlabel(f"{get_time_label(results)}, log scale")
+    draw_downtime(axes, results)
+    mark_stalls(axes, steps, summary, styles)
     axes.set_ylabel(summary.metric.label)
     multi_seed = any(result.num_seeds > 1 for result in summary.algorithms)
     _set_title(axes, "Convergence" + (" (mean and range over seeds)" if multi_seed else ""))
@@ -238,7 +243,14 @@ def _label_lines(axes: Axes, ends: dict[str, float], summary: Summary, styles: d
             detail = "control, not ranked"
         if not low <= scores[label] <= high:
             detail = f"off scale, final {summary.metric.format_value(scores[label], 0)}"
+        if (incidents := summary.incidents[label]).stalls:
+            stalls = format_short_stalls(incidents)
+            detail = stalls if times[label].startswith(">") else f"{times[label]}, {stalls}"
+            detail += "" if low <= scores[label] <= high else f", {summary.metric.format_value(scores[label], 0)}"
         kwargs: dict[str, Any] = {"transform": axes.transAxes, "color": styles[label].colour, "clip_on": False}
+        if (end := summary.get_curve_end(label)) < summary.end_times.get(label, summary.horizon):  # leader line
+            start = max(0.0, float(to_axes.transform((max(end, axes.get_xlim()[0]), high))[0]))
+            axes.plot([start, 1.005], [ends[label]] * 2, linewidth=0.5, linestyle=(0, (1, 4)), **kwargs)
         axes.plot([1.005, 1.03], [ends[label], height], linewidth=0.8, **kwargs)
         if handle:
             axes.plot([1.03, 1.03 + handle], [height, height], styles[label].dash, linewidth=1.5, **kwargs)

@@ -13,10 +13,12 @@ from matplotlib.ticker import FuncFormatter, NullFormatter
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import get_time_label
 from testbed.analysis.figures.metric_axis import describe_off_scale, set_score_axis
+from testbed.analysis.figures.outages import draw_downtime, make_stall_handles, mark_stalls
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, Style, get_styles
 from testbed.analysis.measures.curves import add_bytes_sent, compute_mean_curve, compute_target_scores
 from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.text.caption import describe_replica_scores
 from testbed.analysis.text.headline import choose_byte_unit, format_headline
@@ -43,7 +45,7 @@ def plot_metric_vs_time(results: Results, width: float = PAGE_WIDTH) -> PaperFig
     fig = paper.create_figure(results, title, 2.5, width, [*notes, describe_replica_scores(results)])
     grid = paper.add_panels(fig, 1 + show_bytes, 2, sharey=True)
     styles = get_styles(results)
-    _draw_time_panel(grid[0], steps, summary, styles)
+    _draw_time_panel(grid[0], truncate_at_stalls(steps, summary.stalls), summary, styles)
     grid[0].set_xlabel(get_time_label(results), fontsize=LABEL_SIZE)
     if show_bytes:
         draw_curves(grid[1], steps, "sent", styles)
@@ -51,13 +53,16 @@ def plot_metric_vs_time(results: Results, width: float = PAGE_WIDTH) -> PaperFig
     for axes in grid:
         draw_target(axes, summary.target)
     set_score_axis(grid[0], steps, summary.metric, summary.target)
+    draw_downtime(grid[0], results)
+    mark_stalls(grid[0], steps, summary, styles)
     for axes in grid:
         place_markers(axes, styles)
     grid[0].set_ylabel(summary.metric.label, fontsize=LABEL_SIZE)
     if off_scale := describe_off_scale(steps, grid[0].get_ylim(), summary.metric, summary.display_names):
         fig.caption += f" {off_scale}."
     labels = [result.algorithm for result in summary.algorithms if result.algorithm in set(steps["algorithm"])]
-    paper.add_legend(fig, make_handles({label: styles[label] for label in labels}, summary.short_goal))
+    handles = make_handles({label: styles[label] for label in labels}, summary.short_goal)
+    paper.add_legend(fig, [*handles, *make_stall_handles(summary)])
     return fig
 
 
@@ -129,7 +134,7 @@ def make_target_handle(goal: str) -> Line2D:
 def _draw_time_panel(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
     """Draw each algorithm's curve up to the end of its last run."""
     for label, runs in steps.groupby("algorithm", sort=False):
-        end = summary.end_times.get(str(label), summary.horizon)
+        end = summary.get_curve_end(str(label))
         curve = compute_mean_curve(runs, np.unique(np.append(runs["time"].to_numpy(float), end)))
         draw_curve(axes, str(label), curve, "time", styles[str(label)])
     axes.set_xlim(0, max(summary.end_times.get(result.algorithm, summary.horizon) for result in summary.algorithms))

@@ -16,6 +16,7 @@ from testbed.analysis.figures.layout import finalise_layout
 from testbed.analysis.figures.local_steps import plot_local_steps
 from testbed.analysis.figures.metric_vs_rounds import plot_metric_vs_rounds
 from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
+from testbed.analysis.figures.outages import plot_update_shares
 from testbed.analysis.figures.paper_layout import COLUMN_WIDTH, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.peer_selection import plot_peer_selection
 from testbed.analysis.figures.speedups import plot_speedups
@@ -41,6 +42,7 @@ EXPERIMENT_PLOTS: dict[str, PlotFunction] = {
     "policy": plot_peer_selection,
     "local_steps": plot_local_steps,
     "staleness": plot_staleness,
+    "update_shares": plot_update_shares,
 }
 """Figures that are plotted once per experiment, keyed by file stem."""
 RUN_PLOTS: dict[str, PlotFunction] = {"timeline": timeline, "traffic": plot_traffic, "load_map": plot_utilisation_map}

@@ -71,6 +71,8 @@ def _describe_sweep(summary: SweepSummary, reference: Results) -> tuple[Results,
     """Return the results that the caption describes, the title and the caption notes."""
     num_seeds = max(result.num_seeds for _, config in summary.configs for result in config.algorithms)
     notes = [f"Whiskers show {describe_interval(num_seeds)}. Hollow markers at the top: target not reached."]
+    if any(config.stalls for _, config in summary.configs):
+        notes.append("Crosses: at least one run stalled.")
     if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.configs):
         notes.append("Missing markers: no finished run.")
     if summary.winners_only:
@@ -131,5 +133,7 @@ def _draw_lines(
         ends = np.minimum(rows[["low", "high"]].to_numpy(dtype=float), top)
         axes.vlines(x[reached], ends[reached, 0], ends[reached, 1], linewidth=1.3, **kwargs)
         axes.plot(x[censored], [top / 1.15] * int(censored.sum()), "^", markersize=5, markerfacecolor="white", **kwargs)
+        if "stalled" in rows and (stalled := rows["stalled"].to_numpy(dtype=float) > 0).any():
+            axes.plot(x[stalled], [top / 1.07] * int(stalled.sum()), "x", markersize=4, clip_on=False, **kwargs)
     axes.set_xticks(range(len(values)), values, fontsize=SMALL_SIZE)
     axes.axhline(top / 1.4, color=GREY, linewidth=0.7, linestyle=":")

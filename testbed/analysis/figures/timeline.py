@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import math
 from itertools import pairwise
+from typing import Any
 
 import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 from matplotlib.lines import Line2D
+from matplotlib.patches import Patch
 
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.link_rates import find_slow_ports, format_link, format_slowdown, get_port_rates
@@ -20,8 +22,8 @@ from testbed.analysis.measures.activity import (
     WindowActivity,
     drop_control_messages,
     extract_window,
-    find_default_window,
 )
+from testbed.analysis.measures.recovery import find_timeline_window
 from testbed.analysis.measures.time_intervals import Intervals, compute_bin_coverage
 from testbed.record.results import Results
 
@@ -31,6 +33,7 @@ MAX_LINKS = 2
 """Maximum number of slow links listed in the caption."""
 NUM_BINS = 500
 """Number of time bins used when there are too many intervals to draw individually."""
+DOWN_STYLE: dict[str, Any] = {"facecolor": "#F6DCDC", "edgecolor": RED, "hatch": "/////", "linewidth": 0}
 BINNED_NOTE = "Events are binned: bar heights show the fraction of time per phase, and messages are omitted."
 
 
@@ -40,7 +43,8 @@ def timeline(
 ) -> PaperFigure | None:  # fmt: skip
     """Plot the activity of each node in a run and the messages between nodes.
 
-    If neither `start` nor `end` is given, the window covers a few rounds in the middle of the run.
+    If neither `start` nor `end` is given, the window covers a few rounds in the middle of the run, or
+    around its stall or first outage.
 
     Args:
         results: Runs of the experiment. The first finished run that matches `algorithm` and `seed` is shown.
@@ -61,7 +65,7 @@ def timeline(
         return None
     horizon = get_run_spec(run).horizon.time
     if start is None and end is None:
-        start, end = find_default_window(run.spans, run.messages, horizon)
+        start, end = find_timeline_window(run, horizon)
     start, end = max(0.0, start or 0.0), min(horizon, horizon if end is None else end)
     if start >= end:
         raise ValueError(f"empty timeline window ({start:g} s to {end:g} s); choose a window within 0 to {horizon:g} s")
@@ -78,13 +82,17 @@ def timeline(
     axes.set_ylim(len(nodes) - 0.5, -0.5)
     for row, (node, times) in enumerate(window.busy.items()):
         (_draw_binned if window.dense else _draw_bars)(axes, row, node, times)
+        if (down := window.downtime.get(node)) is not None:
+            bars = list(zip(down[0], down[1] - down[0], strict=True))
+            axes.broken_barh(bars, (row - 0.3, 0.6), label=f"{node} down", zorder=2.5, **DOWN_STYLE)
     _draw_messages(axes, lines, nodes)
     for change in changes:
         axes.axvline(change, color=RED, linewidth=1, linestyle=(0, (4, 2)), zorder=4)
     axes.set_yticks(range(len(nodes)), paper.shorten_node_names(nodes))
     axes.ticklabel_format(axis="x", useOffset=False)
     axes.set_xlabel("time (s)", fontsize=LABEL_SIZE)
-    paper.add_phase_legend(fig, Line2D([], [], color=BLACK, linewidth=0.8, label="message"))
+    down_handles = [Patch(label="down", **DOWN_STYLE)] * bool(window.downtime)
+    paper.add_phase_legend(fig, *down_handles, Line2D([], [], color=BLACK, linewidth=0.8, label="message"))
     return fig
 
 

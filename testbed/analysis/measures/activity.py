@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.measures.outages import get_host, iter_runs
 from testbed.analysis.measures.time_intervals import Intervals, merge_intervals
 from testbed.record.results import Results
 
@@ -30,18 +32,27 @@ class WindowActivity(NamedTuple):
     sampled: pd.DataFrame
     """Every `stride`-th message, excluding control traffic."""
     stride: int
+    downtime: Mapping[str, Intervals] = {}
+    """Periods within the window in which a node was down, for the nodes that have any."""
 
 
 def extract_window(run: Results, start: float, end: float, max_messages: int) -> WindowActivity:
     """Extract a single run's activity from `start` to `end` seconds, sampling at most `max_messages` messages."""
     messages = select_window(run.messages.rename(columns={"sent": "start", "arrived": "end"}), start, end)
     compute_spans = select_window(run.spans[run.spans["phase"] == "compute"], start, end)
-    nodes = sort_nodes(run, {*run.spans["node"], *run.messages["source"], *run.messages["target"]})
+    names = {*run.spans["node"], *run.messages["source"], *run.messages["target"]}
+    view = next(iter_runs(run), None)
+    names |= {failure.host for failure in view.failures} - set(map(get_host, names)) if view else set()
+    nodes = sort_nodes(run, names)
+    downtime = {}
+    for node, (starts, ends) in ((node, view.get_downtime(node)) for node in nodes) if view else ():
+        if (visible := (starts < end) & (ends > start)).any():
+            downtime[node] = starts[visible].clip(min=start), ends[visible].clip(max=end)
     busy = {node: find_busy_intervals(node, messages, compute_spans) for node in nodes}
     dense = any(len(starts) > MAX_BARS for phases in busy.values() for starts, _ in phases.values())
     data_messages = drop_control_messages(messages)
     stride = -(-len(data_messages) // max_messages) or 1
-    return WindowActivity(busy, dense, messages, data_messages.iloc[::stride], stride)
+    return WindowActivity(busy, dense, messages, data_messages.iloc[::stride], stride, downtime)
 
 
 def sort_nodes(run: Results, nodes: set[str]) -> list[str]:

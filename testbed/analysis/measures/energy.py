@@ -2,12 +2,10 @@
 
 A device draws active power while computing and idle power otherwise, plus a fixed energy per byte sent or received.
 Each message is charged at its full, unscaled size when it is sent or delivered, consistent with bytes to target. A
-failed host draws no power.
+host draws no power after a crash or a silent loss, and idle power during a pause.
 """
 
 from __future__ import annotations
-
-import math
 
 import numpy as np
 import numpy.typing as npt
@@ -15,9 +13,10 @@ import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY, count_bytes_sent
 from testbed.analysis.measures.network_bytes import get_hosts, select_inter_host
-from testbed.analysis.measures.time_intervals import FloatArray, compute_coverage, merge_intervals
+from testbed.analysis.measures.outages import merge_outages
+from testbed.analysis.measures.time_intervals import FloatArray, Intervals, compute_coverage, compute_coverage_outside
 from testbed.record.results import Results
-from testbed.spec.run import RunSpec
+from testbed.spec.run import PAUSE
 
 COLUMNS = ("node", "time", "computing", "waiting", "sent", "received", "energy")
 
@@ -37,8 +36,9 @@ def compute_host_energy(results: Results, label: str, seed: int, times: npt.Arra
     sent, received = dict(iter(transfers.groupby(senders))), dict(iter(transfers.groupby(receivers)))
     rows = []
     for host, power in results.power.items():
-        uptime = np.minimum(ends, _get_failure_time(run, host))
-        busy = _sum_durations(compute_spans[host], uptime) if host in compute_spans else np.zeros_like(uptime)
+        failures, end = [failure for failure in run.failures if failure.host == host], float(ends.max(initial=0.0))
+        uptime = ends - compute_coverage(merge_outages([item for item in failures if item.kind != PAUSE], end), ends)
+        busy = _sum_durations(compute_spans.get(host, spans.iloc[:0]), merge_outages(failures, end), ends)
         tx = count_bytes_sent(sent.get(host, transfers.iloc[:0]), ends)
         rx = count_bytes_sent(received.get(host, transfers.iloc[:0]), ends, "arrived")
         idle = uptime - busy
@@ -74,14 +74,8 @@ def build_energy_frame(results: Results) -> pd.DataFrame:
     return pd.concat(frames, ignore_index=True) if frames else pd.DataFrame(columns=[*RUN_KEY, *COLUMNS])
 
 
-def _get_failure_time(run: RunSpec, host: str) -> float:
-    """Return the time in seconds at which a host fails permanently, or infinity if it does not."""
-    permanent = [failure for failure in run.failures if failure.duration is None]
-    return min((failure.time for failure in permanent if failure.host == host), default=math.inf)
-
-
-def _sum_durations(spans: pd.DataFrame, times: FloatArray) -> FloatArray:
-    """Return the cumulative time covered by `spans` at each of `times`. Open spans never end."""
+def _sum_durations(spans: pd.DataFrame, downtime: Intervals, times: FloatArray) -> FloatArray:
+    """Return the cumulative time covered by `spans` outside `downtime` at each of `times`. Open spans never end."""
     end = float(times.max(initial=0.0))
     started = spans[spans["start"] < end]
-    return compute_coverage(merge_intervals(started["start"], started["end"].fillna(end).clip(upper=end)), times)
+    return compute_coverage_outside(started["start"], started["end"].fillna(end).clip(upper=end), downtime, times)

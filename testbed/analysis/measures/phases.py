@@ -8,24 +8,32 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import numpy as np
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY
-from testbed.analysis.measures.time_intervals import union_length
+from testbed.analysis.measures.time_intervals import NO_INTERVALS, Intervals, union_length
 
 PHASES = ("compute", "transfer", "wait")
 EndTimes = Mapping[tuple[str, int], float]
 """End time of each run in seconds, keyed by algorithm and seed."""
 NO_END_TIMES: EndTimes = {}
+Downtime = Mapping[tuple[str, int], Mapping[str, Intervals]]
+"""Periods in which each worker was down, keyed by algorithm and seed."""
+NO_DOWNTIME: Downtime = {}
 
 
 def compute_worker_phases(
-    spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: EndTimes = NO_END_TIMES
+    spans: pd.DataFrame,
+    messages: pd.DataFrame,
+    horizon: float,
+    ends: EndTimes = NO_END_TIMES,
+    downtime: Downtime = NO_DOWNTIME,
 ) -> pd.DataFrame:
     """Return the fraction of each worker's time per phase, with columns algorithm, seed, node and `PHASES`.
 
     A run lasts until its entry in `ends`, or else until the horizon. Open spans and undelivered messages extend to the
-    end of the run.
+    end of the run. The time for which a worker is down is not counted.
 
     Any node with a compute span is a worker. It is in the transfer phase while it is idle with an incoming or outgoing
     message in flight, and in the wait phase while it is otherwise idle.
@@ -33,21 +41,29 @@ def compute_worker_phases(
     by_run = dict(iter(messages.groupby(RUN_KEY)))
     rows = []
     for (*run, worker), steps in spans[spans["phase"] == "compute"].groupby([*RUN_KEY, "node"]):
-        end = ends.get((str(run[0]), int(str(run[1]))), horizon)
+        key = str(run[0]), int(str(run[1]))
+        end, down = ends.get(key, horizon), downtime.get(key, {}).get(str(worker), NO_INTERVALS)
         run_messages = by_run.get(tuple(run), messages.iloc[:0])
         transfers = run_messages[(run_messages["source"] == worker) | (run_messages["target"] == worker)]
-        starts, stops = steps["start"], steps["end"].fillna(end).clip(upper=end)
+        starts, stops = steps["start"].to_numpy(float), steps["end"].fillna(end).clip(upper=end).to_numpy(float)
         arrivals = transfers["arrived"].fillna(end).clip(upper=end)
-        compute = union_length(starts, stops)
-        busy = union_length(pd.concat([starts, transfers["sent"]]), pd.concat([stops, arrivals]))
-        seconds = (compute, max(0.0, busy - compute), max(0.0, end - busy))  # clamp rounding errors
-        rows.append([*run, worker, *(duration / end for duration in seconds)])
+        lost = union_length(*down)
+        starts, stops = np.append(starts, down[0]), np.append(stops, down[1])
+        compute = union_length(starts, stops) - lost
+        busy = union_length(np.append(starts, transfers["sent"]), np.append(stops, arrivals)) - lost
+        seconds = (compute, max(0.0, busy - compute), max(0.0, end - lost - busy))  # clamp rounding errors
+        if lost < end:
+            rows.append([*run, worker, *(duration / (end - lost) for duration in seconds)])
     return pd.DataFrame(rows, columns=[*RUN_KEY, "node", *PHASES])
 
 
 def compute_mean_phases(
-    spans: pd.DataFrame, messages: pd.DataFrame, horizon: float, ends: EndTimes = NO_END_TIMES
+    spans: pd.DataFrame,
+    messages: pd.DataFrame,
+    horizon: float,
+    ends: EndTimes = NO_END_TIMES,
+    downtime: Downtime = NO_DOWNTIME,
 ) -> dict[str, float] | None:
     """Return the mean fraction of time per phase over workers and runs, or None if there are no compute spans."""
-    fractions = compute_worker_phases(spans, messages, horizon, ends)
+    fractions = compute_worker_phases(spans, messages, horizon, ends, downtime)
     return None if fractions.empty else {phase: float(fractions[phase].mean()) for phase in PHASES}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import permutations
 
 from testbed.analysis.durations import format_duration
+from testbed.analysis.measures.stalls import find_stalls
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
@@ -42,9 +43,12 @@ def find_unevaluated(results: Results) -> list[str]:
 
 def format_delivery_warning(results: Results) -> str:
     """Return a warning about undelivered or unevaluated models, or an empty string."""
-    labels = find_undelivered(results)
+    labels, unevaluated = find_undelivered(results), find_unevaluated(results)
+    if labels or unevaluated:  # stalls have their own warning
+        stalled = {label for (label, _), stall in find_stalls(results).items() if not stall.is_partial}
+        labels, unevaluated = ([label for label in group if label not in stalled] for group in (labels, unevaluated))
     if not labels:
-        names = ", ".join(find_unevaluated(results))
+        names = ", ".join(unevaluated)
         cause = "the first round is longer than the run, or the algorithm never calls node.snapshot"
         return f"Only the initial model was evaluated ({names}): {cause}" if names else ""
     run = next(iter(results.specs.values()))

@@ -19,14 +19,17 @@ from testbed.analysis.measures.curves import RUN_KEY, compute_target_scores, rej
 from testbed.analysis.measures.energy import compute_energy
 from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.outages import get_worker_downtime
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
-from testbed.analysis.measures.phases import compute_mean_phases
+from testbed.analysis.measures.phases import Downtime, compute_mean_phases
 from testbed.analysis.measures.program_usage import describe_usage, get_active_ends, list_program_warnings
 from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome, compare_scores, summarise_replicas
+from testbed.analysis.measures.resilience import Incidents, OutageStats, find_incidents, summarise_outages
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, list_unfinished
 from testbed.analysis.measures.sanity_checks import format_delivery_warning
 from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures.speedup import Speedup, compare_times, compute_ratio, find_slowest, scale_resolution
+from testbed.analysis.measures.stalls import Stall
 from testbed.analysis.measures.timing_caveats import collect_scale_errors, count_degraded
 from testbed.record.results import Results
 from testbed.record.scale_error import ScaleEstimate
@@ -103,6 +106,10 @@ class AlgorithmSummary:
     """Whether this is the no-communication baseline, which is never ranked."""
     scores: Mapping[str, ScoreOutcome] = field(default_factory=dict)
     """The outcome under both values of `horizon.score`; empty unless every worker has its own model."""
+    incidents: Incidents = field(default_factory=Incidents)
+    """Stalls, ignored workers and nodes that could not rejoin."""
+    outages: OutageStats | None = None
+    """Recovery times and lost work. None if no host failed."""
 
 
 @dataclass(frozen=True)
@@ -180,6 +187,36 @@ class Summary:
         return tuple(result for result in self.algorithms if not result.is_control)
 
     @property
+    def incidents(self) -> dict[str, Incidents]:
+        """The incidents of each algorithm."""
+        return {result.algorithm: result.incidents for result in self.algorithms}
+
+    @property
+    def outages(self) -> dict[str, OutageStats]:
+        """The outage statistics of each algorithm; empty if no host failed."""
+        return {result.algorithm: result.outages for result in self.algorithms if result.outages}
+
+    @property
+    def stalls(self) -> dict[tuple[str, int], Stall]:
+        """The completely stalled runs, by algorithm and seed."""
+        return {(label, seed): stall for label, entry in self.incidents.items() for seed, stall in entry.stalls.items()}
+
+    def get_curve_end(self, label: str) -> float:
+        """Return the time in seconds at which an algorithm's last run ended or stalled."""
+        entry = self.incidents.get(label, Incidents())
+        if entry.stalls and len(entry.stalls) == entry.num_seeds:
+            return max(stall.time for stall in entry.stalls.values())
+        return self.end_times.get(label, self.horizon)
+
+    def get_stall_points(self, steps: pd.DataFrame) -> dict[str, list[tuple[float, float]]]:
+        """Return the stall time and the last score in `steps` of each algorithm's stalled runs."""
+        points: dict[str, list[tuple[float, float]]] = {}
+        for (label, seed), stall in self.stalls.items():
+            if len(scores := steps["score"][(steps["algorithm"] == label) & (steps["seed"] == seed)]):
+                points.setdefault(label, []).append((stall.time, float(scores.iloc[-1])))
+        return points
+
+    @property
     def control_reached(self) -> bool:
         """Whether a no-communication baseline reached the target in any run."""
         return any(result.is_control and result.num_reached for result in self.algorithms)
@@ -211,9 +248,16 @@ def summarise(results: Results, baseline: str | None = None) -> Summary:
     reject_harder_targets(results, [target])
     steps = compute_target_scores(results)
     limits, sent = get_time_limits(results, horizon), get_network_messages(results)
+    downtime = get_worker_downtime(results)
     unranked = [
-        _summarise_algorithm(results, str(label), steps, per_run, sent, limits[str(label)])
+        _summarise_algorithm(results, str(label), steps, per_run, sent, limits[str(label)], downtime)
         for label, per_run in milestones(results, steps=steps).groupby("algorithm", sort=False)
+    ]
+    incidents = find_incidents(results)
+    outages = summarise_outages(results, incidents)
+    unranked = [
+        replace(row, incidents=incidents.get(row.algorithm, Incidents()), outages=outages.get(row.algorithm))
+        for row in unranked
     ]
     ranked = sorted(unranked, key=partial(_rank_key, metric))
     base = _select_baseline([result for result in ranked if baseline or not result.is_control], baseline)
@@ -352,7 +396,13 @@ def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, fl
 
 
 def _summarise_algorithm(
-    results: Results, label: str, steps: pd.DataFrame, per_run: pd.DataFrame, sent: pd.DataFrame, limit: float
+    results: Results,
+    label: str,
+    steps: pd.DataFrame,
+    per_run: pd.DataFrame,
+    sent: pd.DataFrame,
+    limit: float,
+    downtime: Downtime,
 ) -> AlgorithmSummary:
     """Summarise one algorithm from its `milestones` rows and the experiment's inter-host messages."""
     horizon, metric = results.horizon.time, METRICS[results.horizon.metric]
@@ -376,7 +426,7 @@ def _summarise_algorithm(
         samples=_finite_median(per_run["samples"]),
         final=None if final.empty else compute_estimate([float(value) for value in final], "mean"),
         replicas=summarise_replicas(metrics, metric),
-        phase_fractions=compute_mean_phases(spans, messages, horizon, get_active_ends(results)),
+        phase_fractions=compute_mean_phases(spans, messages, horizon, get_active_ends(results), downtime),
         energy=_summarise_energy(results, label, per_run, horizon),
         epoch=None if epochs.empty else compute_estimate(epochs.tolist()),
         epoch_times=epochs.to_dict(),

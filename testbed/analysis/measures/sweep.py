@@ -30,10 +30,15 @@ SCORE_COLUMNS = ("is_control", "deciding_score", "time_consensus", "final_consen
 """Scoring columns. All but the first are empty unless the algorithm is decentralised."""
 DEGRADED_COLUMN = "degraded"
 """The column with the number of degraded runs."""
+FAILURE_COLUMNS = (
+    "stalled", "stalled_at", "waiting_for", "partly_stalled", "outages", "recovery", "rejoin", "lost_work", "min_share",
+)  # fmt: skip
+"""Additional columns for experiments with failures."""
 
 
 def get_axis_column(
-    axis: str, reserved: Collection[str] = (*COLUMNS, *ENERGY_COLUMNS, *SCORE_COLUMNS, DEGRADED_COLUMN)
+    axis: str,
+    reserved: Collection[str] = (*COLUMNS, *ENERGY_COLUMNS, *SCORE_COLUMNS, DEGRADED_COLUMN, *FAILURE_COLUMNS),
 ) -> str:
     """Return the column name of a matrix axis, adding a suffix if it collides with a reserved name."""
     return f"{axis}_matrix" if axis in reserved else axis
@@ -124,9 +129,9 @@ class SweepSummary:
 
         `time` is the median time to target in seconds (infinite if censored), `faster` the speedup over the best other
         algorithm, `left_out` the network settings that the simulator ignored, and `epoch` the seconds per epoch. With a
-        power model, `joules` is the energy to target.
+        power model, `joules` is the energy to target. With failures, `FAILURE_COLUMNS` are added.
         """
-        rows = []
+        rows, has_outages = [], any(summary.outages for _, summary in self.configs)
         for (values, summary), rates in zip(
             self.configs, self.learning_rates or ({},) * len(self.configs), strict=True
         ):
@@ -144,6 +149,7 @@ class SweepSummary:
                 joules = dict(zip(ENERGY_COLUMNS, astuple(energy), strict=True)) if energy else {}
                 extra = _build_score_columns(result, summary)
                 extra[DEGRADED_COLUMN] = summary.degraded_counts.get(result.algorithm, 0)
+                extra |= _build_failure_columns(result) if has_outages else {}
                 rows.append(axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra)
         return pd.DataFrame(rows)
 
@@ -153,6 +159,17 @@ def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str
     for score, outcome in result.scores.items():
         columns |= {f"time_{score}": outcome.time, f"final_{score}": outcome.final}
     return columns | {"is_control": result.is_control, "deciding_score": summary.score if result.scores else ""}
+
+
+def _build_failure_columns(result: AlgorithmSummary) -> dict[str, object]:
+    incidents, stats = result.incidents, result.outages
+    first = min(incidents.stalls.values(), key=lambda stall: stall.time, default=None)
+    stall = (first.time, ", ".join(first.waiting_for)) if first else (math.nan, "")
+    outages = (0.0, *[math.nan] * 4)
+    if stats:
+        outages = stats.num_outages, stats.recovery, stats.rejoin, stats.lost_work, stats.min_share
+    values = len(incidents.stalls), *stall, len(incidents.partial_stalls), *outages
+    return dict(zip(FAILURE_COLUMNS, values, strict=True))
 
 
 def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:

@@ -8,6 +8,7 @@ import numpy.typing as npt
 FloatArray = npt.NDArray[np.float64]
 Intervals = tuple[FloatArray, FloatArray]
 """Start and end times of a set of intervals."""
+NO_INTERVALS: Intervals = np.empty(0), np.empty(0)
 
 
 def merge_intervals(starts: npt.ArrayLike, ends: npt.ArrayLike) -> Intervals:
@@ -35,6 +36,14 @@ def compute_coverage(intervals: Intervals, points: FloatArray) -> FloatArray:
     knots, covered = np.stack(intervals, 1).ravel(), np.stack([lengths - (ends - starts), lengths], 1).ravel()
     cumulative: FloatArray = np.interp(points, knots, covered)
     return cumulative
+
+
+def compute_coverage_outside(
+    starts: npt.ArrayLike, ends: npt.ArrayLike, excluded: Intervals, points: FloatArray
+) -> FloatArray:
+    """Return the cumulative length of the intervals at each of `points`, omitting the merged `excluded` intervals."""
+    union = merge_intervals(np.append(starts, excluded[0]), np.append(ends, excluded[1]))
+    return np.maximum(compute_coverage(union, points) - compute_coverage(excluded, points), 0.0)
 
 
 def compute_bin_coverage(intervals: Intervals, edges: FloatArray) -> FloatArray:

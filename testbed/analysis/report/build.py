@@ -32,6 +32,7 @@ from testbed.analysis.measures.summary import Summary, summarise
 from testbed.analysis.report import provenance
 from testbed.analysis.report.bars import plot_speedups, plot_time_breakdown
 from testbed.analysis.report.curves import plot_scores
+from testbed.analysis.report.failures import plot_schedule, plot_update_shares
 from testbed.analysis.report.fidelity import describe_fidelity, read_network_errors
 from testbed.analysis.report.heatmaps import plot_class_counts, plot_link_utilisation, plot_traffic_matrix
 from testbed.analysis.report.network_map import build_network_map
@@ -40,6 +41,7 @@ from testbed.analysis.report.timelines import build_timelines
 from testbed.analysis.text.caption import format_subtitle, list_warnings
 from testbed.analysis.text.costs import describe_zero_costs
 from testbed.analysis.text.explanation import compute_worker_breakdown, explain_speedup, explain_utilisation
+from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table, format_short_stalls
 from testbed.analysis.text.headline import MISSING, format_headline
 from testbed.analysis.text.scores import format_score_note, format_score_table
 from testbed.analysis.text.workload import describe_payload
@@ -93,6 +95,8 @@ def _build_comparison(results: Results, summary: Summary | None) -> dict[str, An
         "speedup": plot_speedups(results, summary),
         "time": plot_time_breakdown(fractions, results, summary),
         "classes": plot_class_counts(results),
+        "schedule": plot_schedule(results),
+        "shares": plot_update_shares(results, summary),
     }
     labels = [result.algorithm for result in summary.algorithms]
     network = next(iter(results.specs.values())).network
@@ -113,6 +117,8 @@ def _build_comparison(results: Results, summary: Summary | None) -> dict[str, An
         "sustain": summary.sustain,
         "score_table": format_score_table(summary),
         "score_note": format_score_note(summary),
+        "outage_table": format_outage_table(summary.outages, summary.incidents),
+        "outage_note": OUTAGE_NOTE,
         "style": style,
         "legend": [(result.algorithm, *style[result.algorithm]) for result in summary.algorithms],
         "breakdown": _build_breakdown(results, summary, fractions),
@@ -126,6 +132,7 @@ def _build_comparison(results: Results, summary: Summary | None) -> dict[str, An
 def _build_placeholders(results: Results) -> dict[str, Any]:
     """Return placeholder template variables for an experiment without a readable spec."""
     empty: dict[str, Any] = dict.fromkeys(("interval", "table", "speedup", "time", "classes", "breakdown", "map"))
+    empty |= dict.fromkeys(("outage_table", "schedule", "shares"))
     empty |= {"scores": [], "legend": [], "timelines": {}, "has_heatmaps": False, "figures": Markup("{}")}
     return {**empty, "headline": f"No run of {results.experiment} has finished."}
 
@@ -146,6 +153,8 @@ def _build_table(results: Results, summary: Summary) -> pd.DataFrame | None:
     ]
     counts = [f"{result.num_reached} of {result.num_seeds}" for result in summary.algorithms]
     table[f"seeds that reach {summary.short_goal}"] = counts
+    if summary.stalls:
+        table["stalls"] = [format_short_stalls(result.incidents) or MISSING for result in summary.algorithms]
     return table.map(_split_cell).reset_index()
 
 

@@ -14,7 +14,10 @@ from testbed.analysis.figures.styles import LOG_SCALE_RATIO
 from testbed.analysis.measures.curves import add_bytes_sent, add_progress, compute_mean_curve, compute_target_scores
 from testbed.analysis.measures.energy import add_energy
 from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.outages import compute_downtime_profile
+from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.report.failures import add_downtime_strip, build_stall_markers
 from testbed.analysis.report.plotly_helpers import Chart, build_figure, downsample, escape, get_line_styles
 from testbed.analysis.text.energy import describe_power
 from testbed.analysis.text.formatting import capitalise
@@ -47,9 +50,10 @@ def _plot_score(steps: pd.DataFrame, column: str, results: Results, summary: Sum
     title, axis = AXES[column]
     traces: list[Any] = []
     ends = []
+    steps = truncate_at_stalls(steps, summary.stalls) if column == "time" else steps
     for label in results.algorithms:
         runs = steps[steps["algorithm"] == label]
-        curve = _compute_curve(runs, column, summary.end_times.get(label, summary.horizon))
+        curve = _compute_curve(runs, column, summary.get_curve_end(label))
         if len(curve):
             ends.append(float(curve[column].iloc[-1]))
             traces += _build_traces(curve, column, label, get_line_styles(results)[label], summary)
@@ -67,12 +71,17 @@ def _plot_score(steps: pd.DataFrame, column: str, results: Results, summary: Sum
         x |= {"type": "log", "dtick": 1}
     above = not metric.higher_is_better or steps["score"].max() > summary.target
     shapes = [_build_target_line(summary, above), *(_build_event_ticks(results) if wide else [])]
+    traces += build_stall_markers(results, steps, summary, y.get("range")) if wide else []
     figure = build_figure(traces, 420 if wide else 300, xaxis=x, yaxis=y, shapes=shapes)
+    end = max(summary.end_times.get(result.algorithm, summary.horizon) for result in summary.algorithms)
+    if wide and (profile := compute_downtime_profile(results, end)):
+        add_downtime_strip(figure, profile)
     heading = f"{capitalise(metric.label)} {title}"
     if column == "energy":  # full width, like the time chart
         return Chart(f"score-{column}", heading, figure, describe_power(results))
     clipped = describe_off_scale(steps, y["range"], metric) if wide and "range" in y else ""
-    return Chart(f"score-{column}", heading, figure, f"{clipped}." if clipped else "", wide=wide)
+    notes = [clipped, "Crosses mark stalled runs" if wide and summary.stalls else ""]
+    return Chart(f"score-{column}", heading, figure, " ".join(f"{note}." for note in notes if note), wide=wide)
 
 
 def _compute_curve(runs: pd.DataFrame, column: str, horizon: float) -> pd.DataFrame:

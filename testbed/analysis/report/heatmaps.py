@@ -42,7 +42,7 @@ def plot_traffic_matrix(results: Results, label: str) -> go.Figure | None:
     busiest = set(total.nlargest(MAX_ROWS).index)
     names = [host for host in hosts if host in busiest] + sorted(busiest - set(hosts))
     table = sent.unstack("target").reindex(index=names, columns=names)
-    return _plot_heatmap(table, "%{y} to %{x}: %{z:,.1f} MB<extra></extra>", "MB")
+    return plot_heatmap(table, "%{y} to %{x}: %{z:,.1f} MB<extra></extra>", "MB")
 
 
 def plot_link_utilisation(utilisation: pd.DataFrame, network: Network) -> go.Figure | None:
@@ -58,7 +58,7 @@ def plot_link_utilisation(utilisation: pd.DataFrame, network: Network) -> go.Fig
     order = sorted(names, key=lambda port: names[port].startswith("from "))
     table = table.loc[order].rename(index=names)
     hover = "%{y}: %{z:.1%} utilised<br>from %{x:,.0f} s<extra></extra>"
-    return _plot_heatmap(table, hover, "", xaxis={"title": {"text": "time (s)"}}, percent=True)
+    return plot_heatmap(table, hover, "", xaxis={"title": {"text": "time (s)"}}, percent=True)
 
 
 def format_port(network: Network, port: str) -> str:
@@ -84,12 +84,12 @@ def plot_class_counts(results: Results) -> Chart | None:
     if len(table) > MAX_ROWS:
         table = table.loc[table.sum(axis=1).nlargest(MAX_ROWS).index].sort_index()
     table.index = pd.Index([f"class {name}" if len(table) > 1 else "samples" for name in table.index])
-    figure = _plot_heatmap(table, "%{x}, %{y}: %{z:,}<extra></extra>", "samples")
+    figure = plot_heatmap(table, "%{x}, %{y}: %{z:,}<extra></extra>", "samples")
     note = " Other seeds partition differently." if results.done["seed"].nunique() > 1 else ""
     return Chart("classes", "Training data per worker", figure, f"Samples per class, seed {seed}.{note} {skew}")
 
 
-def _plot_heatmap(table: pd.DataFrame, hover: str, unit: str, percent: bool = False, **layout: Any) -> go.Figure:
+def plot_heatmap(table: pd.DataFrame, hover: str, unit: str, percent: bool = False, **layout: Any) -> go.Figure:
     """Plot a heatmap with the first row at the top. If `percent` is set, values are shown as percentages."""
     z_max = float(np.nanmax(table.to_numpy(float))) or 1.0
     numeric = pd.api.types.is_numeric_dtype(table.columns)

@@ -14,7 +14,9 @@ from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures.paper_layout import shorten_node_names
 from testbed.analysis.figures.run_selection import get_run_spec
-from testbed.analysis.measures.activity import extract_window, find_default_window
+from testbed.analysis.measures.activity import extract_window
+from testbed.analysis.measures.outages import has_failures
+from testbed.analysis.measures.recovery import find_timeline_window
 from testbed.analysis.measures.stragglers import find_blocking_messages
 from testbed.analysis.measures.time_intervals import FloatArray, Intervals, compute_bin_coverage
 from testbed.record.results import Results
@@ -64,14 +66,17 @@ class Timeline:
     """Markers for link changes."""
     ticks: list[tuple[float, str]]
     """Axis ticks as (position in percent of the width, label)."""
+    down_bars: str = ""
+    """Periods in which nodes are down."""
 
 
 def build_timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
     """Build a timeline from one run per algorithm label, skipping runs without recorded spans."""
     runs = {label: run for label, run in runs.items() if len(run.spans)}
     ends = {label: get_run_spec(run).horizon.time for label, run in runs.items()}
-    defaults = {label: find_default_window(run.spans, run.messages, ends[label]) for label, run in runs.items()}
-    windows = align_windows(defaults, ends)
+    defaults = {label: find_timeline_window(run, ends[label]) for label, run in runs.items()}
+    has_outages = any(has_failures(run) for run in runs.values())
+    windows = defaults if has_outages else align_windows(defaults, ends)  # aligning could cut off the recovery
     return {label: _build_timeline(label, runs[label], window) for label, window in windows.items()}
 
 
@@ -119,6 +124,9 @@ def _build_timeline(label: str, run: Results, window: Window) -> Timeline:
         messages="" if activity.dense else _draw_messages(lines, centres, row, window),
         opacity=round(float(np.clip(60 / max(1, len(lines)), 0.15, 0.6)), 2),
         blocking_messages=_draw_messages(_find_blocking_messages(run, window), centres, row, window),
+        down_bars="".join(
+            _draw_bars(times, nodes.index(node) * row, row, window) for node, times in activity.downtime.items()
+        ),
         changes="".join(f"M{x:.1f} 0V{row * len(nodes)}" for x in changes),
         ticks=[
             (round(100 * (tick - start) / (end - start), 2), f"{round(tick, 6):.10g}")

@@ -9,12 +9,14 @@ from itertools import combinations
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.measures.payload_caveats import list_payload_warnings
 from testbed.analysis.measures.program_usage import list_program_warnings
+from testbed.analysis.measures.resilience import find_incidents
 from testbed.analysis.measures.run_status import get_display_status
 from testbed.analysis.measures.sanity_checks import format_delivery_warning
 from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures.timing_caveats import collect_scale_errors
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS, describe_events
+from testbed.analysis.text.failures import describe_failures, list_failure_warnings
 from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_payload, describe_training
@@ -34,6 +36,7 @@ ENGINE_CAPTIONS = {
     "sim": "SIMULATED: flow-level model of the network",
     "live": "wall-clock time: emulated network, Linux TCP",
 }
+MAX_FAILURE_WARNINGS = 8
 RATE_UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
 
 
@@ -162,6 +165,7 @@ def format_subtitle(results: Results) -> list[str]:
     inverse_scale = 1 / run.workload.scale  # restores the configured bandwidths
     network = scale_network(run.network, inverse_scale)
     events = describe_events([scale_event(event, inverse_scale) for event in run.events], run.traffic, ignored)
+    events = ", ".join(filter(None, [events, describe_failures(results)]))
     names, specs = get_display_names(results), results.specs
     rates = {names[label]: spec.workload.lr for (label, _), spec in specs.items() if not spec.algorithm.programs}
     training = f"{describe_training(run.workload, rates)}, " if rates else ""  # unknown for programs
@@ -208,6 +212,10 @@ def list_warnings(results: Results) -> list[str]:
         lines.append(f"No evaluated model: {join_truncated(unevaluated)}")
     if undelivered := format_delivery_warning(results):
         lines.append(undelivered)
+    failures = list_failure_warnings(find_incidents(results))
+    lines += failures[:MAX_FAILURE_WARNINGS]
+    if num_omitted := len(failures[MAX_FAILURE_WARNINGS:]):
+        lines.append(f"{format_count(num_omitted, 'more warning')} about failures: see testbed report")
     if degraded:
         lines.append(f"Degraded, but shown: {join_truncated(degraded)}")
     if scaling := format_scale_warning(collect_scale_errors(results)):

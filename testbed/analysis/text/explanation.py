@@ -8,6 +8,7 @@ from dataclasses import replace
 import pandas as pd
 
 from testbed.analysis.measures.milestones import milestones
+from testbed.analysis.measures.outages import get_worker_downtime
 from testbed.analysis.measures.phases import PHASES, compute_worker_phases
 from testbed.analysis.measures.program_usage import get_active_ends
 from testbed.analysis.measures.stragglers import StragglerStats
@@ -42,7 +43,8 @@ def compute_worker_breakdown(results: Results, horizon: float) -> pd.DataFrame:
     Returns:
         A frame with the columns algorithm, node and `PHASES`, sorted by worker rank.
     """
-    fractions = compute_worker_phases(results.spans, results.messages, horizon, get_active_ends(results))
+    ends, downtime = get_active_ends(results), get_worker_downtime(results)
+    fractions = compute_worker_phases(results.spans, results.messages, horizon, ends, downtime)
     fractions = fractions.groupby(["algorithm", "node"])[list(PHASES)].mean()
     ranks = {worker: rank for run in results.specs.values() for rank, worker in enumerate(run.network.workers)}
     fractions = fractions.reset_index()

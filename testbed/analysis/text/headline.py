@@ -8,6 +8,7 @@ from dataclasses import replace
 from testbed.analysis.measures.speedup import Speedup
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary, compute_energy_ratio, compute_speedup
 from testbed.analysis.measures.sweep import is_significantly_faster
+from testbed.analysis.text.failures import format_stall_headline
 from testbed.analysis.text.formatting import join_names
 from testbed.spec.metric import Metric
 
@@ -95,14 +96,15 @@ def format_score_range(metric: Metric, final: Estimate, num_seeds: int) -> list[
 def format_headline(summary: Summary) -> str:
     """Report which algorithm reaches the target first, with its time, speedup and statistical caveats.
 
-    Further sentences cover energy use, the no-communication baseline, and algorithms that never delivered a model.
+    Further sentences cover stalls, energy use, the no-communication baseline, and undelivered models.
     """
     undelivered = f"{summary.delivery_warning}." if summary.delivery_warning else ""
     ranked = replace(summary, algorithms=summary.ranked)
     ranking = _describe_ranking(ranked)
     if summary.algorithms and not summary.ranked:
         ranking = "Only the control has finished runs, and it is not ranked."
-    sentences = ranking, format_energy_headline(ranked), format_control_warning(summary), undelivered
+    stalls = format_stall_headline(summary.incidents)
+    sentences = ranking, stalls, format_energy_headline(ranked), format_control_warning(summary), undelivered
     return " ".join(filter(None, sentences))
 
 

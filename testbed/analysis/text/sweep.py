@@ -6,10 +6,12 @@ import math
 from collections import Counter
 
 from testbed.analysis.measures.leaderboard import RankEntry
+from testbed.analysis.measures.resilience import Incidents
 from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
 from testbed.analysis.measures.sweep import SweepSummary, find_leaders, find_winner, group_by_leader
-from testbed.analysis.text.formatting import join_truncated
+from testbed.analysis.text.failures import INCIDENT_FORMATTERS, prefix_labels
+from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.analysis.text.headline import CONTROL_WARNING, MISSING, format_headline
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 
@@ -31,6 +33,10 @@ def format_sweep_headline(sweep: SweepSummary) -> str:
     ranking = _describe_wins(sweep)
     if any(result.num_seeds == 1 for _, summary in sweep.configs for result in summary.algorithms):
         ranking += " With one seed, the spread is unknown."
+    stalls = Counter(label for _, summary in sweep.configs for label, _ in summary.stalls)
+    if stalls:
+        total = sum(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
+        ranking += f" {stalls.total()} of {total} runs stalled ({join_truncated(list(stalls))})."
     if num_solved := sum(summary.control_reached for _, summary in sweep.configs):
         scope = f"in {num_solved} of {len(sweep.configs)} configurations"
         return f"{ranking} The control reaches {sweep.goal} without communicating {scope}, where {CONTROL_WARNING}."
@@ -52,6 +58,22 @@ def _describe_wins(sweep: SweepSummary) -> str:
     (best, num_wins), *rest = counts
     others = "".join(f", {label} in {count}" for label, count in rest)
     return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} configurations{others}{suffix}."
+
+
+def list_sweep_failure_warnings(sweep: SweepSummary) -> list[str]:
+    """Return the warnings about stalls and ignored workers, each with the first configuration that it applies to."""
+    lines = []
+    for describe in INCIDENT_FORMATTERS:
+        texts = {}
+        for label in sweep.algorithms:
+            entries = [(values, summary.incidents.get(label, Incidents())) for values, summary in sweep.configs]
+            if affected := [(values, text) for values, entry in entries if (text := describe(entry))]:
+                (values, text), *others = affected
+                scope = ", ".join(f"{axis}={value}" for axis, value in values.items())
+                scope += f" (similarly in {format_count(len(others), 'other configuration')})" if others else ""
+                texts[label] = f"with {scope}, {text}"
+        lines += prefix_labels(texts)
+    return lines
 
 
 def format_fastest(summary: Summary) -> str:

@@ -19,6 +19,7 @@ import pandas as pd
 
 from testbed.analysis.trace.format import Tracks, format_event
 from testbed.analysis.trace.nodes import emit_node_events
+from testbed.analysis.trace.outages import emit_failure_events
 from testbed.atomic_write import replace_atomically
 from testbed.record.json_file import read_json
 from testbed.record.results import read_table
@@ -65,6 +66,8 @@ def _emit_events(run_dir: RunDir, run: RunSpec) -> Iterator[str]:
     yield from _emit_evaluations(load("metrics"), METRICS[run.horizon.metric], tracks)
     yield from _emit_port_counters(load("links"), tracks)
     yield from _emit_link_changes(load("changes"), tracks)
+    if run.failures:
+        yield from emit_failure_events(run, load("notes"), tracks)
     yield from emit_node_events(run.network, load("spans"), load("messages"), tracks)
     yield from tracks.metadata
 

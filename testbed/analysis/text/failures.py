@@ -1,0 +1,172 @@
+"""Descriptions of stalls, outages and ignored workers."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+
+from testbed.analysis.measures.resilience import Incidents, OutageStats
+from testbed.analysis.measures.stalls import Stall
+from testbed.analysis.text.formatting import format_count, join_names, join_truncated
+from testbed.record.results import Results
+
+MAX_NAMES = 6
+"""Maximum number of nodes or algorithms named in a sentence."""
+MAX_HEADLINE_STALLS = 3
+"""Maximum number of different stalls described in a headline."""
+KIND_NAMES = {"crash": "crashes", "silent": "is lost silently", "pause": "pauses"}
+OUTAGE_NOTE = (
+    "Recovery is the median time from a failure to the survivors' next update, and rejoin the median time from a "
+    "restart until the worker holds a model. Lost work is compute time whose result was never used. Smallest share is "
+    "the lowest fraction of the accepted updates from one worker."
+)
+
+
+def format_time(seconds: float) -> str:
+    """Format seconds to three significant digits: "0.25 s", "12 s", "1234 s"."""
+    return f"{seconds:.0f} s" if seconds >= 100 else f"{round(seconds, 4):.3g} s"
+
+
+def _join(names: Sequence[str]) -> str:
+    return join_names(names) if len(names) <= MAX_NAMES else join_truncated(names, MAX_NAMES - 2)
+
+
+def format_stall(stall: Stall) -> str:
+    """Describe a stall: "stalled at 12 s waiting for w3", or "w1 stalled at ..." if other nodes continued."""
+    return f"{_join(stall.nodes)} stalled {format_wait(stall)}" if stall.is_partial else f"stalled {format_wait(stall)}"
+
+
+def format_wait(stall: Stall) -> str:
+    """Describe the time and the cause of a stall: "at 12 s waiting for w3"."""
+    return f"at {format_time(stall.time)} waiting for {_join(stall.waiting_for)}"
+
+
+def format_stalls(incidents: Incidents) -> str:
+    """Describe the first complete stall among an algorithm's runs, or return "" if there is none."""
+    return _format_first(incidents.stalls, incidents.num_seeds)
+
+
+def _format_first(stalls: Mapping[int, Stall], num_seeds: int) -> str:
+    if not stalls:
+        return ""
+    seed = min(stalls, key=lambda seed: stalls[seed].time)
+    if len(stalls) == num_seeds and len(set(map(format_stall, stalls.values()))) == 1:
+        return format_stall(stalls[seed])
+    return format_stall(stalls[seed]) + _format_seed(seed, len(stalls), num_seeds, "stalled")
+
+
+def _format_seed(seed: int, count: int, num_seeds: int, verb: str = "affected") -> str:
+    return f" (seed {seed}; {count} of {num_seeds} seeds {verb})" if num_seeds > 1 else ""
+
+
+def format_short_stalls(incidents: Incidents) -> str:
+    """Summarise stalls for a table cell or a line label: "stalled at 12 s", "2 of 3 stalled", "partly stalled"."""
+    times = {format_time(stall.time) for stall in incidents.stalls.values()}
+    if len(times) == 1 and len(incidents.stalls) == incidents.num_seeds:
+        return f"stalled at {times.pop()}"
+    if times:
+        return f"{len(incidents.stalls)} of {incidents.num_seeds} stalled"
+    return "partly stalled" if incidents.partial_stalls else ""
+
+
+def _group(texts: Mapping[str, str]) -> dict[str, list[str]]:
+    """Map each distinct non-empty text to the labels that have it."""
+    groups: dict[str, list[str]] = {}
+    for label, text in texts.items():
+        if text:
+            groups.setdefault(text, []).append(label)
+    return groups
+
+
+def format_stall_headline(incidents: Mapping[str, Incidents]) -> str:
+    """Return a sentence on the algorithms with completely stalled runs, or "" if there are none."""
+    groups = _group({label: format_stalls(entry) for label, entry in incidents.items()})
+    if len(groups) <= MAX_HEADLINE_STALLS:
+        return "; ".join(f"{_join(labels)} {text}" for text, labels in groups.items()) + "." * bool(groups)
+    labels = [label for label, entry in incidents.items() if entry.stalls]
+    first = min((stall for entry in incidents.values() for stall in entry.stalls.values()), key=lambda item: item.time)
+    return f"Runs of {_join(labels)} stalled, the first {format_wait(first)}."
+
+
+def list_failure_warnings(incidents: Mapping[str, Incidents]) -> list[str]:
+    """Return the warnings about stalls, nodes that could not rejoin and ignored workers, prefixed with labels."""
+    texts = ({label: describe(entry) for label, entry in incidents.items()} for describe in INCIDENT_FORMATTERS)
+    return [line for by_label in texts for line in prefix_labels(by_label)]
+
+
+def prefix_labels(texts: Mapping[str, str]) -> list[str]:
+    """Return each distinct non-empty text once, prefixed with the labels that have it."""
+    return [f"{_join(labels)}: {text}" for text, labels in _group(texts).items()]
+
+
+def _format_partial_stalls(incidents: Incidents) -> str:
+    text = _format_first(incidents.partial_stalls, incidents.num_seeds)
+    return text and f"{text}, while the other workers continued"
+
+
+def _format_not_restarted(incidents: Incidents) -> str:
+    nodes = list(dict.fromkeys(node for names in incidents.not_restarted.values() for node in names))
+    if not nodes:
+        return ""
+    subject = "its host" if len(nodes) == 1 else "their hosts"
+    return f"{_join(nodes)} stayed down after {subject} recovered, because the algorithm does not let such nodes rejoin"
+
+
+def _format_ignored(incidents: Incidents) -> str:
+    if not incidents.ignored:
+        return ""
+    seed, ignored = max(incidents.ignored.items(), key=lambda item: len(item[1].workers))
+    subject = f"{len(ignored.workers)} of {ignored.num_workers} workers ({_join(ignored.workers)})"
+    share = f"only {100 * ignored.share:.2g}%" if ignored.share else "none"
+    scope = _format_seed(seed, len(incidents.ignored), incidents.num_seeds)
+    return (
+        f"{subject} contributed {share} of the accepted updates{scope}, so the model barely reflects their data; "
+        "if the algorithm has a quorum or a timeout, increase it"
+    )
+
+
+INCIDENT_FORMATTERS = (format_stalls, _format_partial_stalls, _format_not_restarted, _format_ignored)
+"""One function for each kind of incident, which returns its warning or an empty string."""
+
+
+def format_outage_table(stats: Mapping[str, OutageStats], incidents: Mapping[str, Incidents]) -> list[list[str]]:
+    """Return the headings and one row per algorithm, or an empty list if no host failed."""
+    rows = [["algorithm", "outages per run", "stalled runs", "recovery", "longest recovery", "rejoin", "lost work",
+             "smallest share"]]  # fmt: skip
+    for label, row in stats.items():
+        entry = incidents.get(label, Incidents())
+        stalled = f"{len(entry.stalls)}" + f" (+{len(entry.partial_stalls)} partly)" * bool(entry.partial_stalls)
+        durations = map(_format_duration, (row.recovery, row.max_recovery, row.rejoin))
+        lost = "-" if math.isnan(row.lost_fraction) else f"{format_time(row.lost_work)} ({row.lost_fraction:.1%})"
+        share = "-" if math.isnan(row.min_share) else f"{row.min_share:.1%}"
+        rows.append([label, f"{round(row.num_outages, 1):g}", stalled, *durations, lost, share])
+    return rows if stats else []
+
+
+def _format_duration(seconds: float) -> str:
+    return "-" if math.isnan(seconds) else "never" if math.isinf(seconds) else format_time(seconds)
+
+
+def describe_failures(results: Results) -> str:
+    """Describe the failure schedules for a caption: "w3 crashes at 2 s for 3 s", "14 outages scheduled"."""
+    schedules = {seed: run.failures for (_, seed), run in results.specs.items()}.values()
+    model = next((run.failure_model for run in results.specs.values() if run.failure_model), None)
+    if model and len(model.churn) == 1 and not model.scheduled:
+        (churn,) = model.churn
+        repair = f", MTTR {format_time(churn.mttr)}" if churn.mttr else ""
+        return (
+            f"churn of {format_count(len(churn.hosts), 'host')} ({churn.kind}, MTTF {format_time(churn.mttf)}{repair})"
+        )
+    if not any(schedules):
+        return ""
+    if len(set(schedules)) > 1 or len(failures := next(iter(schedules))) > 2:
+        low, high = (pick(map(len, schedules)) for pick in (min, max))
+        return f"{low}\N{EN DASH}" * (low < high) + f"{format_count(high, 'outage')} scheduled"
+    parts = []
+    for failure in failures:
+        if failure.time == 0 and failure.duration and failure.kind == "crash":
+            parts.append(f"{failure.host} joins at {format_time(failure.duration)}")
+        else:
+            duration = f" for {format_time(failure.duration)}" if failure.duration else ""
+            parts.append(f"{failure.host} {KIND_NAMES[failure.kind]} at {format_time(failure.time)}{duration}")
+    return ", ".join(parts)

@@ -1,0 +1,114 @@
+"""Tests that every output shows stalled runs and outages."""
+
+from __future__ import annotations
+
+import json
+import math
+
+import pytest
+
+import testbed as tb
+from testbed.analysis.exports import comparison_frame
+from testbed.analysis.figures.comparison import plot_time_to_accuracy
+from testbed.analysis.figures.outages import plot_update_shares
+from testbed.analysis.figures.timeline import timeline
+from testbed.analysis.measures.sweep import summarise_sweep
+from testbed.analysis.report.build import write_report
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.analysis.trace.timeline import write_trace
+from testbed.record.run_dir import RunDir
+from testbed.spec.run import Failure
+from testbed.terminal.console import render_plain
+from testbed.terminal.sweep_table import build_sweep_table
+from testbed.trackers.tracked_run import build_tracked_runs
+from testbed.web.chart import assign_line_styles, plot_curves
+from testbed.web.summary import load_summary
+from tests.support.failure_runs import END, RoundLog
+
+STALL = "stalled at 12 s waiting for w2"
+
+
+@pytest.fixture(scope="module")
+def results(tmp_path_factory):
+    """SSGD stalls at 60% when w2 crashes at 12 s. FedAvg continues and reaches 80% at 16 s."""
+    root, crash = tmp_path_factory.mktemp("results"), Failure("w2", 12.0)
+    stalled = RoundLog(crash, label="ssgd", counted=False).add_rounds(12).block(("w0", "w1"))
+    stalled.note(END, "ps", "stalled", "w2", 12.0).write(root)
+    RoundLog(crash).add_rounds(12).add_rounds(8, ("w0", "w1")).write(root)
+    return tb.load(root / "demo")
+
+
+def test_stalled_run_is_done_and_misses_the_target(results):
+    runs, summary = results.runs.set_index("algorithm"), results.summary.set_index("algorithm")
+    assert runs[["state", "stalled"]].to_numpy().tolist() == [["done", ""], ["done", STALL]]
+    row = summary.loc["ssgd", ["runs", "reached", "time", "stalled", "stalled_at", "waiting_for", "recovery"]]
+    assert row.tolist() == [1, 0, math.inf, 1, 12.0, "w2", math.inf]
+    assert results.outages["recovery"].tolist() == [1.0, math.inf]
+    assert results.contributions["accepted"].tolist()[:3] == [20, 20, 12]
+    assert f"ssgd {STALL}." in results.answer
+    assert f"ssgd: {STALL}." in str(results)
+
+
+def test_exports_name_the_stall(results):
+    assert set(comparison_frame(results.records).query("algorithm == 'ssgd'")["stall"]) == {STALL}
+    fedavg, ssgd = build_tracked_runs("demo", {}, results.records, results.folder / "none.png")
+    assert (ssgd.parameters["stalled"], ssgd.results["stalled_at"]) == (STALL, 12.0)
+    assert "stalled" not in fedavg.parameters
+
+
+def test_sweep_names_the_stall_and_its_configuration(results):
+    sweep = summarise_sweep(
+        "demo", [({"churn": "low"}, RoundLog().add_rounds(20).build()), ({"churn": "high"}, results.records)]
+    )
+    assert sweep.to_frame()["stalled"].tolist() == [0, 0, 1]
+    assert "1 of 3 runs stalled (ssgd)." in format_sweep_headline(sweep)
+    assert f"ssgd: with churn=high, {STALL}." in " ".join(render_plain(build_sweep_table(sweep)).split())
+
+
+def test_runs_without_failures_have_no_additional_columns():
+    records = RoundLog().add_rounds(20).build()
+    assert "stalled" not in [*summarise_sweep("demo", [({}, records)]).to_frame(), *comparison_frame(records)]
+    assert plot_update_shares(records) is None
+
+
+def test_curve_ends_at_the_stall_and_is_marked(results):
+    (axes, _) = plot_time_to_accuracy(results.records).subfigs[1].axes
+    curves = [line for line in axes.lines if line.get_drawstyle() == "steps-post"]
+    assert [line.get_xdata()[-1] for line in curves] == [END, 12.0]
+    assert [line.get_xydata().tolist() for line in axes.lines if line.get_marker() == "X"] == [[[12.0, 0.6]]]
+    assert {"w2 down", "stalled at 12 s"} <= {text.get_text() for text in axes.texts}
+
+
+def test_dashboard_shows_the_stall(results):
+    data = load_summary(results.folder, (), "")
+    assert f"ssgd: {STALL}" in data.warnings
+    styles, summary = assign_line_styles(data.specs), data.summary
+    chart = plot_curves("", [(styles[curve.label], curve) for curve in data.curves], summary.metric, [0.8], END)
+    assert [[x for x, _ in line.stalls] for line in chart.lines] == [[], [60.0]]
+    assert (chart.downtime, chart.downtime_label) == (
+        "M0 1000L0 1000L600 1000L600 940L1000 940L1000 1000L1000 1000Z",
+        "w2 down",
+    )
+
+
+def test_trace_has_the_outage(results, tmp_path):
+    write_trace(RunDir(results.folder / "ssgd" / "seed=1"), tmp_path / "trace.json")
+    events = json.loads((tmp_path / "trace.json").read_text())["traceEvents"]
+    assert [(event["name"], event["ts"], event["dur"]) for event in events if event.get("cat") == "outage"] == [
+        ("crash", 12e6, 8e6)
+    ]
+    assert [event["name"] for event in events if event.get("cat") == "membership"] == ["ps: stalled w2"]
+
+
+@pytest.mark.exhaustive
+def test_report_and_paper_figures_show_the_outage(results, tmp_path):
+    page = write_report(results.records, tmp_path / "report.html").read_text()
+    assert f"<p>ssgd: {STALL}</p>" in page
+    assert page.count('<path class="down"') == 2
+    assert 'id="outages"' in page
+    assert 'id="shares"' in page
+    (axes,) = timeline(results.records, "ssgd").axes
+    (bars,) = (item for item in axes.collections if item.get_label() == "w2 down")
+    assert axes.get_xlim()[0] < bars.get_paths()[0].get_extents().x0 == 12.0
+    heights = [bar.get_height() for bar in plot_update_shares(results.records).axes[0].patches]
+    assert heights == pytest.approx([20 / 52, 20 / 52, 12 / 52])
