@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from itertools import groupby
 
 import pytest
 
@@ -36,3 +37,18 @@ def test_pipeline_stages_are_balanced() -> None:
     first, second, third = map(float, re.findall(r"20 steps, (\S+) s charged", result.stderr))
     assert second == pytest.approx(expected, rel=0.01)
     assert [first, third] == pytest.approx([expected] * 2, rel=0.1)  # these also have the input and output layers
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
+def test_elastic_job_loses_and_regains_a_worker() -> None:
+    result = run_cli(ROOT, "exec", "experiments/programs/elastic.yaml", "--only", "elastic", PATH=SEARCH_PATH)
+    assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-4000:]
+    metrics = [json.loads(line) for line in re.findall(r"metric: (.+)", result.stdout)]
+    assert [size for size, _ in groupby(metric["workers"] for metric in metrics)] == [3, 2, 3]
+    # A restart may omit the line of a step that only another worker completed, but repeats none.
+    rounds = [metric["round"] for metric in metrics]
+    assert rounds == sorted(set(rounds)) and rounds[-1] == 100 and len(rounds) >= 98
+    assert metrics[-1]["accuracy"] > 0.8
+    resumed = re.findall(r"w3 \| starting at step (\d+)", result.stdout)
+    assert list(map(int, resumed)) == [0, max(metric["round"] for metric in metrics if metric["workers"] == 2)]

@@ -1,4 +1,4 @@
-"""Tests that computation and communication of user programs overlap equally on the live and virtual engines."""
+"""Tests of user programs on the live engine: overlap of computation and communication, outages and NAT."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load_results
+from testbed.record.tables import EXIT_CODE
 from tests.support.cli import VENV_PATH, run_cli
-from tests.support.program_outages import check_nat, check_outages, run_outages
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}
@@ -48,7 +48,46 @@ def test_step_time_matches_virtual_engine(tmp_path: Path) -> None:
     assert seconds["live"] == pytest.approx(seconds["virtual"], rel=0.12)  # allow for a busy machine
 
 
-def test_every_kind_of_outage_and_nat(tmp_path: Path) -> None:
-    lines = run_outages(tmp_path, "live")
-    check_outages(tmp_path, lines, tolerance=0.4)
-    check_nat(lines)
+OUTAGES = """
+network:
+  sites: {hub: {hosts: [server, w1, w2]}, clinic: {hosts: [w3], nat: {idle: 1 s}}}
+  links: [{between: [hub, clinic], rate: 4 Mbit/s, rtt: 0 ms}]
+  server: server
+failures:
+  w1: [{at: 1 s, duration: 1 s}, {at: 3 s, duration: 1 s, kind: silent}]
+  w2: [{joins: 1 s}, {at: 2 s, duration: 2 s, kind: pause}]
+programs:
+  p:
+    - {run: testbed-charge --seconds 4, on: [w1, w2]}
+    - {run: python -S nat.py, on: [server, w3]}
+horizon: {time: 120 s, target: 80%}
+"""
+NAT = """
+import socket, time
+if socket.gethostname() == "server":
+    sock, (address, _) = socket.create_server(("", 7000)).accept()
+    print("called from", address)
+    time.sleep(3)
+    sock.send(b".")
+else:
+    while (sock := socket.socket()).connect_ex(("server", 7000)):
+        time.sleep(0.1)
+    sock.settimeout(5)
+    try:
+        sock.recv(1)
+    except TimeoutError:
+        print("expired")
+"""
+
+
+def test_outages_and_nat(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(OUTAGES)
+    (tmp_path / "nat.py").write_text(NAT)
+    result = run_cli(tmp_path, "run", "x.yaml", "--engine", "live", "--keep-going", PATH=VENV_PATH)
+    assert result.returncode == 0, result.stdout + result.stderr
+    output = (tmp_path / "results/x-live/p/seed=1/output.txt").read_text()
+    assert "called from 10.1.255.254" in output and "expired" in output
+    notes = load_results(tmp_path / "results", "x-live").notes
+    exits = notes[notes["name"] == EXIT_CODE].set_index("node")["time"]
+    # Lower bounds hold under any load: w1 starts its 4 s step anew at 4 s, and w2 has 3 s left after its pause.
+    assert exits["w1 testbed-charge"] > 7.9 and exits["w2 testbed-charge"] > 6.9

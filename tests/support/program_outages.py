@@ -1,4 +1,4 @@
-"""An experiment in which programs meet every kind of outage and NAT, for the virtual and the live engine."""
+"""An experiment in which programs meet every kind of outage and NAT."""
 
 from __future__ import annotations
 

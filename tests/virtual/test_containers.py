@@ -57,6 +57,13 @@ def test_hosts_have_private_file_systems(workdir: Path) -> None:
     assert {path.name for path in root.iterdir()} == {"bin", "both", "lib", "lib64", "upper"}
 
 
+def test_containers_survive_outages(workdir: Path) -> None:
+    outages = "{w1: {at: 0.5 s, duration: 1 s, kind: silent}, w2: {at: 0.5 s, duration: 3 s, kind: pause}}"
+    (workdir / "net.yaml").write_text(f"{EXPERIMENT}failures: {outages}\n")
+    result = run_cli(workdir, "exec", "net.yaml", "--", "sh", "-c", "echo start >>/mine; sleep 1; echo $(cat /mine)")
+    assert result.stdout.splitlines() == ["w1 | start start", "w2 | start"], result.stderr
+
+
 @pytest.mark.parametrize(
     ("image", "args", "message"),
     [

@@ -57,3 +57,17 @@ def test_every_kind_of_outage_and_nat(tmp_path: Path, kernel: Path) -> None:
     links = load(tmp_path / "results/x").links
     for port in ("hub>clinic", "clinic>hub"):
         assert links[links["port"] == port]["bytes"].max() == pytest.approx(9 * 1e6 / 8 * 1514 / 1448, rel=0.1)
+
+
+def test_ssh_learns_of_outages_no_sooner_than_the_network(tmp_path: Path, kernel: Path) -> None:
+    (tmp_path / "x.yaml").write_text("""
+network: {preset: star, workers: 4, links: {rate: 4 Mbit/s, rtt: 10 ms}}
+failures: {w2: {at: 1 s, duration: 3 s, kind: silent}, w3: {joins: 2 s}, w4: {at: 4.5 s, duration: 2 s, kind: pause}}
+programs: [{run: sh launch.sh, on: w1, env: {NAP: 2}}]
+""")
+    script = "ssh w3 true; echo absent $?; ssh w2 sleep $NAP; echo lost $?; sleep 1; ssh w4 hostname"
+    (tmp_path / "launch.sh").write_text(script)
+    result = run_cli(tmp_path, "exec", "x.yaml")
+    assert result.stdout.splitlines() == ["absent 255", "lost 137", "w4"], result.stderr
+    assert float(re.findall(r"finished in (\S+) s", result.stderr)[0]) == pytest.approx(6.55, abs=0.06)
+    assert "w3 was absent until 2 s as scheduled; w2 became unreachable at 1 s for 3 s as scheduled" in result.stderr

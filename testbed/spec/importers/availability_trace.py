@@ -37,8 +37,9 @@ _DOWN = (
 )
 _STATES = dict.fromkeys(_UP.split(), True) | dict.fromkeys(_DOWN.split(), False)
 """Whether a machine is available, by lower-case cell."""
+_MACHINE = r"\b(?:host|hostname|node|worker|client|device|machine|instance|peer|server)\b"
 _PATTERNS = {
-    "host": r"\b(?:host|hostname|node|worker|client|device|machine|instance|peer|server|name|id|guid)\b",
+    "host": rf"{_MACHINE}|\b(?:name|id|guid)\b",
     "state": r"\b(?:state|status|up|online|available|availability|alive|active|event|action|type)\b",
     "end": r"\b(?:end|ended|endtime|stop|finish|until|to|recovered|recovery|repaired|restored)\b",
     "duration": r"\b(?:duration|length|lasts|downtime|uptime)\b",
@@ -96,7 +97,11 @@ def load_availability(path: Path, mapping: ColumnMapping, intervals: str | None 
 def _find_column(reader: ColumnReader, quantity: str) -> Column | None:
     if quantity in reader.mapping.columns:
         return reader.get_mapped(quantity)
-    return next((column for column in reader.list_free() if re.search(_PATTERNS[quantity], column.name)), None)
+    matches = [column for column in reader.list_free() if re.search(_PATTERNS[quantity], column.name)]
+    if quantity != "host":
+        return next(iter(matches), None)
+    names = [column for column in matches if not re.search(_PATTERNS["state"], column.name)]  # not "node_state"
+    return min(names, key=lambda column: not re.search(_MACHINE, column.name), default=None)  # not "row_id"
 
 
 def _find_start_column(reader: ColumnReader, end: Column | None) -> Column:

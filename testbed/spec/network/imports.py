@@ -92,7 +92,7 @@ def _format_unknown_quantity(name: str, choices: tuple[str, ...]) -> str:
 
 
 def import_file(
-    value: Any, info: ValidationInfo, load: Callable[[Path, ColumnMapping, float | None], T], option: str, kind: str
+    value: Any, info: ValidationInfo, load: Callable[[Path, ColumnMapping, Any], T], option: str, kind: str
 ) -> T:
     """Load the file `value` with the section's column mapping.
 

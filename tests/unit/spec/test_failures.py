@@ -112,6 +112,7 @@ def test_python_and_exec_agree_with_yaml(load, tmp_path):
         ("time,host,state\n0,w1,up\n5,w3,up\n20,w1,down\n25,w1,down\n30,w1,up\n45,w3,down\n", ""),
         ("t (ms);w1;w3\n0;1;0\n5000;1;1\n20000;0;1\n30000;1;\n45000;1;0\n", ""),
         ("node,start,end,state\nw1,20,30,down\nw3,0,5,down\nw3,45,,down\n", ""),
+        ("row_id,node_state,node_id,start,end\n1,0,w1,20,30\n2,0,w3,0,5\n3,0,w3,45,\n", ""),
         ("host,failed_at,downtime\nw1,20,10\nw3,0,5\nw3,45,\n", ""),
         ("host,start,end\nw1,0,12\nw1,10,20\nw1,30,60\nw3,5,45\n", ", intervals: up"),
         ("when,vm,what,zone\n10:00,w1,add,a\n10:05,w3,add,a\n10:20,w1,remove,a\n10:30,w1,add,a\n10:45,w3,remove,a\n"
