@@ -13,7 +13,7 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api import Vector
-from testbed.compute.snapshot import Evaluation, Snapshot, evaluate
+from testbed.compute.snapshot import Evaluation, Snapshot, evaluate, evaluate_all
 from testbed.record.tables import MEAN
 from testbed.spec.run import RunSpec
 from testbed.workload.objective import NonFiniteError, Objective
@@ -59,15 +59,17 @@ def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Eval
     entries: list[tuple[str, int, Vector, float]] = [(MEAN, max(replicas.versions), mean.astype(np.float32), rms)]
     if replicas.per_worker:
         entries += zip(replicas.nodes, replicas.versions, replicas.models, distances, strict=True)
-    cache: dict[bytes, Evaluation] = {}
+    distinct = {model.tobytes(): model for _, _, model, _ in entries}
+    snapshots = [Snapshot(MEAN, replicas.time, 0, replicas.samples, model) for model in distinct.values()]
+    rows = []
+    for row in evaluate_all(objective, snapshots):
+        if row is None:
+            yield None
+        else:
+            rows.append(row)
+    results = dict(zip(distinct, rows, strict=True))
     for node, version, model, distance in entries:
-        if (row := cache.get(model.tobytes())) is None:
-            for row in evaluate(objective, Snapshot(node, replicas.time, version, replicas.samples, model)):
-                if row is None:
-                    yield None
-            assert row is not None
-            cache[model.tobytes()] = row
-        yield replace(row, node=node, version=version, distance=distance)
+        yield replace(results[model.tobytes()], node=node, version=version, distance=distance)
 
 
 def evaluate_submission(objective: Objective, item: Snapshot | Replicas) -> Iterator[Evaluation | None]:

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import reduce
+from operator import add
+
+import numpy as np
 
 from testbed.api import Vector
 from testbed.workload.objective import Objective
+from testbed.workload.per_worker_eval import ScoreSums
 
 EVAL_CHUNK_SIZE = 1000
 """Number of test samples evaluated before yielding to other jobs."""
+EVAL_BATCH_MODELS = 16
+"""Maximum number of models that are evaluated together."""
 
 
 @dataclass(frozen=True)
@@ -60,9 +67,30 @@ def evaluate(objective: Objective, snapshot: Snapshot) -> Iterator[Evaluation | 
     for start in range(EVAL_CHUNK_SIZE, total, EVAL_CHUNK_SIZE):
         sums += objective.evaluate(model, start, min(start + EVAL_CHUNK_SIZE, total), statistics)
         yield None
+    yield _summarise(objective, snapshot, sums)
+
+
+def evaluate_all(objective: Objective, snapshots: Sequence[Snapshot]) -> Iterator[Evaluation | None]:
+    """Evaluate snapshots in order, in batches if the model supports it. Yield None after each chunk."""
+    if not objective.evaluates_batches:
+        for snapshot in snapshots:
+            yield from evaluate(objective, snapshot)
+        return
+    total = len(objective.data.test_labels)
+    for first in range(0, len(snapshots), EVAL_BATCH_MODELS):
+        batch = snapshots[first : first + EVAL_BATCH_MODELS]
+        models, chunks = np.stack([snapshot.model for snapshot in batch]), []
+        for start in range(0, total, EVAL_CHUNK_SIZE):
+            chunks.append(objective.evaluate_batch(models, start, min(start + EVAL_CHUNK_SIZE, total)))
+            yield None
+        for snapshot, *sums in zip(batch, *chunks, strict=True):
+            yield _summarise(objective, snapshot, reduce(add, sums))
+
+
+def _summarise(objective: Objective, snapshot: Snapshot, sums: ScoreSums) -> Evaluation:
     scores = objective.compute_scores(sums)
     metrics, worker_metrics = objective.compute_metrics(sums)
-    yield Evaluation(
+    return Evaluation(
         snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy,
         scores.min_accuracy, by_worker=scores.by_worker, metrics=metrics, worker_metrics=worker_metrics,
     )  # fmt: skip

@@ -62,8 +62,8 @@ class BatchReader:
         """Return a small training batch."""
         return self.read_train(np.arange(SAMPLE_SIZE) % len(self._data.train_labels))
 
-    def read_test(self, start: int, stop: int) -> tuple[Any, Any]:
-        """Return the batch of the test samples in [start, stop)."""
+    def read_test(self, start: int, stop: int, *, copy: bool = True) -> tuple[Any, Any]:
+        """Return the batch of the test samples in [start, stop). Unless `copy` is true, it must not be modified."""
         data, raw = self._data, self._data.test_inputs
         if data.read is not None:
             return data.read(raw[start:stop])
@@ -71,4 +71,5 @@ class BatchReader:
             return self._preprocess(raw[start:stop]), data.test_labels[start:stop]
         if self._test_cache is None:
             self._test_cache = self._preprocess(raw)
-        return self._test_cache[start:stop].copy(), data.test_labels[start:stop]  # a model may modify its inputs
+        inputs = self._test_cache[start:stop]
+        return inputs.copy() if copy else inputs, data.test_labels[start:stop]

@@ -16,6 +16,7 @@ import numpy.typing as npt
 from testbed.api import Vector
 from testbed.spec.run import RunSpec, Workload
 from testbed.workload.backends.base import ModelBackend, is_customised, make_model_backend, uses_numpy
+from testbed.workload.backends.numpy_mlp import NumpyMLP
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.base import Dataset
 from testbed.workload.datasets.registry import get_dataset_info, get_partition_info
@@ -221,6 +222,8 @@ class Objective:
 
         `statistics` is the result of `recalibrate` for this model.
         """
+        if self.evaluates_batches:
+            return self.evaluate_batch(model[np.newaxis], start, stop)[0]
         if self._uses_numpy and not self.workload.metrics:
             losses, correct = self._net.evaluate(model, *self.reader.read_test(start, stop), statistics)
             return self.strata.accumulate(losses.astype(np.float64), correct.astype(np.float64), start)
@@ -235,6 +238,18 @@ class Objective:
                 kept = (batch,) if self.workload.metrics else ()
                 sums.append(replace(weighted, weights=weights, total_loss=batch.loss_sum, batches=kept))
         return reduce(add, sums)
+
+    @property
+    def evaluates_batches(self) -> bool:
+        """Whether `evaluate_batch` is supported."""
+        return isinstance(self._net, NumpyMLP) and not self.workload.metrics
+
+    def evaluate_batch(self, models: npt.NDArray[np.float32], start: int, stop: int) -> list[ScoreSums]:
+        """Compute `evaluate` for each row of `models` in one pass over the samples."""
+        assert isinstance(self._net, NumpyMLP)
+        losses, correct = self._net.evaluate_batch(models, *self.reader.read_test(start, stop, copy=False))
+        rows = zip(losses.astype(np.float64), correct.astype(np.float64), strict=True)
+        return [self.strata.accumulate(*row, start) for row in rows]
 
     def compute_scores(self, sums: ScoreSums) -> Scores:
         """Compute the scores from the sums over the whole test set."""

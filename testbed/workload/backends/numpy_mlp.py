@@ -87,11 +87,30 @@ class NumpyMLP:
             return np.square(residual[:, 0]) / 2, residual
         return cross_entropy(logits, labels)
 
-    @np.errstate(over="ignore", invalid="ignore")
     def evaluate(self, model: Vector, inputs: Array, labels: Array, stats: Sequence[Any] = ()) -> tuple[Array, Array]:
-        logits = self._forward(model, inputs)[-1]
-        correct = logits.argmax(axis=1) == labels if self._num_classes else np.zeros(len(labels))
-        return self._compute_loss(logits, labels)[0], correct
+        losses, correct = self.evaluate_batch(model[np.newaxis], inputs, labels)
+        return losses[0], correct[0]
+
+    @np.errstate(over="ignore", invalid="ignore")
+    def evaluate_batch(self, models: Matrix, inputs: Array, labels: Array) -> tuple[Array, Array]:
+        """Return per-sample losses and accuracies, with a row for each row of `models`.
+
+        The first layers form one matrix product, so the inputs are read once. They are not modified.
+        """
+        x: Array = inputs.reshape(len(inputs), -1).T  # with samples last, reductions over classes are vectorised
+        for index, (weight, bias) in enumerate(zip(self._tensors[::2], self._tensors[1::2], strict=True)):
+            weights = models[:, weight.start : weight.stop].reshape(len(models), *weight.shape)
+            if index:
+                x = weights @ np.maximum(x, 0, out=x)
+            else:
+                x = (weights.reshape(-1, len(x)) @ x).reshape(len(models), -1, len(labels))
+            x += models[:, bias.start : bias.stop, np.newaxis]
+        if not self._num_classes:
+            return np.square(x[:, 0] - labels.astype(np.float32)) / 2, np.zeros((len(models), len(labels)))
+        correct = x.argmax(axis=1) == labels
+        x -= x.max(axis=1, keepdims=True)
+        target_logits = x[:, labels, np.arange(len(labels))]
+        return np.log(np.exp(x, out=x).sum(axis=1)) - target_logits, correct
 
     def recalibrate(self, model: Vector, batches: Iterable[tuple[Any, Any]]) -> list[Any]:
         """Return an empty list, since the model has no BatchNorm layers."""

@@ -42,6 +42,21 @@ def test_evaluates_mean_and_each_replica() -> None:
     assert {row.time for row in (mean, first, second)} == {12.0}
 
 
+def test_batched_evaluation_matches_each_mlp() -> None:
+    """Twenty replicas and their mean take two batches."""
+    objective = Objective(Workload("digits", "mlp", 16, 0.1), 2, 1)
+    models = np.random.default_rng(1).normal(0, 0.2, (20, objective.dimension)).astype(np.float32)
+    models[7] = models[3]
+    _, *rows = (row for row in evaluate_replicas(objective, make_replicas(*models)) if row is not None)
+    inputs, labels = objective.reader.read_test(0, 359)
+    for row, model in zip(rows, models.astype(np.float64), strict=True):
+        w1, b1, w2, b2 = (model[tensor.start : tensor.stop].reshape(tensor.shape) for tensor in objective.tensors)
+        logits = np.maximum(inputs.reshape(359, -1) @ w1.T + b1, 0) @ w2.T + b2
+        losses = np.log(np.exp(logits).sum(axis=1)) - logits[np.arange(359), labels]
+        assert row.loss == pytest.approx(losses.mean(), rel=1e-5)
+        assert row.accuracy == pytest.approx(np.mean(logits.argmax(axis=1) == labels))
+
+
 def test_single_row_for_mean_only_or_single_replica() -> None:
     assert [
         row.node for row in evaluate_rows(make_replicas(OBJECTIVE.initial, OBJECTIVE.initial, per_worker=False))
