@@ -91,8 +91,8 @@ class RunObserver:
         """
         header = self._channel.slot.header
         num_submitted = sum(int(slot.header[Slot.NUM_SUBMITTED]) for slot in self._slots)
-        while self._channel.pauses_clock and header[Slot.NUM_EVALUATED] < num_submitted:
-            self._channel.submit(Job.FLUSH)
+        if self._channel.pauses_clock and header[Slot.NUM_EVALUATED] < num_submitted:
+            self._channel.submit(Job.FLUSH, steps=num_submitted)
             self._channel.wait()
         return bool(header[Slot.TARGET_REACHED])
 

@@ -11,15 +11,14 @@ from __future__ import annotations
 import importlib
 import json
 import os
-import selectors
+import select
 import socket
 import struct
 import sys
-import time
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
@@ -55,8 +54,12 @@ class ComputeProcess:
 
     def __init__(self, control: socket.socket) -> None:
         self._control = control
-        self._selector = selectors.DefaultSelector()
-        self._selector.register(control, selectors.EVENT_READ, None)
+        self._epoll = select.epoll()
+        self._epoll.register(control, select.EPOLLIN)
+        self._connected: dict[int, Guest] = {}
+        """Connected guests by request descriptor."""
+        self._flushing: dict[int, int] = {}
+        """Slot index of each unanswered FLUSH job, by request descriptor."""
         self._guests: dict[str, Guest] = {}
         self._pending: deque[tuple[str, Snapshot | Replicas | Path]] = deque()
         """Pending evaluations as (guest name, model or spool file) pairs."""
@@ -68,12 +71,13 @@ class ComputeProcess:
         self._send(pid=os.getpid())
         while True:
             busy = self._current is not None or bool(self._pending)
-            for key, _ in self._selector.select(0 if busy else None):
-                if key.data is not None:
-                    self._serve(key.data)
+            for fd, _ in self._epoll.poll(0 if busy else RETRY_INTERVAL if self._flushing else None):
+                if fd in self._connected:
+                    self._serve(self._connected[fd])
                 elif not self._add_guest():
                     return
             self._evaluate_chunk()
+            self._answer_flushes()
             self._remove_finished_guests()
 
     def _send(self, **message: object) -> None:
@@ -105,7 +109,8 @@ class ComputeProcess:
         guest = self._guests[config["guest"]] = Guest(config["guest"], objective, slots, request_fd, response_fd, spool)
         if config["run_dir"] is not None:
             guest.final_model = FinalModel(objective, Path(config["run_dir"]), config["time_limit"])
-        self._selector.register(request_fd, selectors.EVENT_READ, guest)
+        self._connected[request_fd] = guest
+        self._epoll.register(request_fd, select.EPOLLIN | select.EPOLLEXCLUSIVE)  # a job wakes only one process
         return True
 
     def _serve(self, guest: Guest) -> None:
@@ -116,30 +121,30 @@ class ComputeProcess:
         if guest.spool is not None:
             self._pending += [(guest.name, path) for path in claim_files(guest.spool)]
         if not raw:
-            self._selector.unregister(guest.request_fd)
+            self._epoll.unregister(guest.request_fd)
+            del self._connected[guest.request_fd]
+            self._flushing.pop(guest.request_fd, None)
             os.close(guest.request_fd)
             os.close(guest.response_fd)
             self._disconnected.add(guest.name)
         if not raw or guest.spool is not None:
             return
         index = struct.unpack("I", raw)[0]
-        header = guest.slots[index].header
-        if header[Slot.KIND] == Job.FLUSH:
-            self._flush()
-            header[Slot.STATUS] = Status.OK
+        if guest.slots[index].header[Slot.KIND] == Job.FLUSH:
+            self._flushing[guest.request_fd] = index
         else:
             run_job(guest.objective, guest.slots, index, lambda snapshot: self._pending.append((guest.name, snapshot)))
-        with suppress(BrokenPipeError):  # the guest exited; EOF on its request pipe follows
-            os.write(guest.response_fd, raw)
+            _answer(guest, index)
 
-    def _flush(self) -> None:
-        """Advance pending evaluations, or sleep briefly if the outstanding results belong to other processes.
-
-        The guest polls until all its models are evaluated, so other guests are served in between.
-        """
-        if self._current is None and not self._pending:
-            time.sleep(RETRY_INTERVAL)
-        self._evaluate_chunk()
+    def _answer_flushes(self) -> None:
+        """Answer the FLUSH jobs whose evaluations are complete. Any process may have performed them."""
+        for fd, index in list(self._flushing.items()):
+            guest = self._connected[fd]
+            header = guest.slots[index].header
+            if header[Slot.NUM_EVALUATED] >= header[Slot.STEPS]:
+                header[Slot.STATUS] = Status.OK
+                del self._flushing[fd]
+                _answer(guest, index)
 
     def _evaluate_chunk(self) -> None:
         if self._current is None and self._pending:
@@ -165,7 +170,7 @@ class ComputeProcess:
             self._send(guest=name, failed=f"evaluation failed: {_describe(error)}")
         else:
             if row is not None:
-                self._send(guest=name, **asdict(row))
+                self._send(guest=name, **vars(row))
 
     def _remove_finished_guests(self) -> None:
         """Remove disconnected guests that have no pending evaluations."""
@@ -179,6 +184,11 @@ class ComputeProcess:
             except Exception as error:  # fail this run only
                 self._send(guest=name, failed=f"saving the model failed: {_describe(error)}")
             self._send(guest=name, finished=True)
+
+
+def _answer(guest: Guest, index: int) -> None:
+    with suppress(BrokenPipeError):  # the guest exited; EOF on its request pipe follows
+        os.write(guest.response_fd, struct.pack("I", index))
 
 
 def _describe(error: Exception) -> str:

@@ -38,7 +38,7 @@ class Job(IntEnum):
     REPLICAS = 6
     """Queue the models in all REPLICA slots for evaluation."""
     FLUSH = 7
-    """Process queued evaluations."""
+    """Wait until the observer slot reports STEPS evaluations."""
     RAW_GRADIENT = 8
     """Like GRADIENT, but without clipping and the L2 penalty."""
 
