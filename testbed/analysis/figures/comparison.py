@@ -18,7 +18,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter
 
-from testbed.analysis.figures.fonts import register_fallback_fonts, sanitise_figure
+from testbed.analysis.figures.fonts import omit_layout_tables, register_fallback_fonts, sanitise_figure
 from testbed.analysis.figures.line_labels import label_hline
 from testbed.analysis.figures.metric_axis import set_score_axis
 from testbed.analysis.figures.outages import draw_downtime, mark_stalls
@@ -75,7 +75,7 @@ def save_figure(figure: Figure, out_dir: Path, name: str, vector: str = "pdf") -
     png, vector_data = BytesIO(), BytesIO()
     figure.savefig(png, format="png", dpi=200, metadata={"Software": None})
     # Type 42 fonts keep the text selectable, and most venues require them.
-    with matplotlib.rc_context({"pdf.fonttype": 42, "svg.hashsalt": name}):
+    with matplotlib.rc_context({"pdf.fonttype": 42, "svg.hashsalt": name}), omit_layout_tables():
         figure.savefig(vector_data, format=vector, metadata=REPRODUCIBLE_METADATA[vector])
     buffers = {"png": png, vector: vector_data}
     return [write_atomically(out_dir / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]

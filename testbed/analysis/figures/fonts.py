@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import cache, wraps
 from typing import ParamSpec, TypeVar
 
@@ -21,6 +22,7 @@ MAX_SITE_CHARS = 24
 """Maximum length of a site label in characters."""
 _TICK_FORMULA = re.compile(r"\$\\mathdefault\{[-\u2212\d.]+(\\times10)?(\^\{[-\u2212\d.]+\})?\}\$")
 """Pattern for the mathtext tick labels of a logarithmic axis."""
+_LAYOUT_TABLES = ("GDEF", "GPOS", "GSUB", "MATH")
 _DEFAULT_FONT = "DejaVu Sans"
 _FALLBACK_FONTS = (
     "Noto Sans CJK SC", "Noto Sans CJK JP", "Noto Sans CJK KR", "Source Han Sans SC", "WenQuanYi Micro Hei",
@@ -33,6 +35,19 @@ _FALLBACK_FONTS = (
 def register_fallback_fonts() -> None:
     """Append the installed fallback fonts to Matplotlib's font list. The default font keeps priority."""
     matplotlib.rcParams["font.family"] = [*matplotlib.rcParams["font.family"], *_find_fallback_fonts()]
+
+
+@contextmanager
+def omit_layout_tables() -> Iterator[None]:
+    """Embed fonts without their OpenType layout tables, which are slow to subset and which PDF viewers ignore."""
+    from fontTools.subset import Options  # type: ignore[import-untyped]
+
+    tables = getattr(Options, "_drop_tables_default", [])  # Matplotlib does not expose the options
+    tables.extend(_LAYOUT_TABLES)
+    try:
+        yield
+    finally:
+        del tables[-len(_LAYOUT_TABLES) :]
 
 
 def sanitise_text(text: str) -> str:
