@@ -100,13 +100,16 @@ def build_network(plan: Plan, namespaces: Mapping[str, int] = MappingProxyType({
     return net
 
 
-def raise_network_limits() -> None:
+def raise_network_limits(stored_fraction: float = 1.0) -> None:
     """Raise the global TCP memory and CPU backlog limits, whose defaults are sized for a single host.
 
     Call this only on a dedicated machine, such as a guest. The `min` and `pressure` thresholds of `tcp_mem` are set to
     the same value, because in between the kernel stops growing buffers without reporting memory pressure.
+
+    Args:
+        stored_fraction: Bytes of memory in use per byte that TCP accounts for. It is below 1 if pages are shared.
     """
-    num_pages = os.sysconf("SC_PHYS_PAGES")
+    num_pages = int(os.sysconf("SC_PHYS_PAGES") / stored_fraction)
     pressure = int(num_pages * TCP_MEMORY_FRACTION)
     with open("/proc/sys/net/ipv4/tcp_mem", "w") as file:
         file.write(f"{pressure} {pressure} {(pressure + num_pages) // 2}")

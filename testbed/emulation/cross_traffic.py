@@ -13,6 +13,7 @@ from typing import Any
 from testbed.emulation.build import get_address, get_namespace_fd
 from testbed.emulation.namespaces import connect
 from testbed.network.traffic import Traffic
+from testbed.padding import ZEROS
 
 BASE_PORT = 6000
 """TCP port of the first flow. Subsequent flows use consecutive ports."""
@@ -52,7 +53,7 @@ class BackgroundTraffic:
 
     def send(self, start: float, end: float) -> None:
         """Run the schedules from `start` to `end` on the monotonic clock. Excess traffic is backlogged."""
-        poll, payload, buffer = select.poll(), memoryview(bytes(_CHUNK_SIZE)), bytearray(2 * _CHUNK_SIZE)
+        poll, payload, buffer = select.poll(), ZEROS[:_CHUNK_SIZE], bytearray(2 * _CHUNK_SIZE)
         by_fd = {sock.fileno(): sender for sender in self._senders for sock in (sender.tx, sender.rx)}
         for sender in self._senders:
             poll.register(sender.rx, select.POLLIN)
@@ -68,7 +69,7 @@ class BackgroundTraffic:
             for fd, _ in poll.poll(max(0.0, timeout) * 1000):
                 sender = by_fd[fd]
                 if fd == sender.rx.fileno():
-                    sender.rx.recv_into(buffer)
+                    sender.rx.recv_into(buffer, 0, socket.MSG_TRUNC)
                 else:
                     with suppress(BlockingIOError):  # possible under memory pressure, despite POLLOUT
                         sender.backlog -= sender.tx.send(payload[: sender.backlog])

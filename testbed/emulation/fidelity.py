@@ -6,12 +6,12 @@ TCP cannot saturate a path with loss or jitter, so only the RTT of such paths is
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from testbed.emulation import probe
-from testbed.emulation.probe import Mismatch
+from testbed.emulation.probe import GoodputResult, Mismatch
 from testbed.network.plan import Plan
 from testbed.spec.run import FidelityConfig
 from testbed.spec.serialisation import serialise
@@ -39,17 +39,19 @@ def measure_fidelity(
     seed: int,
     on_probe: Callable[[], None] = lambda: None,
     settings: ProbeSettings = DEFAULT_SETTINGS,
+    goodputs: Sequence[GoodputResult] | None = None,
 ) -> tuple[dict[str, Any], list[Mismatch]]:
     """Measure a network and compare it with its plan.
 
-    `seed` selects the sampled ports of a large network. `on_probe` is called before each transfer.
+    `seed` selects the sampled ports of a large network. `on_probe` is called before each transfer. If
+    `goodputs` is given, it replaces the transfers.
 
     Returns:
         The contents of `fidelity.json`, and the measurements that are out of tolerance.
     """
     rtts = probe.measure_rtts(net, plan, min_samples=settings.num_pings)
-    flows = []
-    for pair in probe.select_bottleneck_pairs(plan, tolerance.flows, seed):
+    flows = list(goodputs or ())
+    for pair in probe.select_bottleneck_pairs(plan, tolerance.flows, seed) if goodputs is None else ():
         for _ in range(settings.max_attempts):
             on_probe()
             flow = probe.measure_goodput(net, plan, pair.source, pair.target, max_seconds=settings.max_seconds)

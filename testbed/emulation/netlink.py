@@ -89,6 +89,10 @@ class Netlink:
         """Close the socket."""
         self._socket.close()
 
+    def fileno(self) -> int:
+        """Return the descriptor of the socket, which is non-blocking."""
+        return self._socket.fileno()
+
     def post(self, msg_type: int, flags: int, body: bytes, label: str) -> None:
         """Queue a request. `label` identifies it in errors raised by `flush`."""
         self._queue.append((msg_type, flags, body, label))

@@ -22,6 +22,7 @@ from testbed.emulation.namespaces import connect, use_netns
 from testbed.emulation.ping import ECHO_SIZE, Pinger, Probe
 from testbed.network.model import FRAME_SIZE, MSS, Channel
 from testbed.network.plan import ExpectedPath, Plan
+from testbed.padding import ZEROS
 from testbed.spec.run import FidelityConfig
 
 _MAX_PINGS = FRAME_SIZE // (2 * ECHO_SIZE)
@@ -158,11 +159,16 @@ def measure_goodput(
     return GoodputResult(source, target, expected.bottleneck, ideal_goodput, measured, size)
 
 
+def estimate_transfer_size(path: ExpectedPath) -> float:
+    """Return the approximate number of bytes that `measure_goodput` sends by default."""
+    bdp = (path.rate or 1e9) * path.round_trip / 8
+    return 0.0 if bdp > _MAX_IN_FLIGHT else _WARMUP_WINDOWS * bdp + _MEASURED_BYTES
+
+
 def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0) -> tuple[ExpectedPath, ...]:
     """Select one host pair per bottleneck port, for measuring that port's rate.
 
-    Transfers cost about one CPU second per GB. If there are more than `limit` pairs, `limit` of them are sampled,
-    stratified by bandwidth-delay product.
+    If there are more than `limit` pairs, `limit` of them are sampled, stratified by bandwidth-delay product.
     """
     by_port: dict[str, ExpectedPath] = {}
     for path in plan.expectations:
@@ -214,8 +220,8 @@ def _clamp_window(sender: socket.socket, receiver: socket.socket, rate: float, w
 
 def _transfer(sender: socket.socket, receiver: socket.socket, warmup: int, size: int, deadline: float) -> float:
     """Send `size` bytes plus a tail, and return the goodput between offsets `warmup` and `size` in bit/s."""
-    payload, buffer = memoryview(bytes(_CHUNK_SIZE)), bytearray(2 * _CHUNK_SIZE)
-    sent, received, total = 0, 0, size + _TAIL_BYTES
+    payload, buffer = ZEROS, bytearray(2 * _CHUNK_SIZE)
+    sent, received, low_water, total = 0, 0, 0, size + _TAIL_BYTES
     checkpoints: list[tuple[float, int]] = []
     poll = select.poll()
     poll.register(sender, select.POLLOUT)
@@ -223,7 +229,8 @@ def _transfer(sender: socket.socket, receiver: socket.socket, warmup: int, size:
     while received < total:
         next_offset = (warmup, size, total)[len(checkpoints)]
         # A large low-water mark avoids a wakeup per packet.
-        receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, min(_CHUNK_SIZE, next_offset - received))
+        if low_water != (low_water := min(_CHUNK_SIZE, next_offset - received)):
+            receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, low_water)
         timeout = deadline - time.monotonic()
         if timeout <= 0:
             raise TimeoutError(f"timed out after {received} of {size} bytes")
@@ -233,7 +240,7 @@ def _transfer(sender: socket.socket, receiver: socket.socket, warmup: int, size:
                 if sent == total:
                     poll.unregister(sender)
                 continue
-            count = receiver.recv_into(buffer)
+            count = receiver.recv_into(buffer, 0, socket.MSG_TRUNC)
             if count == 0:
                 raise ConnectionError(f"connection closed after {received} of {size} bytes")
             received += count

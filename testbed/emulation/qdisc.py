@@ -155,6 +155,11 @@ def parse_message(body: bytes) -> tuple[int, int, str, dict[str, int], Counters]
     return index, handle, kind, settings, _parse_counters(fields.get(_TCA_STATS2, b""))
 
 
+def parse_counters(body: bytes) -> Counters:
+    """Parse only the counters of a qdisc message."""
+    return _parse_counters(parse_attrs(body[20:]).get(_TCA_STATS2, b""))
+
+
 def _parse_netem(options: bytes) -> dict[str, int]:
     _, limit, loss = struct.unpack_from("=3I", options)
     extra = parse_attrs(options[24:])

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
 from testbed.emulation import netlink, qdisc
 from testbed.emulation.netlink import pack_tcmsg
 from testbed.emulation.nodes import NlNode
-from testbed.emulation.qdisc import Counters, TcObject
+from testbed.emulation.port_counters import PortCounterReader, PortCounters
+from testbed.emulation.qdisc import TcObject
 from testbed.network.model import Channel, Link
 from testbed.network.plan import Plan, Port
 
@@ -21,21 +21,6 @@ class ShapingError(RuntimeError):
     def __init__(self, node: str, port: str, setting: str, expected: object, actual: object) -> None:
         super().__init__(f"{node}, port {port}: {setting} is {actual}, expected {expected}")
         self.node, self.port, self.setting, self.expected, self.actual = node, port, setting, expected, actual
-
-
-@dataclass(frozen=True)
-class PortCounters:
-    """Egress counters of a port since shaping was applied."""
-
-    bytes: int
-    """Bytes of Ethernet frames, excluding preamble, FCS and interframe gap."""
-    packets: int
-    drops: int
-    """GSO packets dropped by the queue, each of up to `Plan.gso_max_segs` segments."""
-    lost: int
-    """GSO packets dropped by the configured random loss."""
-    backlog: int
-    """Current queue size in bytes."""
 
 
 def apply_shaping(net: Any, plan: Plan) -> None:
@@ -107,16 +92,7 @@ def change_link(net: Any, plan: Plan, link: Link) -> list[tuple[Port, Channel]]:
 
 def read_port_counters(net: Any, plan: Plan) -> dict[str, PortCounters]:
     """Return counters by port name. All ports must have been shaped."""
-    counters = {node.netlink: _read_counters(node) for node in _list_nodes(net, plan)}
-    result = {}
-    for port in plan.ports:
-        queues = counters[net.get(port.node).netlink]
-        root = queues[port.index, qdisc.NETEM if port.has_netem else qdisc.HTB]
-        leaf = queues.get((port.index, qdisc.QUEUE), Counters(0, 0, 0, 0))
-        # A parent qdisc's drop counter includes drops in its children.
-        lost = root.drops - leaf.drops
-        result[port.name] = PortCounters(root.bytes, root.packets, leaf.drops, lost, leaf.backlog)
-    return result
+    return PortCounterReader(net, plan).read()
 
 
 def _list_nodes(net: Any, plan: Plan) -> list[NlNode]:
@@ -146,14 +122,6 @@ def _read_settings(node: NlNode, port: Port | None = None) -> _Settings:
             _, handle, kind, settings, _ = qdisc.parse_message(body)
             if handle == qdisc.CLASS:
                 result[index, handle] = kind, settings
-    return result
-
-
-def _read_counters(node: NlNode) -> dict[tuple[int, int], Counters]:
-    result = {}
-    for body in node.netlink.dump(netlink.RTM_GETQDISC, pack_tcmsg(0), f"{node.name}: counters"):
-        index, handle, _, _, counters = qdisc.parse_message(body)
-        result[index, handle] = counters
     return result
 
 

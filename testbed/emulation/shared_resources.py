@@ -45,6 +45,8 @@ _HOST_COUNTERS = {
     "TcpExt:TCPRcvQDrop": "tcp_receive_drops",
     "TcpExt:TCPOFODrop": "tcp_receive_drops",
 }
+_SAMPLED_FILES = ("/proc/net/protocols", "/proc/meminfo")
+_READ_SIZE = 65_536
 _LOG_PATTERNS = {"allocation_failures": b"page allocation failure", "oom_kills": b": Killed process "}
 _SYSLOG_ACTION_READ_ALL = 3
 _RTM_GETNEIGHTBL, _NDTA_STATS = 66, 7
@@ -58,6 +60,7 @@ class ResourceMonitor:
     def __init__(self, net: Any) -> None:
         self._hosts = list(net.hosts)
         self._log = _KernelLog()
+        self._protocols_fd, self._meminfo_fd = (os.open(path, os.O_RDONLY) for path in _SAMPLED_FILES)
         self._baseline = self._read_counters()
         self._counts = dict.fromkeys(self._baseline, 0)
         self._num_samples = self._pressure_samples = self._low_memory_samples = self._peak_pages = 0
@@ -65,10 +68,10 @@ class ResourceMonitor:
     def sample(self, final: bool = False) -> None:
         """Read the current memory use and, periodically or if `final` is set, all cumulative counters."""
         self._num_samples += 1
-        pages, under_pressure = next(row[3:5] for row in _read_rows("net/protocols") if row[0] == "TCP")
-        available = next(1024 * int(row[1]) for row in _read_rows("meminfo") if row[0] == "MemAvailable:")
+        pages, under_pressure = _find_row(self._protocols_fd, b"TCP ")[3:5]
+        available = 1024 * int(_find_row(self._meminfo_fd, b"MemAvailable:")[1])
         self._peak_pages = max(self._peak_pages, int(pages))
-        self._pressure_samples += under_pressure == "yes"
+        self._pressure_samples += under_pressure == b"yes"
         self._low_memory_samples += available < LOW_MEMORY_THRESHOLD
         if final or self._num_samples % FULL_READ_INTERVAL == 0:
             self._counts = {name: count - self._baseline[name] for name, count in self._read_counters().items()}
@@ -98,7 +101,9 @@ class ResourceMonitor:
         }
 
     def close(self) -> None:
-        """Release the kernel log."""
+        """Close the monitored files."""
+        os.close(self._protocols_fd)
+        os.close(self._meminfo_fd)
         self._log.close()
 
     def _read_counters(self) -> dict[str, int]:
@@ -165,5 +170,20 @@ def _read_rows(name: str) -> list[list[str]]:
 
     A buffered `open` would issue an ioctl that fails, and failing system calls advance a guest's clock.
     """
-    with open(f"/proc/{name}", "rb", buffering=0) as file:
-        return [line.split() for line in file.readall().decode().splitlines()]
+    fd, data = os.open(f"/proc/{name}", os.O_RDONLY), b""
+    try:
+        while chunk := os.read(fd, _READ_SIZE):
+            data += chunk
+    finally:
+        os.close(fd)
+    return [line.split() for line in data.decode().splitlines()]
+
+
+def _find_row(fd: int, prefix: bytes) -> list[bytes]:
+    """Read an open file in /proc again, and return the fields of the line that starts with `prefix`."""
+    data = b"\n"
+    while (start := data.find(b"\n" + prefix)) < 0:
+        if not (chunk := os.pread(fd, _READ_SIZE, len(data) - 1)):
+            raise LookupError(f"no line of a file in /proc starts with {prefix.decode()!r}")
+        data += chunk
+    return data[start + 1 :].partition(b"\n")[0].split()

@@ -45,8 +45,6 @@ def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> 
     _validate(network)
     uses_sdn = network.forwarding == "sdn"
     layout = _Layout(network)
-    updates = [channel for change in changes for channel in (change.link.forward, change.link.backward)]
-    lossy = any(0 < channel.loss < 1 for channel in [*(port.channel for port in layout.ports), *updates])
     return Plan(
         routers=tuple(layout.routers.values()),
         hosts=tuple(layout.hosts.values()),
@@ -54,10 +52,18 @@ def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> 
         routes=() if uses_sdn else _build_routes(network, layout),
         ports=tuple(layout.ports),
         sysctls=build_sysctls(tcp, compute_max_bdp(network, changes)),
-        gso_max_segs=1 if lossy else _GSO_MAX_SEGS,
+        gso_max_segs=1 if has_random_loss(network, changes) else _GSO_MAX_SEGS,
         expectations=_predict_paths(network),
         sdn_network=network if uses_sdn else None,
     )
+
+
+def has_random_loss(network: Network, changes: Sequence[Change]) -> bool:
+    """Return whether any port drops packets at random at any time."""
+    links = [*network.links, *(change.link for change in changes)]
+    channels = [channel for link in links for channel in (link.forward, link.backward)]
+    channels += [channel for site in network.sites if site.hosts for channel in (site.port, site.uplink_port)]
+    return any(0 < channel.loss < 1 for channel in channels)
 
 
 class _Layout:

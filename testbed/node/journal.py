@@ -1,6 +1,6 @@
 """Per-node JSON Lines logs of spans and messages.
 
-Rows are appended in batches to amortise the cost of a write. Flushed rows remain readable if the run crashes.
+Rows are encoded and appended in batches, which is cheaper. Flushed rows remain readable if the run crashes.
 """
 
 from __future__ import annotations
@@ -9,7 +9,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-MAX_BUFFERED_ROWS = 2000
+MAX_BUFFERED_ROWS = 500
+_encode_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class Journal:
@@ -17,21 +18,24 @@ class Journal:
 
     def __init__(self, directory: Path, node: str) -> None:
         self._directory, self._node = directory, node
-        self._lines: dict[str, list[str]] = {}
+        self._rows: dict[str, list[dict[str, Any]]] = {}
 
     def write(self, table: str, **row: Any) -> None:
-        """Add a row to a table."""
-        lines = self._lines.setdefault(table, [])
-        lines.append(json.dumps(row, separators=(",", ":")))
-        if len(lines) >= MAX_BUFFERED_ROWS:
-            self._flush(table, lines)
+        """Add a row to a table. The values must not be modified afterwards."""
+        rows = self._rows.setdefault(table, [])
+        rows.append(row)
+        if len(rows) >= MAX_BUFFERED_ROWS:
+            self._flush(table, rows)
 
     def close(self) -> None:
         """Flush all buffered rows."""
-        for table, lines in self._lines.items():
-            self._flush(table, lines)
+        for table, rows in self._rows.items():
+            self._flush(table, rows)
 
-    def _flush(self, table: str, lines: list[str]) -> None:
-        with (self._directory / f"{self._node}-{table}.jsonl").open("a") as file:
-            file.write("\n".join([*lines, ""]))
-        lines.clear()
+    def _flush(self, table: str, rows: list[dict[str, Any]]) -> None:
+        data = memoryview("\n".join([*map(_encode_json, rows), ""]).encode())
+        rows.clear()
+        # A buffered `open` would issue an ioctl that fails, and failing system calls advance a guest's clock.
+        with (self._directory / f"{self._node}-{table}.jsonl").open("ab", buffering=0) as file:
+            while data:
+                data = data[file.write(data) :]

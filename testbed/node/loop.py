@@ -14,10 +14,11 @@ import os
 import select
 import selectors
 import struct
+import sys
 import time
-from collections.abc import Iterable
 
-_NR_EPOLL_PWAIT2 = 441  # x86-64 system call number
+from testbed.syscall_batch import CLOCK_GETTIME, EPOLL_PWAIT2, SyscallBatch
+
 _EVENT = struct.Struct("=Ii4x")  # struct epoll_event, packed on x86-64; Python sets only 32 bits of its data
 _MAX_EVENTS = 256
 _MAX_SKIPPED_POLLS = 16
@@ -36,13 +37,18 @@ class HighResSelector(selectors.EpollSelector):
         self.now = time.monotonic()
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._events = ctypes.create_string_buffer(_EVENT.size * _MAX_EVENTS)
-        self._timeout = _Timespec()
-        self._timeout_ptr = ctypes.byref(self._timeout)
+        self._event_bytes = memoryview(self._events).cast("B")
+        self._timeout, self._time = _Timespec(), _Timespec()
+        self._timeout_address = ctypes.addressof(self._timeout)
+        self._keys = self.get_map()
         self._skipped_polls = 0
+        wait = EPOLL_PWAIT2, self.fileno(), ctypes.addressof(self._events), _MAX_EVENTS
+        read_clock = CLOCK_GETTIME, time.CLOCK_MONOTONIC, ctypes.addressof(self._time)
+        self._batch = SyscallBatch([wait, read_clock]) if SyscallBatch.supported else None
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        timeout_ptr = None
-        if timeout is not None and timeout <= 0:
+        blocks = timeout is None or timeout > 0
+        if not blocks:
             # Ready callbacks take no virtual time, so polling for I/O can be deferred.
             self._skipped_polls += 1
             if self._skipped_polls <= _MAX_SKIPPED_POLLS:
@@ -52,28 +58,35 @@ class HighResSelector(selectors.EpollSelector):
             seconds, fraction = divmod(max(timeout, 0.0), 1)
             carry, nanoseconds = divmod(round(fraction * 1e9), 1_000_000_000)
             self._timeout.tv_sec, self._timeout.tv_nsec = int(seconds) + carry, nanoseconds
-            timeout_ptr = self._timeout_ptr
-        args = self.fileno(), self._events, _MAX_EVENTS, timeout_ptr, None, ctypes.c_size_t(8)
-        count = self._libc.syscall(_NR_EPOLL_PWAIT2, *args)
-        if timeout is None or timeout > 0:
-            self.now = time.monotonic()
+        count = self._wait(0 if timeout is None else self._timeout_address, blocks)
+        if count in (0, -errno.EINTR):
+            return []
         if count < 0:
-            if (error := ctypes.get_errno()) == errno.EINTR:
-                return []
-            raise OSError(error, os.strerror(error))
-        return list(self._decode_events(_EVENT.iter_unpack(self._events.raw[: _EVENT.size * count])))
+            raise OSError(-count, os.strerror(-count))
+        ready = []
+        for mask, fd in _EVENT.iter_unpack(self._event_bytes[: _EVENT.size * count]):
+            key = self._keys[fd]
+            readable = selectors.EVENT_READ if mask & ~select.EPOLLOUT else 0
+            writable = selectors.EVENT_WRITE if mask & ~select.EPOLLIN else 0
+            ready.append((key, (readable | writable) & key.events))
+        return ready
 
     def resume(self) -> None:
         """Refresh the clock, and poll for I/O before any timer fires."""
         self.now, self._skipped_polls = time.monotonic(), _MAX_SKIPPED_POLLS
 
-    def _decode_events(self, events: Iterable[tuple[int, ...]]) -> Iterable[tuple[selectors.SelectorKey, int]]:
-        keys = self.get_map()
-        for mask, fd in events:
-            key = keys[fd]
-            readable = selectors.EVENT_READ if mask & ~select.EPOLLOUT else 0
-            writable = selectors.EVENT_WRITE if mask & ~select.EPOLLIN else 0
-            yield key, (readable | writable) & key.events
+    def _wait(self, timeout_address: int, read_clock: bool) -> int:
+        """Wait for events, and return their number or a negated errno."""
+        if self._batch is not None and read_clock:
+            self._batch.set_argument(0, 3, timeout_address)
+            self._batch.run()
+            self.now = (self._time.tv_sec * 1_000_000_000 + self._time.tv_nsec) / 1e9
+            return self._batch.results[0]
+        args = self.fileno(), self._events, _MAX_EVENTS, ctypes.c_void_p(timeout_address), None, ctypes.c_size_t(8)
+        count: int = self._libc.syscall(EPOLL_PWAIT2, *args)
+        if read_clock:
+            self.now = time.monotonic()
+        return -ctypes.get_errno() if count < 0 else count
 
 
 class HighResLoop(asyncio.SelectorEventLoop):
@@ -90,6 +103,20 @@ class HighResLoop(asyncio.SelectorEventLoop):
     def resume(self) -> None:
         """Notify the loop that a callback has blocked the process."""
         self._high_res_selector.resume()
+
+    def run_forever(self) -> None:
+        """Run the loop. In a guest, avoid the `getpid` that `get_running_loop` makes before Python 3.12."""
+        if not SyscallBatch.supported or sys.version_info >= (3, 12):
+            super().run_forever()
+            return
+        original = asyncio.get_running_loop
+        for module in (asyncio, asyncio.events):
+            vars(module)["get_running_loop"] = lambda: self
+        try:
+            super().run_forever()
+        finally:
+            for module in (asyncio, asyncio.events):
+                vars(module)["get_running_loop"] = original
 
 
 class RealTimeLoop(HighResLoop):

@@ -9,6 +9,7 @@ in sync.
 from __future__ import annotations
 
 import asyncio
+import mmap
 import socket
 import struct
 from collections.abc import Callable
@@ -26,9 +27,22 @@ LINGER_RESET = struct.pack("ii", 1, 0)
 MAX_RCVLOWAT = 1 << 20
 """Maximum SO_RCVLOWAT in bytes, so that unread data never limits the receive window."""
 
+_MSG_TRUNC = int(socket.MSG_TRUNC)  # arithmetic on enum flags is slow
 _EMPTY_VECTOR: Vector = np.empty(0, np.float32)
-_PADDING = memoryview(bytearray(MAX_RCVLOWAT))
-"""Discard buffer for padding, shared by all connections."""
+_PADDING = memoryview(mmap.mmap(-1, MAX_RCVLOWAT, flags=mmap.MAP_PRIVATE))
+"""Discard buffer for padding, shared by all connections. Nothing is written to it if they are `ReceivingSocket`s."""
+
+
+class ReceivingSocket(socket.socket):
+    """Socket that discards padding without copying it. The connections that it accepts do the same."""
+
+    def accept(self) -> tuple[socket.socket, Any]:
+        connection, address = super().accept()
+        return ReceivingSocket(connection.family, connection.type, connection.proto, connection.detach()), address
+
+    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
+        is_padding = isinstance(buffer, memoryview) and buffer.obj is _PADDING.obj
+        return super().recv_into(buffer, nbytes, flags | _MSG_TRUNC if is_padding else flags)
 
 
 class SizePredictor:

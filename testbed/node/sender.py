@@ -11,13 +11,13 @@ from testbed.api import PeerLostError
 from testbed.node.receiver import LINGER_RESET, SizePredictor
 from testbed.node.tcp_info import TcpStats, read_tcp_stats
 from testbed.node.wire_format import SHORT, Frame, pack
+from testbed.padding import make_padding
 
 TCP_NOTSENT_LOWAT = 25
 MAX_IOVECS = 1000
 """Maximum number of buffers per sendmsg() call. The Linux limit is 1024."""
 MAX_UNSENT = 2**31 - 1
 """Maximum TCP_NOTSENT_LOWAT in bytes (INT_MAX), which exceeds any socket buffer."""
-_ZEROS = memoryview(bytes(1 << 20))
 
 
 class FrameSender:
@@ -57,7 +57,7 @@ class FrameSender:
                 self._limit_unsent(length)
                 if control is not None and length < self._predictor.length:
                     await control.send(pack(SHORT, self._predictor.num_frames, 0.0, {"bulk": self.conn_id}))
-                await self._write_all([memoryview(frame.header), body, *_make_padding(frame.padding)])
+                await self._write_all([memoryview(frame.header), body, *make_padding(frame.padding)])
             except OSError as error:
                 self.close()
                 raise PeerLostError(self.peer, error.strerror or str(error)) from error
@@ -161,15 +161,10 @@ class FrameSender:
             if not writable.done():
                 writable.set_result(None)
 
-        loop.add_writer(self._socket, wake)
+        fd = self._socket.fileno()  # given a socket, asyncio formats its addresses, which takes system calls
+        loop.add_writer(fd, wake)
         try:
             await writable
         finally:
             if not self.closed:
-                loop.remove_writer(self._socket)
-
-
-def _make_padding(size: int) -> list[memoryview]:
-    """Return `size` zero bytes as views of one small buffer."""
-    num_blocks, remainder = divmod(size, len(_ZEROS))
-    return [_ZEROS] * num_blocks + [_ZEROS[:remainder]] * (remainder > 0)
+                loop.remove_writer(fd)

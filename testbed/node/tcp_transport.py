@@ -18,7 +18,7 @@ from typing import cast
 from testbed.api import PeerLostError, Vector
 from testbed.network.model import Tcp
 from testbed.node.incarnations import Incarnation
-from testbed.node.receiver import FrameReceiver
+from testbed.node.receiver import FrameReceiver, ReceivingSocket
 from testbed.node.sender import FrameSender
 from testbed.node.striping import ReorderBuffer, StripeAssembler, StripedSender
 from testbed.node.tcp_info import TcpStats
@@ -94,7 +94,7 @@ class TcpTransport:
 
     async def listen(self) -> None:
         """Start accepting connections."""
-        sock = socket.socket()
+        sock = ReceivingSocket()
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         configure_socket(sock, self._tcp)  # accepted connections inherit it
         sock.bind(self._addresses[self._name])

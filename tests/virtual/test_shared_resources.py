@@ -41,11 +41,11 @@ def read_run(directory: Path, network: str, algorithm: str) -> RunSpec:
 
 
 def make_broadcast(memory: int | None) -> RunSpec:
-    """Return a run whose server queues 3 x 300 MB in its sockets, which slow links then hardly drain."""
-    load = Workload("digits", "softmax", 8, 0.1, payload=300_000_000)
+    """Return a run whose server queues 3 x 1.2 GB of padding in its sockets, which slow links then hardly drain."""
+    load = Workload("digits", "softmax", 8, 0.1, payload=1_200_000_000)
     limits = FidelityConfig(flows=0, memory=memory)
     return make_small_run(
-        "fedavg", workload=load, tcp=Tcp(buffer=400_000_000), horizon=Horizon(1, 1, 0.9), fidelity=limits
+        "fedavg", workload=load, tcp=Tcp(buffer=1_600_000_000), horizon=Horizon(1, 1, 0.9), fidelity=limits
     )
 
 
@@ -71,7 +71,7 @@ def test_full_size_round(kernel: Path, tmp_path: Path, algorithm: str, models: f
 def test_guest_holds_all_queued_messages(kernel: Path, tmp_path: Path) -> None:
     (directory,), _ = run_virtual(kernel, tmp_path, [make_broadcast(None)])
     assert directory.done, directory.failure
-    assert read_resources(directory)["peak_tcp_memory"] == pytest.approx(900e6, rel=0.1)
+    assert read_resources(directory)["peak_tcp_memory"] == pytest.approx(3.6e9, rel=0.1)
 
 
 def test_exhaustion_fails_the_run(kernel: Path, tmp_path: Path) -> None:

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from dataclasses import asdict
 from typing import Any
 
-from testbed.emulation.shaping import change_link, read_port_counters
+from testbed.emulation.port_counters import PortCounterReader
+from testbed.emulation.shaping import change_link
 from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
@@ -48,7 +49,8 @@ class PortRecorder:
     def __init__(self, net: Any, plan: Plan, journal: Journal, now: Callable[[], float]) -> None:
         self._net, self._plan, self._journal, self._now = net, plan, journal, now
         self._wan = {port.name for port in plan.ports if port.wan}
-        self._baseline = read_port_counters(net, plan)  # exclude probe and handshake traffic
+        self._reader = PortCounterReader(net, plan)
+        self._baseline = self._reader.read()  # exclude probe and handshake traffic
         self._meters = {port.name: UtilisationMeter(port.channel.rate) for port in plan.ports}
         self.sent_bytes = 0
         """Total bytes sent by the WAN ports."""
@@ -62,7 +64,7 @@ class PortRecorder:
     def sample(self, timestamp: float) -> list[float | None]:
         """Record all port counters at `timestamp`, and return each port's utilisation since the last sample."""
         sent_bytes, utilisations = 0, []
-        for port, counters in read_port_counters(self._net, self._plan).items():
+        for port, counters in self._reader.read().items():
             baseline = self._baseline[port]
             size = counters.bytes - baseline.bytes
             sent_bytes += size if port in self._wan else 0

@@ -45,6 +45,10 @@ class RunProcess(ABC):
         """Return the run's network plan for this kernel."""
         return plan_network(run.network, run.tcp, run.changes)
 
+    def prepare(self, run: RunSpec, plan: Plan) -> bool:
+        """Start a process that must exit before `start` is called, if the run needs one. Return whether it does."""
+        return False
+
     @abstractmethod
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
         """Start the process. `config` holds the run spec, the network plan and the results directory."""
@@ -56,6 +60,7 @@ class RunProcess(ABC):
 
     def _spawn(self, command: list[str], env: dict[str, str], pass_fds: tuple[int, ...] = ()) -> None:
         logging.getLogger(__name__).debug("%s: %s", self.name, shlex.join(command))
+        self._offset = 0
         with self.console_log.open("wb") as console:
             self._process = subprocess.Popen(
                 command, pass_fds=pass_fds, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,

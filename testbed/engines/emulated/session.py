@@ -18,7 +18,7 @@ import numpy as np
 from testbed.compute.client import RunObserver
 from testbed.emulation.cross_traffic import BackgroundTraffic
 from testbed.emulation.fidelity import measure_fidelity
-from testbed.emulation.probe import format_mismatches
+from testbed.emulation.probe import GoodputResult, format_mismatches
 from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Child, Participants, RunError, fork
@@ -54,7 +54,8 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
     report_stage("built")
     platform.begin_phase()
     on_probe = partial(report_status, "probing")
-    fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, on_probe, platform.probe_settings)
+    goodputs = deserialise(tuple[GoodputResult, ...], config["goodputs"]) if config.get("goodputs") else None
+    fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, on_probe, platform.probe_settings, goodputs)
     _write_fidelity(run_dir, fidelity)
     report_stage("probed")
     if errors and not config["keep_going"]:

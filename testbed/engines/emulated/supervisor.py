@@ -15,6 +15,7 @@ from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.suspension import format_timeout
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import RunHandle
+from testbed.network.plan import Plan
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.node.placement import NodePlacement, place_nodes
 from testbed.record.evaluations import Evaluations
@@ -57,7 +58,11 @@ class SupervisedRun(RunHandle):
         self._evaluations, self._num_evaluated = Evaluations(run), 0
         self._timestamps: list[dict[str, Any]] = []
         self._num_evaluators = len(service.sockets)
-        self._done_reported = False
+        self._preparing = self._done_reported = False
+
+    @cached_property
+    def _plan(self) -> Plan:
+        return self.process.plan_network(self.run)
 
     @cached_property
     def _placements(self) -> list[NodePlacement]:
@@ -66,9 +71,18 @@ class SupervisedRun(RunHandle):
     def start(self) -> None:
         run, run_dir = self.run, self.run_dir
         run_dir.begin(run, {**collect_environment(self.process.kernel, run.algorithm), **describe_inputs(run)})
+        self._preparing = self.process.prepare(run, self._plan)
+        if self._preparing:
+            self.fd = self.process.open_pidfd()
+            self._show_progress()
+        else:
+            self._launch()
+
+    def _launch(self) -> None:
+        run, run_dir = self.run, self.run_dir
         layout = get_layout(run.workload.model, run.workload.data)
         slots = SlotLayout(len(self._placements), layout[-1].stop, run.workload.has_state)
-        shm_path, plan = self.process.workdir / "slots", self.process.plan_network(run)
+        shm_path, plan = self.process.workdir / "slots", self._plan
         handles = self._service.add_guest(self.process.name, run, shm_path, slots, self.process.spool, run_dir.path)
         try:
             self._live_status = LiveStatus(shm_path, slots, run.network.workers, [port.name for port in plan.ports])
@@ -104,7 +118,10 @@ class SupervisedRun(RunHandle):
             self._handle_message(self.inbox.pop(0))
         for line in self.process.read_status():
             self._handle_line(line)
-        if self.fd < 0:
+        if self.fd < 0 and self._preparing and not self.finished:
+            self._preparing = False
+            self._launch()
+        elif self.fd < 0:
             self._handle_exit()
         elif self.elapsed - self._last_output > self._idle_timeout:
             self.fail(f"no output from {self.process.display_name} for {self._idle_timeout:g} s; killed as hung")

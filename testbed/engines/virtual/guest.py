@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import compileall
+import json
 import os
 import subprocess
 import sys
@@ -16,11 +17,21 @@ import numpy as np
 
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
+from testbed.engines.emulated.participants import RunError
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.signals import KILL_WITH_PARENT
-from testbed.engines.virtual.sizing import MAX_MODEL_COPIES, MIN_MEMORY, PARTICIPANT_MEMORY, compute_guest_size
+from testbed.engines.virtual.probe_cache import RESULT_FILE, CachedProbe
+from testbed.engines.virtual.sizing import (
+    MAX_MODEL_COPIES,
+    MIN_MEMORY,
+    PARTICIPANT_MEMORY,
+    compute_guest_size,
+    get_stored_fraction,
+)
 from testbed.images.image import prepare_image
+from testbed.network.plan import Plan
 from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
+from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 MAX_TOTAL_MODEL_BYTES = 500_000_000
@@ -90,6 +101,8 @@ class Guest(RunProcess):
     def __init__(self, name: str, kernel: Path, core: int | None = None) -> None:
         super().__init__(name)
         self.kernel, self.core = kernel, core
+        self._goodputs: Any = None
+        self._pending_probe: CachedProbe | None = None
 
     def set_memory(self, run: RunSpec, slots: SlotLayout | None = None) -> None:
         """Set the guest's memory size before boot. `slots` provides the node count across all roles."""
@@ -97,9 +110,34 @@ class Guest(RunProcess):
         if slots is not None and run.fidelity.memory is None:
             self.memory = max(self.memory, compute_node_memory(slots))
 
+    def prepare(self, run: RunSpec, plan: Plan) -> bool:
+        """Look up the goodput of a large network, and boot a guest to measure it if it is not cached."""
+        assert self.kernel is not None
+        probe = CachedProbe(run, plan, self.kernel)
+        if ENGINES[run.engine].real_time or not probe.is_worthwhile:
+            return False
+        self._goodputs = probe.load()
+        if self._goodputs is None:
+            self._pending_probe = probe
+            self.boot("probe", {**probe.config, "results": str(self.workdir), "output": RESULT_FILE}, seed=0)
+        return self._goodputs is None
+
+    def _finish_probe(self, probe: CachedProbe) -> None:
+        assert self._process is not None
+        self.kill()
+        self._process.wait(10)
+        try:
+            self._goodputs = json.loads((self.workdir / RESULT_FILE).read_text())
+        except (OSError, ValueError):
+            raise RunError(self.describe_exit()) from None
+        probe.store(self._goodputs)
+
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
+        if self._pending_probe is not None:
+            self._finish_probe(self._pending_probe)
         self.set_memory(run, slots)
-        self.boot("run", {**config, "image": _describe_image(run)}, run.seed, handles)
+        extra = {"image": _describe_image(run), "goodputs": self._goodputs, "stored_fraction": get_stored_fraction(run)}
+        self.boot("run", config | extra, run.seed, handles)
 
     def boot(
         self,

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from testbed.engines.emulated.status import RESULTS_DIR, report_failure
+from testbed.syscall_batch import SyscallBatch
 
 MIN_UPTIME = 11.0
 """Seconds of uptime to wait for. Some programs misbehave in the first 10 s, and idle virtual time costs nothing."""
@@ -42,6 +43,7 @@ def set_up_guest(results_dir: str) -> None:
     _mount("tmpfs", "/dev/shm")
     _mount("hostfs", str(RESULTS_DIR), results_dir)
     resource.setrlimit(resource.RLIMIT_NOFILE, (MAX_OPEN_FILES, MAX_OPEN_FILES))
+    SyscallBatch.detect()
     if "time-travel=" not in Path("/proc/cmdline").read_text():
         return  # in real time, processes must share the CPU and the wait would take wall-clock time
     # Normal tasks have 50 microseconds of timer slack; SCHED_FIFO tasks have none.
@@ -62,6 +64,12 @@ def _run_training(config: dict[str, Any]) -> None:
     from testbed.engines.virtual.platform import GuestPlatform
 
     execute_run(config, RESULTS_DIR, GuestPlatform(config))
+
+
+def _run_probe(config: dict[str, Any]) -> None:
+    from testbed.engines.virtual.probe_main import measure_goodputs
+
+    measure_goodputs(config)
 
 
 def _run_cli(config: dict[str, Any]) -> None:
@@ -86,7 +94,9 @@ def _run_script(config: dict[str, Any]) -> None:
             raise
 
 
-TASKS = {"run": _run_training, "programs": _run_programs, "prompt": _run_cli, "script": _run_script}
+TASKS = {
+    "run": _run_training, "probe": _run_probe, "programs": _run_programs, "prompt": _run_cli, "script": _run_script,
+}  # fmt: skip
 
 
 def main(task: str, path: str) -> NoReturn:

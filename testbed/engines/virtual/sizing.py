@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 
+from testbed.network.planner import has_random_loss
 from testbed.network.sysctl import DEFAULT_RMEM_MAX, TCP_MEMORY_FRACTION, compute_buffer_size, compute_max_bdp
 from testbed.spec.run import RunSpec
 from testbed.workload.layout import get_model_bytes
@@ -26,6 +27,8 @@ MAX_SPARE_TCP_MEMORY = 16 * GIB
 """Cap on the allowance for all-to-all traffic. Page descriptors cost 1.6% of a guest's size even if it is unused."""
 EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODEL_COPIES = 256 * MIB, 28 * MIB, 3
 """Typical use: bytes for the kernel and the session, bytes per node, and model copies per node."""
+METADATA_FRACTION = 0.25
+"""Upper bound on the sk_buff metadata per byte in a socket buffer, with GSO packets of ten segments."""
 
 
 def compute_guest_size(run: RunSpec) -> int:
@@ -44,7 +47,7 @@ def compute_guest_size(run: RunSpec) -> int:
         per_pair = min(pair_buffers, 3 * get_message_size(run))
     # A sender that never waits for a reply fills its buffer, however small its messages are.
     streaming = (num_nodes + len(run.traffic)) * pair_buffers
-    sockets = min(
+    sockets = get_stored_fraction(run) * min(
         num_nodes * (num_nodes - 1) * per_pair + streaming, MAX_SPARE_TCP_MEMORY + 4 * _estimate_socket_memory(run)
     )
     return max(MIN_MEMORY, math.ceil((process_bytes + sockets / TCP_MEMORY_FRACTION) / MIB))
@@ -55,7 +58,18 @@ def estimate_memory(run: RunSpec) -> int:
     if run.fidelity.memory is not None:
         return run.fidelity.memory
     model_bytes = 0 if run.algorithm.programs else EXPECTED_MODEL_COPIES * _get_model_size(run)
-    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + model_bytes) + _estimate_socket_memory(run)
+    sockets = round(get_stored_fraction(run) * _estimate_socket_memory(run))
+    return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + model_bytes) + sockets
+
+
+def get_stored_fraction(run: RunSpec) -> float:
+    """Return the bytes of memory that a byte in a socket buffer occupies. Padding occupies only metadata.
+
+    Random loss disables GSO, and the metadata of a single segment is as large as its data.
+    """
+    if run.algorithm.programs or has_random_loss(run.network, run.changes):
+        return 1.0
+    return min(1.0, METADATA_FRACTION + _get_model_size(run) / get_message_size(run))
 
 
 def get_message_size(run: RunSpec) -> int:

@@ -23,9 +23,12 @@ def test_small_run_gets_the_minimum() -> None:
 @pytest.mark.parametrize(
     ("tcp", "queued"), [(Tcp(), 50e6), (Tcp(buffer=10**7), 10e6), (Tcp(buffer=10**7, streams=4), 40e6)]
 )
-def test_sockets_hold_a_message_or_a_full_buffer(tcp: Tcp, queued: float) -> None:
+@pytest.mark.parametrize(("loss", "stored"), [(0.0, 1 / 4), (0.01, 1)])
+def test_sockets_hold_a_message_or_a_full_buffer(tcp: Tcp, queued: float, loss: float, stored: float) -> None:
+    """Padding takes only metadata, which is as large as the data if loss disables GSO."""
+    queued *= stored
     run = make_small_run(
-        network=star(*[Channel(1e9, 0.1)] * 10), tcp=tcp, workload=Workload("digits", "softmax", 8, 0.1)
+        network=star(*[Channel(1e9, 0.1, loss=loss)] * 10), tcp=tcp, workload=Workload("digits", "softmax", 8, 0.1)
     )
     padded = replace(run, workload=replace(run.workload, payload=50_000_000))
     assert 10 * queued < estimate_memory(padded) - estimate_memory(run) < 15 * queued
@@ -41,7 +44,7 @@ def test_parallel_runs_must_fit_together() -> None:
 
 
 def test_oversized_run_is_rejected(tmp_path: Path) -> None:
-    """100 workers x 100 GB, plus a quarter, are 12.5 TB."""
+    """100 workers x 100 GB, plus a quarter, are 12.5 TB. A quarter of that is stored."""
     (tmp_path / "x.yaml").write_text(
         "network: {preset: star, workers: 100, links: {rate: 1 Gbit/s, rtt: 9 ms}, tcp: {buffer: 2 GB, streams: 64}}\n"
         "workload: {data: digits, model: softmax, batch: 4, lr: 0.1, payload: 100 GB}\n"
@@ -49,6 +52,6 @@ def test_oversized_run_is_rejected(tmp_path: Path) -> None:
     )
     result = run_cli(tmp_path, "run", "x.yaml")
     assert result.returncode == 2
-    assert "x: the guest needs about 12,50" in result.stderr
-    assert "x: the guest needs about 12,50" in run_cli(tmp_path, "check", "x.yaml").stderr
+    assert "x: the guest needs about 3,12" in result.stderr
+    assert "x: the guest needs about 3,12" in run_cli(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()

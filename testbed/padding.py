@@ -1,0 +1,18 @@
+"""Buffers for bytes whose content is irrelevant, such as the padding of a message.
+
+The guest kernel recognises a mapping that has never been written, and sends from it without allocating or copying the
+data. Other kernels copy the zeros. Receivers discard them with MSG_TRUNC, which tcp(7) describes.
+"""
+
+from __future__ import annotations
+
+import mmap
+
+ZEROS = memoryview(mmap.mmap(-1, 16 << 20, flags=mmap.MAP_PRIVATE, prot=mmap.PROT_READ))
+"""Zeros to send."""
+
+
+def make_padding(size: int) -> list[memoryview]:
+    """Return `size` zero bytes as views of `ZEROS`."""
+    num_blocks, remainder = divmod(size, len(ZEROS))
+    return [ZEROS] * num_blocks + [ZEROS[:remainder]] * (remainder > 0)
