@@ -4,15 +4,15 @@
     python benchmarks/peers/compare.py [--workers 10 100 1000]
 
 SimGrid is compared with the sim engine on 100 FedAvg rounds over a homogeneous star, without gradient computation.
-ns-3 is compared with the virtual engine on 120 s of the quickstart's FedAvg traffic. Times cover the whole process,
-except for the virtual engine, where only the guest's training phase is timed, as the rest is gradient computation.
+ns-3 is compared with the virtual engine on 120 s of the quickstart's FedAvg traffic, and on one round with the
+full-size ResNet-18 payload. Times cover the whole process, except for the virtual engine, where only the guest's
+training phase is timed, as the rest is start-up and gradient computation. `--workers` without a count skips SimGrid.
 Absolute times depend on the machine, so compare only ratios or results from one invocation.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import subprocess
 import sys
@@ -23,6 +23,9 @@ from pathlib import Path
 from ruamel.yaml import YAML
 
 from testbed.record import load
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+from guest_cpu import measure_run
 
 SOURCE_DIR = Path(__file__).parent
 QUICKSTART, NUM_WORKERS = SOURCE_DIR.parents[1] / "experiments" / "quickstart.yaml", 8
@@ -73,27 +76,22 @@ def compare_simgrid(program: str, num_workers: int) -> None:
     print_row("SimGrid", f"{num_workers:,} workers", peer.seconds, result.seconds, peer_round, our_round)
 
 
-def compare_ns3(program: str, work_dir: Path) -> None:
+def compare_ns3(program: str, work_dir: Path, full_size: bool) -> None:
     """Benchmark the virtual engine against ns-3 and print the result."""
-    peer = run([program])
+    experiment = YAML(typ="safe").load(QUICKSTART) | {"algorithms": ["fedavg"], "seeds": [1]}
+    if full_size:
+        experiment["workload"]["payload"] = "resnet18"
+        experiment["horizon"] |= {"rounds": 1, "time": "300 s"}
+    cost = measure_run(experiment, work_dir)
+    messages = load(cost.results).messages
+    uploads = messages[messages["target"] == "server"]
+    peer = run([program, *(["--rounds=1", "--seconds=300", f"--bytes={uploads['bytes'].max()}"] if full_size else [])])
     ends = [float(line) for line in peer.output.splitlines() if not line.startswith("#")]
-    yaml = YAML(typ="safe")
-    experiment = yaml.load(QUICKSTART) | {"algorithms": ["fedavg"], "seeds": [1]}
-    yaml.dump(experiment, work_dir / "one.yaml")
-    run([sys.executable, "-m", "testbed", "run", str(work_dir / "one.yaml"), "--results", str(work_dir)])
-    stamps = {stamp["state"]: stamp for stamp in json.loads(next(work_dir.glob("one/*/*/profile.json")).read_text())}
-    elapsed, pause_time = (stamps["done"][key] - stamps["training"][key] for key in ("host", "held"))
-    messages = load(work_dir / "one").messages
-    rounds = messages[messages["target"] == "server"].groupby("version")["arrived"].agg(["max", "size"])
+    rounds = uploads.groupby("version")["arrived"].agg(["max", "size"])
     complete_rounds = rounds[rounds["size"] == NUM_WORKERS]
-    print_row(
-        "ns-3",
-        "quickstart",
-        peer.seconds,
-        elapsed - pause_time,
-        ends[-1] / len(ends),
-        complete_rounds["max"].max() / len(complete_rounds),
-    )
+    our_round = complete_rounds["max"].max() / len(complete_rounds)
+    scenario = "full size" if full_size else "quickstart"
+    print_row("ns-3", scenario, peer.seconds, cost.cpu, ends[-1] / len(ends), our_round)
 
 
 def print_row(peer: str, scenario: str, peer_cpu: float, our_cpu: float, peer_round: float, our_round: float) -> None:
@@ -105,15 +103,17 @@ def print_row(peer: str, scenario: str, peer_cpu: float, our_cpu: float, peer_ro
 def main() -> None:
     """Compile and run the benchmarks."""
     parser = argparse.ArgumentParser(description="Benchmark the testbed against SimGrid and ns-3.")
-    parser.add_argument("--workers", type=int, nargs="+", default=[10, 100, 1000], metavar="N", help="worker counts")
+    parser.add_argument("--workers", type=int, nargs="*", default=[10, 100, 1000], metavar="N", help="worker counts")
     args = parser.parse_args()
     print(f"{'baseline':8} {'scenario':14} {'base CPU':>9} {'our CPU':>9} {'speedup':>8}   round time (base, ours)")
     with tempfile.TemporaryDirectory() as name:
         work_dir = Path(name)
-        star = compile_program("star_simgrid.cc", work_dir, "-lsimgrid")
+        star = compile_program("star_simgrid.cc", work_dir, "-lsimgrid") if args.workers else ""
         for num_workers in args.workers:
             compare_simgrid(star, num_workers)
-        compare_ns3(compile_program("fedavg_ns3.cc", work_dir, *NS3_LIBRARIES), work_dir)
+        fedavg = compile_program("fedavg_ns3.cc", work_dir, *NS3_LIBRARIES)
+        for full_size in (False, True):
+            compare_ns3(fedavg, work_dir, full_size)
 
 
 if __name__ == "__main__":
