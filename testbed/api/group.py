@@ -114,6 +114,8 @@ class Group:
                 self._needs_rendezvous = True
             finally:
                 self._attempt = None
+        if not self.is_synchronised and not self.version:
+            node.log("from_scratch", 1)
         self.version, self._lineage, self.is_synchronised = self.version + 1, self._view or "", True
         if self.contributed and (self._options.timeout is not None or self._options.quorum is not None):
             node.log_accepted(node.name, self.version)

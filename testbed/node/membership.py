@@ -48,6 +48,7 @@ class MembershipMixin(PointToPointMixin):
         self._restarts: Counter[str] = Counter()
         self._listeners: list[Callable[[str, MembershipEvent], None]] = []
         self._peer_waiters: list[asyncio.Future[str]] = []
+        self._absorbed: set[str] = set()
         self._stall: tuple[float, Sequence[str]] | None = None
         self._detector: FailureDetector | None = None
         if self._run.detects_failures:
@@ -90,6 +91,9 @@ class MembershipMixin(PointToPointMixin):
                 if len(vector := (await self.pull(peer, name=CURRENT_MODEL)).vector):  # empty if it is joining too
                     model = vector
                     break
+        else:
+            if self.restarted:
+                self.log(note_names.FROM_SCRATCH, 1)
         self._get_model = get_model
         return model
 
@@ -121,6 +125,15 @@ class MembershipMixin(PointToPointMixin):
     def is_expected(self, error: BaseException) -> bool:
         """Return whether an exception results from the run's scheduled failures rather than from a bug."""
         return isinstance(error, PeerLostError) and bool(self._run.failures) and error.peer in self.indices
+
+    def absorb_error(self, error: BaseException) -> bool:
+        """Record the unhandled error of a background task if it is expected, and return whether it is."""
+        if isinstance(error, PeerLostError) and self.is_expected(error):
+            if error.peer not in self._absorbed and not self.is_ending():
+                self._absorbed.add(error.peer)
+                self.log(note_names.TASK_ENDED, 1, error.peer)
+            return True
+        return False
 
     def on_peer_lost(self, peer: str, reason: str) -> None:
         """Handle a reset or refused connection, after processing the peer's pending messages."""

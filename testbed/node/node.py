@@ -71,7 +71,7 @@ class NodeImpl(MembershipMixin):
         self._placement = placement
         self._pauses = [failure for failure in run.get_outages(placement.host) if failure.kind == PAUSE]
         self._has_optimiser_state = False
-        self.tasks = TaskSet(self.is_expected)
+        self.tasks = TaskSet(self.absorb_error)
         self._init_point_to_point()
         self._init_membership()
         self._payload = Payload(run.workload, self.tensors, len(backend.initial))

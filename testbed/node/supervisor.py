@@ -74,7 +74,9 @@ class NodeSupervisor:
         await self._cancel()
 
     def _start(self) -> None:
-        self.node.is_ending = lambda: self._timer.remaining < SHUTDOWN_GRACE
+        crashes = (item.time for item in self._outages if item.kind != PAUSE and item.time > self.node.now())
+        node, end = self.node, next(crashes, math.inf)  # other nodes on this host may crash a moment earlier
+        node.is_ending = lambda: min(self._timer.remaining, end - node.now()) < SHUTDOWN_GRACE
         self._main = self._loop.create_task(run_role(self._algorithm, self.node))
         self._main.add_done_callback(self._on_main_done)
 

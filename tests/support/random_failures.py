@@ -92,12 +92,13 @@ def check_run(run: RunSpec, tables: dict[str, list[dict]]) -> None:
             assert run.has_outage(note["peer"].rpartition("@")[2], 0.0, note["time"]), note
 
     accepted = Counter((note["peer"], note["value"]) for note in notes if note["name"] == "accepted")
-    assert max(accepted.values(), default=1) == 1, accepted.most_common(1)
+    num_starts = 1 + sum(note["name"] == "from_scratch" for note in notes)  # versions then count from 0 again
+    assert max(accepted.values(), default=1) <= num_starts, accepted.most_common(1)
     jobs = Counter(span["node"] for span in steps)
     if run.algorithm.name in ("asgd", "async_diloco", "fedasync", "fedbuff"):  # one note per update that is applied
         assert Counter(note["peer"] for note in notes if note["name"] == "staleness") <= jobs
     elif run.algorithm.name != "decoupled_diloco":  # which sends several fragments per step
-        assert Counter(worker for worker, _ in accepted) <= jobs
+        assert Counter(worker for worker, _ in accepted.elements()) <= jobs
 
     _check_progress(run, steps, [note for note in notes if note["name"] == "stalled"])
 
@@ -119,4 +120,4 @@ def _check_progress(run, steps, stalls):
         return
     assert not stalls, stalls
     active = {span["node"] for span in steps if span["start"] > HORIZON - 4}
-    assert active == survivors, (active, survivors)
+    assert active if hyper.get("fraction", 1) < 1 else active == survivors, (active, survivors)

@@ -142,9 +142,9 @@ def test_uncaught_exception_fails_run(finished_runs: dict[str, RunDir], case: st
 
 def test_host_failure_breaks_circular_wait(finished_runs: dict[str, RunDir]) -> None:
     rows = read_notes(finished_runs["freed"])
-    assert rows["node"].tolist() == ["w1", "w2"] and (rows["name"] == "freed").all()
+    assert list(zip(rows["node"], rows["name"], strict=True)) == [("w1", "freed"), ("w1", "peer_lost"), ("w2", "freed")]
     # w1 detects the failure after 50 ms. Its message to w2 needs a 60 ms handshake plus 30 ms.
-    assert rows["time"].tolist() == pytest.approx([2.05, 2.14], abs=2e-3)
+    assert rows["time"].tolist() == pytest.approx([2.05, 2.05, 2.14], abs=2e-3)
 
 
 def test_deadlock_ends_run(finished_runs: dict[str, RunDir], request: pytest.FixtureRequest) -> None:
@@ -177,4 +177,5 @@ def test_server_colocated_with_worker(finished_runs: dict[str, RunDir]) -> None:
 
 
 def test_host_failure_stops_all_its_nodes(finished_runs: dict[str, RunDir]) -> None:
-    assert "PeerLostError: server@w2 is lost" in (finished_runs["server_dies"].failure or "no failure")
+    stalls = read_notes(finished_runs["server_dies"]).query("name == 'stalled'")
+    assert sorted(zip(stalls["node"], stalls["peer"], strict=True)) == [("w1", "server@w2"), ("w3", "server@w2")]
