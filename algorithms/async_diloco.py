@@ -21,7 +21,7 @@ from typing import Annotated
 
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, DelayedNesterov, Node, PeerLostError, serve_model
+from testbed.api import Algorithm, DelayedNesterov, Node, PeerLostError, Range, serve_model
 
 
 @dataclass(frozen=True)
@@ -52,6 +52,7 @@ class AsyncDiLoCo(Algorithm[Hyper]):
     reference = "Liu et al., Asynchronous Local-SGD Training for Language Modeling, 2024, arXiv:2401.09135"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200), "outer_lr": Range(0.2, 1.5), "outer_momentum": (0.0, 0.5, 0.9)}
     fault_tolerance = "full"
 
     async def server(self, node: Node) -> None:

@@ -17,7 +17,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node
+from testbed.api import Algorithm, Node, Range
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,7 @@ class CoLearning(Algorithm[Hyper]):
     reference = "Mi et al., Collaborative Deep Learning Across Multiple Data Centers, 2020, arXiv:1810.06877"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200)}
 
     async def worker(self, node: Node) -> None:
         hyper, steps, global_model = self.hyper, self.hyper.local_steps, node.initial_model()

@@ -28,6 +28,7 @@ from testbed.api import (
     Algorithm,
     Message,
     Node,
+    Range,
     Task,
     Vector,
     build_fragments,
@@ -76,6 +77,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
     reference = "Douillard et al., Decoupled DiLoCo for Resilient Distributed Pre-training, 2026, arXiv:2604.21428"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200), "outer_lr": Range(0.2, 1.5), "outer_momentum": (0.0, 0.5, 0.9)}
     fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:

@@ -25,7 +25,7 @@ import numpy as np
 from annotated_types import Ge, Le
 from scipy.fft import dctn, idctn
 
-from testbed.api import Algorithm, Node, Tensor, Vector, count_sparse_bytes, sparse_mean, sparse_vector, top_k
+from testbed.api import Algorithm, Node, Range, Tensor, Vector, count_sparse_bytes, sparse_mean, sparse_vector, top_k
 
 
 @dataclass(frozen=True)
@@ -72,6 +72,7 @@ class DeMo(Algorithm[Hyper]):
     reference = "Peng et al., DeMo: Decoupled Momentum Optimization, 2024, arXiv:2411.19870"
     family = "compression"
     status = "faithful"
+    search_space = {"coefficients": Range(4, 512), "decay": (0.9, 0.99, 0.999)}
 
     async def worker(self, node: Node) -> None:
         tensors = [ChunkedDCT(tensor, self.hyper.side) for tensor in node.tensors]

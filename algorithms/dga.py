@@ -21,7 +21,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, Task, Vector
+from testbed.api import Algorithm, Node, Range, Task, Vector
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,7 @@ class DGA(Algorithm[Hyper]):
     reference = "Zhu et al., Delayed Gradient Averaging, NeurIPS 2021"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200), "delay": (1, 2, 4)}
 
     async def worker(self, node: Node) -> None:
         model, in_flight = node.initial_model(), deque[tuple[Vector, Task[Vector]]]()

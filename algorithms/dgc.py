@@ -26,7 +26,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, count_sparse_bytes, sparse_mean, sparse_vector, top_k
+from testbed.api import Algorithm, Node, Range, count_sparse_bytes, sparse_mean, sparse_vector, top_k
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,7 @@ class DGC(Algorithm[Hyper]):
     reference = "Lin et al., Deep Gradient Compression, 2018, arXiv:1712.01887"
     family = "compression"
     status = "reconstructed"
+    search_space = {"share": Range(0.001, 0.1), "beta": (0.0, 0.5, 0.9)}
 
     async def worker(self, node: Node) -> None:
         hyper, beta, x = self.hyper, np.float32(self.hyper.beta), node.initial_model()

@@ -31,7 +31,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Group, GroupOptions, Node, Optimiser, Task, Vector, fake_quantise, outer_step
+from testbed.api import Algorithm, Group, GroupOptions, Node, Optimiser, Range, Task, Vector, fake_quantise, outer_step
 
 
 @dataclass(frozen=True)
@@ -68,6 +68,7 @@ class DiLoCo(Algorithm[Hyper]):
     reference = "Douillard et al., DiLoCo: Distributed Low-Communication Training, 2023, arXiv:2311.08105"
     family = "local steps"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "outer_lr": Range(0.2, 1.5), "outer_momentum": (0.0, 0.5, 0.9)}
     fault_tolerance = "quorum"
 
     def accepts_restart(self, role: str) -> bool:

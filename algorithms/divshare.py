@@ -25,7 +25,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, PeerLostError, Task, Vector
+from testbed.api import Algorithm, Node, PeerLostError, Range, Task, Vector
 
 
 @dataclass(frozen=True)
@@ -47,6 +47,7 @@ class DivShare(Algorithm[Hyper]):
     reference = "Biswas et al., Boosting Asynchronous Decentralized Learning, 2025, arXiv:2410.12918"
     family = "gossip"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "receivers": Range(1, 8)}
     fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:

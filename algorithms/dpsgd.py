@@ -61,6 +61,7 @@ class DPSGD(Algorithm[Hyper]):
     reference = "Lian et al., Can Decentralized Algorithms Outperform Centralized Algorithms?, 2017, arXiv:1705.09056"
     family = "gossip"
     status = "faithful"
+    search_space = {"graph": ("ring", "exponential")}
 
     async def worker(self, node: Node) -> None:
         hyper, rule = self.hyper, self.hyper.momentum

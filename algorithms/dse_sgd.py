@@ -25,7 +25,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, GraphKind, Node, Vector, build_graph, mixing_weights
+from testbed.api import Algorithm, GraphKind, Node, Range, Vector, build_graph, mixing_weights
 
 
 @dataclass(frozen=True)
@@ -51,6 +51,7 @@ class DSESGD(Algorithm[Hyper]):
     reference = "Luo et al., Decentralized Local Updates with Dual-Slow Estimation, 2023, arXiv:2307.08299"
     family = "gossip"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "graph": ("ring", "exponential")}
 
     async def worker(self, node: Node) -> None:
         weights = mixing_weights(build_graph(self.hyper.graph, node.sites), node.name)

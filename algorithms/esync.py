@@ -24,7 +24,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, Vector, weighted_mean
+from testbed.api import Algorithm, Node, Range, Vector, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -61,6 +61,7 @@ class ESync(Algorithm[Hyper]):
     reference = "Li et al., ESync, IEEE TSC 15(4), 2022"
     family = "local steps"
     status = "faithful"
+    search_space = {"server_lr": Range(0.5, 2.0)}
 
     async def server(self, node: Node) -> None:
         model = node.initial_model()

@@ -19,7 +19,7 @@ from typing import Annotated
 
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
+from testbed.api import Algorithm, Node, Range, RoundOptions, Rounds, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -40,6 +40,7 @@ class FedAvg(Algorithm[Hyper]):
     reference = "McMahan et al., Communication-Efficient Learning of Deep Networks, 2017, arXiv:1602.05629"
     family = "local steps"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200)}
     fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:

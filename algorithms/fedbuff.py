@@ -17,7 +17,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, serve_model
+from testbed.api import Algorithm, Node, Range, serve_model
 
 
 @dataclass(frozen=True)
@@ -40,6 +40,7 @@ class FedBuff(Algorithm[Hyper]):
     reference = "Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation, 2022, arXiv:2106.06639"
     family = "asynchronous"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "server_lr": Range(0.25, 2.0)}
     fault_tolerance = "full"
 
     async def server(self, node: Node) -> None:

@@ -24,7 +24,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Message, Node, RoundOptions, Rounds, Vector, recv_latest, weighted_mean
+from testbed.api import Algorithm, Message, Node, Range, RoundOptions, Rounds, Vector, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,7 @@ class FedProx(Algorithm[Hyper]):
     reference = "Li et al., Federated Optimization in Heterogeneous Networks, 2020, arXiv:1812.06127"
     family = "local steps"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "proximal": Range(0.001, 1.0)}
     fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:

@@ -21,7 +21,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Clocks, Node, split_evenly
+from testbed.api import Algorithm, Clocks, Node, Range, split_evenly
 
 
 @dataclass(frozen=True)
@@ -43,6 +43,7 @@ class GSSP(Algorithm[Hyper]):
     reference = "Sun et al., GSSP, IEEE TCC, 2021, 10.1109/TCC.2021.3062398"
     family = "asynchronous"
     status = "reconstructed"
+    search_space = {"bound": Range(1, 30)}
 
     async def group(self, node: Node) -> None:
         membership = {message.sender: message.meta["group"] for message in await node.gather("join", node.workers)}

@@ -19,7 +19,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, DelayedNesterov, Node
+from testbed.api import Algorithm, DelayedNesterov, Node, Range
 
 
 @dataclass(frozen=True)
@@ -55,6 +55,12 @@ class HALoS(Algorithm[Hyper]):
     reference = "Kim et al., HALoS: Hierarchical Asynchronous Local SGD over Slow Networks, 2025, arXiv:2506.04531"
     family = "local steps"
     status = "reconstructed"
+    search_space = {
+        "local_steps": Range(2, 200),
+        "merge_after": Range(1, 64),
+        "region_lr": Range(0.1, 1.0),
+        "global_lr": Range(0.1, 1.0),
+    }
 
     async def server(self, node: Node) -> None:
         hyper, model, version = self.hyper, node.initial_model(), 0

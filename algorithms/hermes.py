@@ -24,7 +24,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, Vector, weighted_mean
+from testbed.api import Algorithm, Node, Range, Vector, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,7 @@ class Hermes(Algorithm[Hyper]):
     reference = "Basani et al., When Less is More, 2024, arXiv:2410.20495"
     family = "asynchronous"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200), "patience": Range(1, 10)}
 
     async def server(self, node: Node) -> None:
         model, loss, version, times = node.initial_model(), inf, 0, dict[str, float]()

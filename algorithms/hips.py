@@ -26,7 +26,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, weighted_mean
+from testbed.api import Algorithm, Node, Range, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,7 @@ class HiPS(Algorithm[Hyper]):
     reference = "Li et al., Geo-Distributed Machine Learning, ZTE Technology Journal, 2020"
     family = "synchronous"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "local_rounds": Range(1, 10)}
 
     def sends_gradients(self, node: Node) -> bool:
         """Return whether the global server has to clip the mean gradient."""

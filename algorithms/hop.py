@@ -23,7 +23,7 @@ from typing import Annotated
 
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, GraphKind, Message, Node, Vector, build_graph, weighted_mean
+from testbed.api import Algorithm, GraphKind, Message, Node, Range, Vector, build_graph, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,7 @@ class Hop(Algorithm[Hyper]):
     reference = "Luo et al., Hop: Heterogeneity-Aware Decentralized Training, 2019, arXiv:1902.01064"
     family = "gossip"
     status = "reconstructed"
+    search_space = {"max_gap": Range(1, 20), "skip": (0, 10)}
 
     async def worker(self, node: Node) -> None:
         neighbours = build_graph(self.hyper.graph, node.sites)[node.name]

@@ -32,7 +32,18 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Message, Node, RoundOptions, Rounds, Vector, poll_latest, recv_latest, weighted_mean
+from testbed.api import (
+    Algorithm,
+    Message,
+    Node,
+    Range,
+    RoundOptions,
+    Rounds,
+    Vector,
+    poll_latest,
+    recv_latest,
+    weighted_mean,
+)
 
 
 @dataclass(frozen=True)
@@ -57,6 +68,7 @@ class NBSync(Algorithm[Hyper]):
     reference = "Zhou et al., NBSync, IEEE TSC, 2023, 10.1109/TSC.2023.3304312"
     family = "local steps"
     status = "faithful"
+    search_space = {"server_lr": Range(0.25, 2.0), "n_max": (0, 20, 100)}
     fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:

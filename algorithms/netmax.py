@@ -51,7 +51,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, PeerLostError, RoundOptions, Rounds, Vector
+from testbed.api import Algorithm, Node, PeerLostError, Range, RoundOptions, Rounds, Vector
 
 Matrix = npt.NDArray[np.float64]
 SLACK = 0.1  # relative tolerance of a worker's mean iteration time around M t
@@ -88,6 +88,7 @@ class NetMax(Algorithm[Hyper]):
     reference = "Zhou et al., NetMax, ICDE 2021, arXiv:2009.05766"
     family = "gossip"
     status = "reconstructed"
+    search_space = {"period": Range(5.0, 240.0)}
     fault_tolerance = "full"
 
     async def worker(self, node: Node) -> None:

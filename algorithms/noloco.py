@@ -21,7 +21,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, weighted_mean
+from testbed.api import Algorithm, Node, Range, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -45,6 +45,7 @@ class NoLoCo(Algorithm[Hyper]):
     reference = "Kolehmainen et al., NoLoCo: No-all-reduce Low Communication Training, 2025, arXiv:2506.10911"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200), "outer_lr": Range(0.2, 1.5), "attraction": Range(0.2, 1.0)}
 
     async def worker(self, node: Node) -> None:
         lr, momentum = np.float32(self.hyper.outer_lr), np.float32(self.hyper.outer_momentum)

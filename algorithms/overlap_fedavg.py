@@ -20,7 +20,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
+from testbed.api import Algorithm, Node, Range, RoundOptions, Rounds, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -43,6 +43,7 @@ class OverlapFedAvg(Algorithm[Hyper]):
     reference = "Zhou et al., Compensated Overlap-FedAvg, 2021, arXiv:2012.06706"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(2, 200), "compensation": (0.0, 0.04, 0.2)}
     fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:

@@ -17,7 +17,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node
+from testbed.api import Algorithm, Node, Range
 
 
 @dataclass(frozen=True)
@@ -39,6 +39,7 @@ class OverlapLocalSGD(Algorithm[Hyper]):
     reference = "Wang et al., Overlap Local-SGD, 2020, arXiv:2002.09539"
     family = "local steps"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "pull": Range(0.2, 0.9), "momentum": (0.0, 0.5, 0.7)}
 
     async def worker(self, node: Node) -> None:
         pull, momentum = np.float32(self.hyper.pull), np.float32(self.hyper.momentum)

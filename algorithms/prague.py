@@ -27,7 +27,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node
+from testbed.api import Algorithm, Node, Range
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,7 @@ class Prague(Algorithm[Hyper]):
     reference = "Luo et al., Prague, ASPLOS 2020, 10.1145/3373376.3378499"
     family = "gossip"
     status = "reconstructed"
+    search_space = {"size": Range(2, 8), "lag": Range(1, 16)}
 
     async def worker(self, node: Node) -> None:
         model, optimiser, generator = node.initial_model(), node.optimiser(), node.members("generator")[0]

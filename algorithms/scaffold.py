@@ -25,7 +25,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
+from testbed.api import Algorithm, Node, Range, RoundOptions, Rounds, recv_latest, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -48,6 +48,7 @@ class SCAFFOLD(Algorithm[Hyper]):
     reference = "Karimireddy et al., SCAFFOLD, 2020, arXiv:1910.06378"
     family = "local steps"
     status = "faithful"
+    search_space = {"local_steps": Range(2, 200), "momentum": (0.0, 0.5, 0.9)}
     fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:

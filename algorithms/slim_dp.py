@@ -22,7 +22,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, Vector, top_k, weighted_mean
+from testbed.api import Algorithm, Node, Range, Vector, top_k, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -51,6 +51,7 @@ class SlimDP(Algorithm[Hyper]):
     reference = "Sun et al., Slim-DP, 2018, arXiv:1709.09393"
     family = "compression"
     status = "reconstructed"
+    search_space = {"share": Range(0.15, 1.0)}
     core: npt.NDArray[np.integer]
     last: Vector
     """Model at the most recent core selection."""

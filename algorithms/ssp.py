@@ -26,7 +26,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Clocks, Node, Vector
+from testbed.api import Algorithm, Clocks, Node, Range, Vector
 
 
 @dataclass(frozen=True)
@@ -49,6 +49,7 @@ class SSP(Algorithm[Hyper]):
     reference = "Ho et al., More Effective Distributed ML via a Stale Synchronous Parallel Parameter Server, 2013"
     family = "asynchronous"
     status = "faithful"
+    search_space = {"bound": Range(1, 30)}
 
     async def server(self, node: Node) -> None:
         model, optimiser, version = node.initial_model(), node.optimiser(), 0

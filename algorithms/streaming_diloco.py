@@ -20,7 +20,7 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, fake_quantise, outer_step, split_evenly
+from testbed.api import Algorithm, Node, Range, fake_quantise, outer_step, split_evenly
 
 
 @dataclass(frozen=True)
@@ -58,6 +58,7 @@ class StreamingDiLoCo(Algorithm[Hyper]):
     reference = "Douillard et al., Streaming DiLoCo with Overlapping Communication, 2025, arXiv:2501.18512"
     family = "local steps"
     status = "reconstructed"
+    search_space = {"local_steps": Range(10, 200), "outer_lr": Range(0.2, 1.5), "outer_momentum": (0.0, 0.5, 0.9)}
 
     async def worker(self, node: Node) -> None:
         hyper = self.hyper

@@ -28,6 +28,7 @@ from testbed.api.options import Options, RunSettings
 from testbed.api.outer_optimisers import DelayedNesterov, outer_step
 from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
 from testbed.api.rounds import RoundOptions, Rounds, gather_quorum, poll_latest, recv_latest, serve_model
+from testbed.api.search import Range, SearchSpace
 from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
@@ -70,9 +71,11 @@ __all__ = [
     "PeerLost",
     "PeerLostError",
     "PrivacyOptions",
+    "Range",
     "RoundOptions",
     "Rounds",
     "RunSettings",
+    "SearchSpace",
     "Seconds",
     "ServerOptimiser",
     "ServerOptimiserOptions",

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Generic, TypeVar
 
 from testbed.api.node import Node
+from testbed.api.search import SearchSpace
 
 
 @dataclass(frozen=True)
@@ -40,6 +41,8 @@ class Algorithm(ABC, Generic[H]):
     """Algorithm family: `synchronous`, `asynchronous`, `local steps`, `compression`, `gossip` or `control`."""
     status: ClassVar[str] = ""
     """Fidelity to the paper: `faithful`, or `reconstructed` if details were inferred or changed."""
+    search_space: ClassVar[SearchSpace] = {}
+    """The main hyperparameters and the values that `tune` tries for them, such as `{"local_steps": Range(1, 200)}`."""
     fault_tolerance: ClassVar[str] = "none"
     """Behaviour when workers fail. With `none`, the algorithm may stall, and crashed workers are not restarted. With
     `quorum`, it accepts restarted workers but waits for them unless its `timeout` or `quorum` is set. With `full`, it

@@ -40,7 +40,7 @@ def advise(
 ) -> None:  # fmt: skip
     """Find the algorithm that trains fastest on a network.
 
-    Compares all algorithms in simulation, varies the number of local steps for the best ones, and validates the winner
+    Compares all algorithms in simulation, tunes the hyperparameters of the best ones, and validates the winner
     on the emulated network. Finished runs are kept.
     """
     from testbed.runner.experiment import Options

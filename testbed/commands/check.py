@@ -23,8 +23,8 @@ def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("r
     from testbed.runner.planning import find_pending_runs
     from testbed.runner.scale_check import preview_scale_warning
     from testbed.runner.smoke_test import run_smoke_tests
-    from testbed.runner.tuning import apply_stored_rates, assume_finalists
-    from testbed.runner.tuning_trials import build_trials
+    from testbed.runner.tuning import apply_stored_rates, assume_finalists, count_trials
+    from testbed.spec.search_space import format_values
     from testbed.workload.checks import describe_workload
 
     sweep = read_experiment(file, engine)
@@ -48,10 +48,14 @@ def check(file: File, engine: EngineOption = None, results: ResultsDir = Path("r
         }
         values = "; ".join(f"{axis}: {', '.join(values)}" for axis, values in axes.items())
         echo(f"{format_count(len(sweep.configs), 'experiment')} ({values})")
-    if tuning := build_trials(sweep):
-        num_trials = sum(len(trial.algorithms) * len(trial.seeds) for _, _, trial in tuning)
+    if num_trials := count_trials(sweep):
         suffix = ", which select the finalists" if num_runs < len(runs) else ""
-        echo(f"preceded by {format_count(num_trials, 'learning rate trial')}{suffix}")
+        echo(
+            f"preceded by {format_count(num_trials, 'trial' if experiment.searches else 'learning rate trial')}{suffix}"
+        )
+    for label, search in experiment.searches.items():
+        space = "; ".join(f"{key} {format_values(values)}" for key, values in search.space.items())
+        echo(f"{label}: {format_count(len(search.points), 'configuration')} of {space or 'fixed settings'}")
     if runs[0].compute.measured:
         echo("Step times are measured on this machine, so runs are not reproducible.")
     if warning := preview_scale_warning(sweep, results):

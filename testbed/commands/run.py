@@ -79,11 +79,14 @@ def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
     from testbed.runner.executor import LocalExecutor
     from testbed.runner.experiment import plan_experiment
     from testbed.runner.forecast import build_forecast, format_timeout_warning
+    from testbed.runner.tuning import count_trials
 
     plan = plan_experiment(sweep, results, options)
     runs = plan.specs
     if plan.trials and any(config.experiment.tune and config.experiment.tune.finalists for config in sweep.configs):
         echo("tuning has not selected the finalists yet; the estimate assumes the first algorithms listed")
+    if plan.trials and sweep.first.searches:
+        echo(f"the estimate covers only the next {len(plan.trials)} of {count_trials(sweep)} trials")
     forecast = build_forecast(sweep.runs, results)
     runs.sort(key=forecast.predict, reverse=True)
     for run in runs:

@@ -88,7 +88,7 @@ class _BuiltinAlgorithms(Mapping[str, AlgorithmSchema]):
 
 
 def _make_schema(cls: type[Algorithm[Any]]) -> AlgorithmSchema:
-    return AlgorithmSchema(cls.Hyper, cls.roles)
+    return AlgorithmSchema(cls.Hyper, cls.roles, cls.search_space)
 
 
 @cache

@@ -130,7 +130,7 @@ def _normalise(run: RunSpec) -> RunSpec:
     return replace(
         run,
         experiment="",
-        algorithm=replace(run.algorithm, lr=None),
+        algorithm=replace(run.algorithm, lr=None, sgd_momentum=None),
         network=replace(run.network, name=""),
         compute=replace(run.compute, profile=""),
         horizon=horizon,

@@ -22,9 +22,17 @@ from testbed.runner.forecast import build_forecast, format_timeout_warning
 from testbed.runner.loading import build_no_results_error, contains_runs, read_experiment, warn_about_ignored_settings
 from testbed.runner.planning import find_current_kernel, find_missing_or_stale
 from testbed.runner.reruns import complete_swaps
+from testbed.runner.search_log import write_search_log
 from testbed.runner.smoke_test import run_smoke_tests
-from testbed.runner.tuning import apply_stored_rates, apply_tuning, assume_finalists, check_sweep_conflicts, write_rates
-from testbed.runner.tuning_trials import find_pending_trials, run_trials
+from testbed.runner.tuning import (
+    apply_stored_rates,
+    apply_tuning,
+    assume_finalists,
+    check_sweep_conflicts,
+    list_pending_trials,
+    write_rates,
+)
+from testbed.runner.tuning_trials import run_trials
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
@@ -98,7 +106,7 @@ def plan_experiment(sweep: Sweep, results: Path, options: Options) -> Plan:
 
     require_workload(sweep.runs)
     require_programs(sweep.runs)
-    trials = find_pending_trials(sweep, results, options.rerun_stale)
+    trials = list_pending_trials(sweep, results, options.rerun_stale)
     sweep = sweep if trials else apply_tuning(sweep, results)
     check_sweep_conflicts(sweep, results)
     runs = apply_stored_rates(assume_finalists(sweep), results) if trials else sweep.runs
@@ -122,6 +130,7 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
     from testbed.engines.preflight import require_engines
     from testbed.runner.scale_check import preview_scale_warning
 
+    untuned = sweep
     for name in {sweep.name, sweep.tuning_dir or sweep.name}:
         complete_swaps(results / name)
     plan = plan_experiment(sweep, results, options)
@@ -141,16 +150,17 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
         if pending := plan.trials:
             with lock_experiment(trials_dir):
                 if any(run_dir.path.exists() for _, run_dir in pending):  # another command may have run them
-                    pending = find_pending_trials(sweep, results, options.rerun_stale)
+                    pending = list_pending_trials(sweep, results, options.rerun_stale)
                 while pending:
                     run_trials(pending, results, executor, listener, options.keep_going)
-                    previous, pending = pending, find_pending_trials(sweep, results)
+                    previous, pending = pending, list_pending_trials(sweep, results)
                     if pending == previous:
                         problem = f"{trials_dir}: the tuning trials are stale as soon as they finish"
                         raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
             sweep = apply_tuning(sweep, results)
             work = find_missing_or_stale(sweep.runs, results, options.rerun_stale)
         write_rates(sweep, results)
+        write_search_log(untuned, sweep, results)
         num_failed = 0
         if work:
             finished = Event()

@@ -178,7 +178,7 @@ def _locate_runs(runs: Sequence[RunSpec], results: Path) -> WorkItems:
 def _get_group_key(run: RunSpec) -> tuple[str, str]:
     """Return a run's group key. All seeds or trials of an algorithm are kept or rerun as a group."""
     is_trial = "/trials/" in run.experiment
-    return re.sub(r"lr=[^,/]*$", "", run.experiment) if is_trial else run.experiment, run.algorithm.label
+    return re.sub(r"(lr|trial)=[^,/]*$", "", run.experiment) if is_trial else run.experiment, run.algorithm.label
 
 
 @cache  # the plan is recomputed after each tuning phase

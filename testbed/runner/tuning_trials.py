@@ -1,4 +1,4 @@
-"""Tuning trials: a grid search over `tune.lr` for each algorithm, executed before the main runs.
+"""Tuning trials, which precede the main runs, and the grid search over `tune.lr`. See also `testbed.runner.search`.
 
 Trials are evaluated on a validation split of the training data, never on the test set. Each trial stops when it reaches
 the target. Diverged trials are treated as having missed the target.
@@ -76,9 +76,9 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
     grid = []
     for config in sweep.configs:
         experiment = config.experiment
-        if experiment.tune is None:
+        if experiment.tune is None or experiment.searches:
             continue
-        _check_partition(experiment, experiment.tune.validation)
+        check_validation_split(experiment, experiment.tune.validation)
         tune, cell = experiment.tune, experiment.name.partition("/")[2]
         fraction = (fractions or {}).get(experiment.name, 1.0)
         time = fraction * experiment.horizon.time
@@ -95,7 +95,8 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
     return grid
 
 
-def _check_partition(experiment: Experiment, fraction: float) -> None:
+def check_validation_split(experiment: Experiment, fraction: float) -> None:
+    """Raise UserError if the training data cannot be partitioned without a fraction of it."""
     from testbed.workload.partition.class_counts import check_partition
     from testbed.workload.partition.shards import find_placement
 
@@ -142,7 +143,9 @@ def find_current_stage(sweep: Sweep, results: Path) -> tuple[float, Outcomes | N
 def _iter_fractions(experiment: Experiment) -> Iterator[float]:
     """Yield the candidate horizon fractions in increasing order, ending with 1."""
     horizon, tune = experiment.horizon, experiment.tune
-    if tune is not None and tune.finalists is not None:  # otherwise slow algorithms must be tuned too
+    if (
+        tune is not None and tune.finalists is not None and tune.trials is None
+    ):  # otherwise slow algorithms must be tuned too
         min_time = MIN_EVALUATIONS * horizon.evaluate_every
         yield from (fraction for fraction in HORIZON_FRACTIONS[:-1] if fraction * horizon.time >= min_time)
     yield HORIZON_FRACTIONS[-1]
@@ -161,10 +164,14 @@ def list_staged_trials(sweep: Sweep, results: Path) -> list[RunSpec]:
 
 def build_trial_runs(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> list[RunSpec]:
     """Expand the result of `build_trials` into runs."""
+    return [run for _, _, trial in build_trials(sweep, fractions) for run in expand_trial(trial)]
+
+
+def expand_trial(trial: Experiment) -> list[RunSpec]:
+    """Return the runs of a trial, which are evaluated on the validation split."""
     from testbed.spec.expand import expand
 
-    trials = [trial for _, _, trial in build_trials(sweep, fractions)]
-    return [_set_validation(run, trial.tune.validation) for trial in trials if trial.tune for run in expand(trial)]
+    return [_set_validation(run, trial.tune.validation) for run in expand(trial) if trial.tune]
 
 
 def _set_validation(run: RunSpec, fraction: float) -> RunSpec:
@@ -187,14 +194,14 @@ def filter_pending_trials(
         return []
     skipped = {RunDir.for_run(results, run) for run in legacy}
     if not rerun_stale:
-        diverged = [run for run in runs if _has_diverged(run, results)]
+        diverged = [run for run in runs if has_diverged(run, results)]
         skipped |= {RunDir.for_run(results, run) for run in diverged if read_only or not _is_stale(run, results)}
     remaining = [run for run in runs if RunDir.for_run(results, run) not in skipped]
     pending = find_pending_runs(remaining, results, rerun_stale, read_only)
     return [*pending, *((run, RunDir.for_run(results, run)) for run in legacy)]
 
 
-def _has_diverged(run: RunSpec, results: Path) -> bool:
+def has_diverged(run: RunSpec, results: Path) -> bool:
     """Return whether a stored trial with this spec failed by diverging."""
     run_dir = RunDir.for_run(results, run)
     return _has_divergence_error(run_dir) and run_dir.matches_spec(run)
@@ -237,27 +244,27 @@ def run_trials(trials: WorkItems, results: Path, executor: Executor, listener: L
     for engine in dict.fromkeys(run.engine for run, _ in trials):
         batch = [item for item in trials if item[0].engine == engine]
         if execute_batch(batch, executor, listener, longest_first=True, keep_going=keep_going, has_result=_has_result):
-            raise UserError("a tuning trial failed; rerun the experiment, or remove that learning rate from tune.lr")
+            raise UserError("a tuning trial failed; rerun the experiment, or exclude its settings in the tune section")
 
 
 def load_trial_results(sweep: Sweep, results: Path, fractions: Mapping[str, float]) -> dict[str, Outcomes]:
     """Load the trial results of each experiment at the given horizon fractions."""
     by_experiment: dict[str, Outcomes] = {}
     runs = build_trial_runs(sweep, fractions)
-    diverged = {(run.experiment, run.algorithm.label) for run in runs if _has_diverged(run, results)}
+    diverged = {(run.experiment, run.algorithm.label) for run in runs if has_diverged(run, results)}
     for name, rate, trial in build_trials(sweep, fractions):
         by_label = by_experiment.setdefault(name, {})
         stable = tuple(choice for choice in trial.algorithms if (trial.name, choice.label) not in diverged)
         outcomes = {choice.label: DIVERGED_RESULT for choice in trial.algorithms if choice not in stable}
         if stable:
             records = load_complete_results(trial.model_copy(update={"algorithms": stable}), results, [])
-            outcomes |= _compute_outcomes(records, trial.horizon.to_horizon())
+            outcomes |= compute_outcomes(records, trial.horizon.to_horizon())
         for label, outcome in outcomes.items():
             by_label.setdefault(label, {})[rate] = outcome
     return by_experiment
 
 
-def _compute_outcomes(records: Results, horizon: Horizon) -> dict[str, TrialResult]:
+def compute_outcomes(records: Results, horizon: Horizon) -> dict[str, TrialResult]:
     """Return the outcome of each algorithm."""
     from testbed.analysis.measures.curves import compute_scores
     from testbed.analysis.measures.milestones import compute_run_times

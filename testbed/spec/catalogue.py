@@ -6,9 +6,9 @@ The caller supplies the catalogue, so this package does not import algorithms or
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from testbed.spec.run import AlgorithmConfig, Partition, Workload
 
@@ -24,6 +24,8 @@ class AlgorithmSchema:
     """Frozen hyperparameter dataclass, with bounds as `typing.Annotated` metadata."""
     roles: tuple[str, ...] = ()
     """Roles other than `worker`. The `server` role requires a network with a server."""
+    search_space: Mapping[str, Any] = field(default_factory=dict)
+    """See `testbed.api.Algorithm.search_space`."""
 
 
 def is_path(name: str) -> bool:

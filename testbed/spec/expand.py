@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from testbed.network.scaling import scale_event, scale_network, scale_tcp, scale_traffic
 from testbed.spec.engines import ENGINES
 from testbed.spec.experiment import Experiment
@@ -41,7 +39,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             seed=seed,
             network=network,
             tcp=tcp,
-            workload=workload if algorithm.lr is None else replace(workload, lr=algorithm.lr),
+            workload=algorithm.apply_to(workload),
             compute=compute,
             horizon=experiment.horizon.to_horizon(),
             engine=experiment.engine,

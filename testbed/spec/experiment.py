@@ -14,7 +14,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
 
-from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator, model_validator
+from pydantic import (
+    Field,
+    PlainValidator,
+    PrivateAttr,
+    TypeAdapter,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
 from testbed.spec.catalogue import Catalogue, Context
 from testbed.spec.directory_names import is_valid_name
@@ -23,7 +32,15 @@ from testbed.spec.matrix import KEY as MATRIX
 from testbed.spec.metric import METRICS
 from testbed.spec.network.presets import LINK_EXAMPLE
 from testbed.spec.network.topology import Topology, parse_topology
-from testbed.spec.parsing.diagnostics import Issue, field_error, find_closest, format_unknown, quote, raise_issues
+from testbed.spec.parsing.diagnostics import (
+    Issue,
+    field_error,
+    find_closest,
+    format_unknown,
+    prefix_errors,
+    quote,
+    raise_issues,
+)
 from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
@@ -33,7 +50,7 @@ from testbed.spec.sections.algorithm_options import check_options
 from testbed.spec.sections.algorithms import parse_algorithms
 from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.energy import Energy, parse_energy
-from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, TuneSection, WorkersSection
+from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, WorkersSection
 from testbed.spec.sections.failures import EXAMPLE as FAILURES_EXAMPLE
 from testbed.spec.sections.failures import Failures, parse_failures
 from testbed.spec.sections.power import Power
@@ -41,6 +58,7 @@ from testbed.spec.sections.profiles import Profile
 from testbed.spec.sections.programs import Programs
 from testbed.spec.sections.seeds import parse_seeds
 from testbed.spec.sections.target import TargetKey
+from testbed.spec.sections.tuning import Search, TuneSection, plan_searches
 from testbed.spec.sections.workload import WorkloadSection
 
 MAX_DURATION = 9e9
@@ -160,6 +178,7 @@ class Experiment(Section):
     fidelity: Annotated[FidelitySection, Field(examples=["{goodput: 2%}"])] = FidelitySection()
     torch: Annotated[TorchSection, Field(examples=["{device: cuda}"])] = TorchSection()
     workers: Annotated[WorkersSection | None, Field(examples=["{container: {image: wan-testbed, cpus: 0.5}}"])] = None
+    _searches: dict[str, Search] = PrivateAttr(default_factory=dict)
 
     @field_validator("tune")
     @classmethod
@@ -290,6 +309,25 @@ class Experiment(Section):
             unused = [role for role in unused if role not in roles and find_closest(role, roles)]
         raise_issues((("network", "roles", role), format_unknown(role, "an algorithm role", roles)) for role in unused)
         return self
+
+    @model_validator(mode="after")
+    def _plan_searches(self, info: ValidationInfo) -> Self:
+        for index, entry in enumerate(self.algorithms):
+            if entry.sgd_momentum is not None and self.workload.optimiser not in ("sgd", "nesterov"):
+                problem = f"sgd_momentum does not apply to {self.workload.optimiser}; remove it."
+                raise field_error(problem, "algorithms", index)
+        if self.tune is not None and self.tune.trials is not None:
+            algorithms = [(entry, Context.get(info).catalogue.lookup(entry)) for entry in self.algorithms]
+            try:
+                self._searches = plan_searches(self.tune, algorithms, self.workload.to_workload())
+            except ValidationError as error:
+                raise prefix_errors(error, "tune") from None
+        return self
+
+    @property
+    def searches(self) -> dict[str, Search]:
+        """Hyperparameter search of each algorithm by label; empty unless `tune.trials` is set."""
+        return self._searches
 
     @property
     def controls(self) -> list[str]:

@@ -275,6 +275,14 @@ class AlgorithmConfig:
     """Programs to run instead of an algorithm, in start order."""
     folder: str = ""
     """Working directory of the programs, which is the directory of the experiment file."""
+    sgd_momentum: float | None = None
+    """Momentum override; defaults to `workload.momentum`."""
+
+    def apply_to(self, workload: Workload) -> Workload:
+        """Return a workload with this algorithm's overrides."""
+        if self.lr is not None:
+            workload = replace(workload, lr=self.lr)
+        return workload if self.sgd_momentum is None else replace(workload, momentum=self.sgd_momentum)
 
     @property
     def is_control(self) -> bool:

@@ -80,5 +80,6 @@ def parse_sweep(
 def _check_tunable(experiment: Experiment, document: Document) -> None:
     """Reject per-algorithm learning rates when tuning, because they would override the rate of every trial."""
     message = 'a per-algorithm "lr" cannot be combined with "tune"; remove one.'
-    locs = [("algorithms", i) for i, config in enumerate(experiment.algorithms) if experiment.tune and config.lr]
+    is_grid = experiment.tune is not None and experiment.tune.trials is None  # a search leaves that rate fixed
+    locs = [("algorithms", i) for i, config in enumerate(experiment.algorithms) if is_grid and config.lr]
     raise_diagnostics([Diagnostic(document.file, document.line(loc), loc, message) for loc in locs], document.file)

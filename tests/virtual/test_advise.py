@@ -27,9 +27,11 @@ def test_recommends_communication_efficient_algorithm(kernel: Path, tmp_path: Pa
     result = run_cli(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg")
     assert (result.returncode, result.stderr) == (0, "")
     assert "Fastest of 2 algorithms: fedavg" in result.stdout
-    steps = re.search(r"algorithms: \[\{fedavg: \{(?:local_steps: (\d+), )?lr: [\d.]+\}\}\]", result.stdout)
-    assert steps is not None
-    assert int(steps[1] or 10) in (5, 10, 20, 100)
+    entry = re.search(
+        r"algorithms: \[\{fedavg: \{local_steps: (\d+), lr: 0\.[13], sgd_momentum: [\d.]+\}\}\]", result.stdout
+    )
+    assert entry is not None and int(entry[1]) > 1
+    assert not (tmp_path / "results" / "advice-mine-proof" / "trials").exists()
     assert (tmp_path / "results" / "advice-mine-proof" / "ssgd" / "seed=3" / "DONE").exists()
 
 

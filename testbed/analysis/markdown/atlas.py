@@ -73,10 +73,13 @@ def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     num_seeds = max(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
     setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(num_seeds, 'seed')}"
     text = f"{count} algorithms ran on {setup} in each configuration."
-    if tune is not None:
+    finalists = "All" if tune is None or tune.finalists is None else f"The {tune.finalists} fastest"
+    if tune is not None and tune.trials is not None:
+        text = f"{count} algorithms were tuned with {tune.trials} trials each in each configuration."
+        text += f" {finalists} then ran on {setup}."
+    elif tune is not None:
         rates = [f"{rate:g}" for rate in sorted(tune.lr)]
         grid = f"{'learning rates' if rates[1:] else 'a learning rate'} of {join_names(rates)}"
-        finalists = "All" if tune.finalists is None else f"The {tune.finalists} fastest"
         text = f"{count} algorithms were tuned over {grid} in each configuration. {finalists} then ran on {setup}."
         if rates[1:] and (num_wins := _count_wins_at_lr(sweep, max(tune.lr))):
             text += f" In {num_wins} of the {len(sweep.configs)} configurations, the best learning rate was {rates[-1]}"

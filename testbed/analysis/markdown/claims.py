@@ -22,7 +22,7 @@ from testbed.analysis.text.headline import (
 )
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.spec.claim import Claim, QualityClaim, Study
-from testbed.spec.sections.execution import TuneSection
+from testbed.spec.sections.tuning import TuneSection
 
 MIN_SPEEDUP_FRACTION = 0.9
 """Minimum fraction of the smallest claimed speedup for a "reproduced" verdict."""
@@ -248,8 +248,12 @@ def _render_tuning(summary: StudySummary) -> Iterator[str]:
     """Yield the tuning method and the selected learning rates."""
     if (tune := summary.tune) is None:
         return
-    sweep, grid, seeds = summary.sweep, ", ".join(f"{rate:g}" for rate in tune.lr), ", ".join(map(str, tune.seeds))
-    yield f"Learning rates were tuned over {grid} with seed {seeds} on the {tune.engine} engine, per algorithm and"
+    sweep, seeds = summary.sweep, ", ".join(map(str, tune.seeds))
+    if tune.trials is None:
+        method = "Learning rates were tuned over " + ", ".join(f"{rate:g}" for rate in tune.lr)
+    else:
+        method = f"Hyperparameters were tuned in {tune.trials} trials (see `trials.csv`)"
+    yield f"{method} with seed {seeds} on the {tune.engine} engine, per algorithm and"
     yield "sweep configuration. The criterion was time to target, or the final score if no rate reached the target."
     yield f"{describe_validation(tune)}\n"
     rows = [

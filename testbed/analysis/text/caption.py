@@ -168,7 +168,11 @@ def format_subtitle(results: Results) -> list[str]:
     events = ", ".join(filter(None, [events, describe_failures(results)]))
     names, specs = get_display_names(results), results.specs
     rates = {names[label]: spec.workload.lr for (label, _), spec in specs.items() if not spec.algorithm.programs}
-    training = f"{describe_training(run.workload, rates)}, " if rates else ""  # unknown for programs
+    momenta = {spec.workload.momentum for spec in specs.values() if not spec.algorithm.programs}
+    workload, suffix = (
+        (replace(run.workload, momentum=0.0), ", momentum by algorithm") if len(momenta) > 1 else (run.workload, "")
+    )
+    training = f"{describe_training(workload, rates)}{suffix}, " if rates else ""  # unknown for programs
     tcp = f"{describe_tcp(run.tcp)}, {format_buffers(run)}"
     setup = f"{results.experiment}: {describe_network(network, ignored)}{f', {events}' if events else ''}"
     engine = f"{ENGINE_CAPTIONS.get(run.engine, run.engine)} ({tcp}), {describe_compute(run.compute)}"

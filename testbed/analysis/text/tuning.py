@@ -19,8 +19,10 @@ def describe_tuning(results: Results) -> str:
         rates = read_json(directory / RATES_FILE).get(name, {})
         if rates and all(rates.get(label) == run.workload.lr for (label, _), run in results.specs.items()):
             # Version 0.1.0 did not record the validation fraction.
-            fraction = read_json(directory / TUNING_FILE).get(name, {}).get("validation", 0.0)
+            settings = read_json(directory / TUNING_FILE).get(name, {})
+            fraction, num_trials = settings.get("validation", 0.0), settings.get("trials")
             if not fraction:
                 return "LEARNING RATES TUNED ON THE TEST SET (version 0.1.0)"
-            return f"learning rates tuned on a held-out {100 * fraction:g}% of the training data"
+            subject = f"hyperparameters tuned in {num_trials} trials each" if num_trials else "learning rates tuned"
+            return f"{subject} on a held-out {100 * fraction:g}% of the training data"
     return ""

@@ -3,7 +3,7 @@
 Each stage is a separate experiment whose results are stored under the following suffix:
 
     race     all algorithms on the sim engine, with a growing horizon until enough reach the target
-    steps    the best three, with different learning rates and numbers of local steps
+    steps    the best three, after a hyperparameter search with an equal number of trials
     proof    the best configurations of the top two algorithms on the virtual engine with three seeds, plus the
              no-communication baseline, which shows whether the task needs communication
 """
@@ -30,6 +30,7 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.units import DURATION, SIZE, Quantity, parse_quantity
 from testbed.spec.parsing.yaml_loader import Document, read_yaml
 from testbed.spec.run import CONTROL, AlgorithmConfig
+from testbed.spec.search_space import format_values
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
@@ -42,10 +43,8 @@ Sections: TypeAlias = Mapping[str, Any]
 Entry: TypeAlias = dict[str, Any]
 """An entry of the `algorithms` section."""
 
-LOCAL_STEPS = (5, 20, 100)
-"""Candidate values for algorithms with a `local_steps` hyperparameter."""
-DEFAULT_TUNE = {"lr": [0.02, 0.05, 0.1, 0.2], "seeds": [1001]}
-"""Default `tune` section."""
+DEFAULT_TUNE = {"trials": 12}
+"""Defaults for the `tune` section."""
 SHORTLIST_SIZE = 3
 """Number of algorithms that advance to the second stage."""
 SEEDS = [1, 2, 3]
@@ -69,7 +68,7 @@ class Recommendation:
     @property
     def yaml_entry(self) -> str:
         """The recommendation as an entry of the `algorithms` section."""
-        settings = ", ".join(f"{key}: {value}" for key, value in self.settings.items() if key != "use")
+        settings = ", ".join(f"{key}: {format_values([value])}" for key, value in self.settings.items() if key != "use")
         name = str(self.settings["use"])
         return f"{{use: {name}, {settings}}}" if is_path(name) else f"{{{name}: {{{settings}}}}}"
 
@@ -173,7 +172,7 @@ def advise(
         UserError: If the experiment is invalid or no algorithm reaches the target.
     """
     horizon = {"samples": MAX_SAMPLES, **sections["horizon"], "until_target": True}
-    common = {"tune": DEFAULT_TUNE, **sections, "horizon": horizon, "seeds": SEEDS[:1]}
+    common = {**sections, "tune": {**DEFAULT_TUNE, **sections.get("tune", {})}, "horizon": horizon, "seeds": SEEDS[:1]}
     untuned = {key: value for key, value in common.items() if key != "tune"}
 
     def compare(
@@ -183,7 +182,12 @@ def advise(
 
         If `fraction` is given, the horizon is shortened by that factor.
         """
+        if "space" in settings.get("tune", {}):  # it may name algorithms that are not in this stage
+            labels = [entry["label"] for entry in algorithms]
+            space = {label: values for label, values in settings["tune"]["space"].items() if label in labels}
+            settings = {**settings, "tune": {**settings["tune"], "space": space}}
         sweep = _build_sweep({**settings, "algorithms": algorithms}, f"{name}-{stage}", base_dir)
+        sweep = replace(sweep, tuning_dir=f"{name}-steps")  # the last stage reuses the trials
         sweep = sweep if fraction is None else _shorten_horizon(sweep, fraction)
         sweep = replace(sweep, estimate_scaling=ENGINES[sweep.first.engine].emulated)
         result = run_experiment(sweep, results, options, listener).comparison
@@ -208,19 +212,20 @@ def advise(
     if not fastest:
         raise UserError(f"no algorithm reaches {target} within the horizon; increase horizon.time")
     best = fastest[:SHORTLIST_SIZE]
-    log.info("tuning the learning rate and local steps of %s", ", ".join(entry["label"] for entry in best))
-    variants = [variant for entry in best for variant in _list_variants(entry)]
-    _, fastest = compare("steps", {**common, "engine": "sim"}, variants)
+    log.info("tuning %s", ", ".join(entry["label"] for entry in best))
+    _, fastest = compare("steps", {**common, "engine": "sim"}, best)
     fastest = fastest or best
-    finalists = [fastest[0], *[entry for entry in fastest if entry["use"] != fastest[0]["use"]][:1]]
+    finalists = fastest[:2]
     log.info("validating %s on the emulated network", " and ".join(entry["label"] for entry in finalists))
     finalists.append(_build_control(finalists))
     validation, confirmed = compare("proof", {**common, "engine": "virtual", "seeds": SEEDS}, finalists)
     if not confirmed:
         raise UserError(f"no algorithm reaches {target} on the emulated network; see {validation.path}")
-    rates = {label: run.workload.lr for (label, _), run in validation.results.specs.items()}
     label = confirmed[0].pop("label")
-    return Recommendation(label, {**confirmed[0], "lr": rates[label]}, len(candidates), validation)
+    tuned = next(run for (other, _), run in validation.results.specs.items() if other == label)
+    settings = {**confirmed[0], **tuned.algorithm.hyper, "lr": tuned.workload.lr}
+    settings |= {} if tuned.algorithm.sgd_momentum is None else {"sgd_momentum": tuned.algorithm.sgd_momentum}
+    return Recommendation(label, settings, len(candidates), validation)
 
 
 def _build_control(entries: Sequence[Entry]) -> Entry:
@@ -268,26 +273,3 @@ def _is_custom(entry: Any) -> bool:
 
 def _build_entry(choice: AlgorithmConfig) -> Entry:
     return {"use": choice.file or choice.name, "label": choice.label, **choice.hyper}
-
-
-def _list_variants(entry: Entry) -> list[Entry]:
-    """Return an entry and its variants with other valid values of `local_steps`."""
-    from testbed.node.algorithm_loader import find_algorithm
-
-    name = str(entry["use"])
-    cls = find_algorithm(AlgorithmConfig(name, name, file=name if is_path(name) else ""))
-    fields = {field.name: field.default for field in dataclasses.fields(cls.Hyper)}
-    if "local_steps" not in fields:
-        return [entry]
-    hparams = {key: value for key, value in entry.items() if key in fields}
-
-    def is_valid(steps: int) -> bool:
-        try:
-            cls.Hyper(**{**hparams, "local_steps": steps})
-        except ValueError:  # incompatible with the other hyperparameters
-            return False
-        return True
-
-    current = entry.get("local_steps", fields["local_steps"])
-    step_counts = [steps for steps in LOCAL_STEPS if steps != current and is_valid(steps)]
-    return [entry, *({**entry, "label": f"{entry['label']}-{steps}", "local_steps": steps} for steps in step_counts)]

@@ -16,8 +16,7 @@ from testbed.record.run_dir import RunDir
 from testbed.runner.finished_runs import list_provenance_warnings, load_complete_results, update_targets
 from testbed.runner.loading import build_no_results_error, format_run_command
 from testbed.runner.planning import find_pending_runs
-from testbed.runner.tuning import apply_tuning
-from testbed.runner.tuning_trials import list_staged_trials
+from testbed.runner.tuning import apply_tuning, list_trials
 from testbed.spec.spec_yaml import write_spec_yaml
 
 if TYPE_CHECKING:
@@ -71,7 +70,7 @@ def summarise_study(file: Path, sweep: Sweep, results: Path, engine: str | None,
     from testbed.analysis.measures.sweep import summarise_sweep
     from testbed.runner.scale_check import update_scale_errors
 
-    trials = list_staged_trials(sweep, results)
+    trials = list_trials(sweep, results)
     sweep, figure = require_finished(file, sweep, results, engine)
     reports = [read_report(RunDir.for_run(results, run).path / FILE) for run in (*sweep.runs, *trials)]
     hours = math.fsum(report.progress.machine_seconds for report in reports if report is not None) / 3600

@@ -146,13 +146,19 @@ def _apply_settings(base: AlgorithmConfig, settings: dict[str, Any], schema: Alg
         lr = settings.pop("lr")
         if type(lr) not in (int, float) or not 0 < lr <= MAX_LR:
             errors.append(make_details(("lr",), format_expected(f"a learning rate in (0, {MAX_LR:g}]", lr)))
+    momentum = None
+    if "sgd_momentum" in settings and "sgd_momentum" not in {item.name for item in dataclasses.fields(schema.hparams)}:
+        momentum = settings.pop("sgd_momentum")
+        if type(momentum) not in (int, float) or not 0 <= momentum < 1:
+            errors.append(make_details(("sgd_momentum",), format_expected("a momentum in [0, 1)", momentum)))
     try:
         values = validate_hparams(schema.hparams, settings)
     except ValidationError as error:
         errors += [convert_error(e) for e in error.errors(include_url=False)]
     if errors:
         raise ValidationError.from_exception_data(base.name, errors)
-    return dataclasses.replace(base, label=label, hyper=values, lr=None if lr is None else float(lr))
+    lr, momentum = (None if value is None else float(value) for value in (lr, momentum))
+    return dataclasses.replace(base, label=label, hyper=values, lr=lr, sgd_momentum=momentum)
 
 
 def validate_hparams(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
@@ -161,18 +167,23 @@ def validate_hparams(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
     Raises:
         ValidationError: For unknown keys, wrong types, out-of-range values and errors raised by `__post_init__`.
     """
+    values = validate_values(cls, settings)
+    try:
+        cls(**values)
+    except Exception as error:  # a custom __post_init__ may raise anything
+        raise field_error(f"{error or type(error).__name__}.") from None
+    return dict(serialise(values))
+
+
+def validate_values(cls: type, settings: dict[str, Any]) -> dict[str, Any]:
+    """Validate the keys, types and bounds of `settings`, but not their combination, and return the parsed values."""
     try:
         model = _build_schema(cls)
     except (PydanticUserError, NameError, TypeError, RuntimeError) as error:
         reason = str(error).splitlines()[0]
         raise field_error(f"unsupported type in {cls.__name__} ({reason}); use numbers, strings or lists.") from None
     section = model.model_validate(settings)
-    values = {name: getattr(section, name) for name in model.model_fields if name in section.model_fields_set}
-    try:
-        cls(**values)
-    except Exception as error:  # a custom __post_init__ may raise anything
-        raise field_error(f"{error or type(error).__name__}.") from None
-    return dict(serialise(values))
+    return {name: getattr(section, name) for name in model.model_fields if name in section.model_fields_set}
 
 
 class _HParamsSection(Section):

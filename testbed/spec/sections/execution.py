@@ -1,4 +1,4 @@
-"""Execution sections of an experiment: engine settings, containers and learning rate tuning."""
+"""Execution sections of an experiment: engine settings and containers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
 
 from testbed.spec.catalogue import Context
 from testbed.spec.engines import ENGINES
@@ -15,25 +15,12 @@ from testbed.spec.parsing.diagnostics import value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Size
 from testbed.spec.run import REAL_TIME_TOLERANCES, FidelityConfig, FlowModel
-from testbed.spec.sections.algorithms import MAX_LR
-from testbed.spec.sections.seeds import parse_seeds
 
 MIN_WORKER_MEMORY = 300_000_000
 """Minimum container memory in bytes, most of which PyTorch uses."""
 MIN_GUEST_MEMORY = 256_000_000
 """Minimum memory in bytes for the guest kernel and the emulation."""
-LearningRate = Annotated[float, Field(gt=0, le=MAX_LR, strict=False)]
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*")
-
-
-def _check_distinct(rates: tuple[float, ...]) -> tuple[float, ...]:
-    """Require at least two learning rates that remain distinct when formatted as directory names."""
-    if len(rates) < 2:
-        raise ValueError(f"too few values: expected at least 2, got {len(rates)}.")
-    names = [f"{rate:g}" for rate in rates]
-    if duplicates := [name for index, name in enumerate(names) if name in names[:index]]:
-        raise ValueError(f"duplicate learning rate {duplicates[0]}.")
-    return rates
 
 
 def _resolve_image(name: str, info: ValidationInfo) -> str:
@@ -90,22 +77,6 @@ class FidelitySection(Section):
             REAL_TIME_TOLERANCES if ENGINES[engine].real_time else FidelityConfig(),
             **self.model_dump(exclude_none=True),
         )
-
-
-class TuneSection(Section):
-    """Learning rate search for each algorithm, using separate seeds and held-out data."""
-
-    lr: Annotated[
-        tuple[LearningRate, ...], AfterValidator(_check_distinct), Field(strict=False, examples=["[0.05, 0.1, 0.2]"])
-    ]
-    seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[101, 102]"])] = (1001,)
-    engine: Annotated[Literal["virtual", "sim"], Field(examples=["sim"])] = "sim"
-    validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10%"])] = 0.1
-    """Fraction of the training data held out for validation, following the 45,000/5,000 CIFAR-10 split of He et al.
-    (2016). The value is 0 for legacy trials, which used the test set.
-    """
-    finalists: Annotated[int | None, Field(ge=1, examples=["5"])] = None
-    """Number of fastest algorithms that advance from tuning to the full experiment; all by default."""
 
 
 class ContainerSection(Section):

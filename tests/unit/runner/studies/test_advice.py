@@ -11,22 +11,9 @@ from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.runner.experiment import Options
 from testbed.runner.studies import advice
-from testbed.runner.studies.advice import _list_variants, advise, derive_results_name, read_sections
+from testbed.runner.studies.advice import advise, derive_results_name, read_sections
 from testbed.spec.sweep import Sweep
 from tests.support.cli_cases import EXPERIMENT
-
-
-@pytest.mark.parametrize(
-    ("name", "steps"),
-    [
-        ("fedavg", [None, 5, 20, 100]),
-        ("streaming_diloco", [None, 20, 100]),  # 5 steps are too few to overlap its two fragments
-        ("dpsgd", [None]),  # without local momentum it averages after each step
-        ("ssgd", [None]),
-    ],
-)
-def test_variants_use_only_valid_local_steps(name: str, steps: list[int | None]) -> None:
-    assert [entry.get("local_steps") for entry in _list_variants({"use": name, "label": name})] == steps
 
 
 def test_first_stage_keeps_custom_algorithms_and_failures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,200 @@
+"""The `tune` section: a grid of learning rates, or a search with an equal number of trials for each algorithm."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Annotated, Any, Literal, Self
+
+from pydantic import AfterValidator, Field, PlainValidator, TypeAdapter, ValidationError, model_validator
+
+from testbed.api.search import Range, SearchSpace
+from testbed.spec.catalogue import AlgorithmSchema
+from testbed.spec.parsing.diagnostics import KeyPath, field_error, format_unknown, prefix_errors, value_error
+from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import Percent
+from testbed.spec.run import AlgorithmConfig, Workload
+from testbed.spec.search_space import iter_points
+from testbed.spec.sections.algorithms import MAX_LR, validate_hparams, validate_values
+from testbed.spec.sections.seeds import parse_seeds
+from testbed.spec.serialisation import serialise
+
+LR, MOMENTUM = "lr", "sgd_momentum"
+"""Keys of an algorithm entry that override the workload."""
+LR_FACTOR = 10
+"""Factor by which the default range of learning rates extends below and above the workload's."""
+MOMENTA = {"sgd": (0.0, 0.5, 0.9), "nesterov": (0.5, 0.9)}
+"""Default choices of momentum, by optimiser."""
+LearningRate = Annotated[float, Field(gt=0, le=MAX_LR, strict=False)]
+Momentum = Annotated[float, Field(ge=0, lt=1, strict=False)]
+
+
+class RangeSection(Section):
+    """An interval of values."""
+
+    min: Annotated[int | float, Field(examples=["1"])]
+    max: Annotated[int | float, Field(examples=["100"])]
+    log: bool | None = None
+    """Whether to sample on a logarithmic scale; by default, if `max` is at least ten times a positive `min`."""
+
+    @model_validator(mode="after")
+    def _check_bounds(self) -> Self:
+        if self.max <= self.min:
+            raise field_error(f"must be greater than min ({self.min:g}), got {self.max:g}.", "max")
+        if self.log and self.min <= 0:
+            raise field_error(f'must be positive on a logarithmic scale, got {self.min:g}; use "log: false".', "min")
+        return self
+
+
+def _parse_values(value: Any) -> Range | tuple[Any, ...]:
+    """Parse a range or a list of choices."""
+    if isinstance(value, dict):
+        section = RangeSection.model_validate(value)
+        is_log = 0 < 10 * section.min <= section.max * (1 + 1e-9) if section.log is None else section.log
+        return Range(section.min, section.max, is_log)
+    if not isinstance(value, list | tuple) or not value:
+        raise value_error("a list of values, or a range such as {min: 1, max: 100}", value)
+    return tuple(value)
+
+
+def _parse_numbers(kind: Any) -> PlainValidator:
+    """Return a validator for a range or a list of real numbers of the given type."""
+
+    def parse(value: Any) -> Range | tuple[float, ...]:
+        if not isinstance(values := _parse_values(value), Range):
+            return tuple(TypeAdapter(list[kind]).validate_python(list(values)))
+        bounds = TypeAdapter(dict[str, kind]).validate_python({"min": values.low, "max": values.high})
+        return Range(float(bounds["min"]), float(bounds["max"]), values.log)
+
+    return PlainValidator(parse)
+
+
+def _check_distinct(rates: Range | tuple[float, ...]) -> Range | tuple[float, ...]:
+    """Require learning rates that remain distinct when formatted as directory names."""
+    names = [] if isinstance(rates, Range) else [f"{rate:g}" for rate in rates]
+    if duplicates := [name for index, name in enumerate(names) if name in names[:index]]:
+        raise ValueError(f"duplicate learning rate {duplicates[0]}.")
+    return rates
+
+
+class TuneSection(Section):
+    """Hyperparameter search for each algorithm, using separate seeds and held-out data."""
+
+    lr: Annotated[
+        Any, _parse_numbers(LearningRate), AfterValidator(_check_distinct), Field(examples=["[0.05, 0.1, 0.2]"])
+    ] = ()
+    """A tuple of learning rates or, with `trials`, also a `Range`. Empty selects a range around the workload's."""
+    seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[101, 102]"])] = (1001,)
+    engine: Annotated[Literal["virtual", "sim"], Field(examples=["sim"])] = "sim"
+    validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10%"])] = 0.1
+    """Fraction of the training data held out for validation, following the 45,000/5,000 CIFAR-10 split of He et al.
+    (2016). The value is 0 for legacy trials, which used the test set.
+    """
+    finalists: Annotated[int | None, Field(ge=1, examples=["5"])] = None
+    """Number of fastest algorithms that advance from tuning to the full experiment; all by default."""
+    trials: Annotated[int | None, Field(ge=1, le=1000, examples=["16"])] = None
+    """Number of configurations per algorithm. If None, only the learning rates in `lr` are tried."""
+    momentum: Annotated[Any, _parse_numbers(Momentum), Field(examples=["[0, 0.9]"])] = ()
+    space: Annotated[
+        dict[str, dict[str, Annotated[Any, PlainValidator(_parse_values)]]],
+        Field(default_factory=dict, examples=["{fedavg: {local_steps: {min: 1, max: 100}}}"]),
+    ]
+    """Hyperparameters to search in addition to, or instead of, those that an algorithm declares, by label."""
+
+    @model_validator(mode="after")
+    def _check_budget(self) -> Self:
+        if self.trials is not None:
+            return self
+        if isinstance(self.lr, Range) or self.momentum or self.space:
+            key = "lr" if isinstance(self.lr, Range) else "momentum" if self.momentum else "space"
+            raise field_error('requires a budget; add e.g. "trials: 16".', key)
+        if not self.lr:
+            raise field_error('missing required key; use e.g. "lr: [0.05, 0.1, 0.2]", or "trials: 16".', "lr")
+        if len(self.lr) < 2:
+            raise field_error(f"too few values: expected at least 2, got {len(self.lr)}.", "lr")
+        return self
+
+
+@dataclass(frozen=True)
+class Search:
+    """The search of one algorithm."""
+
+    space: SearchSpace
+    points: tuple[dict[str, Any], ...]
+    """The configurations to try, in order. There are fewer than `tune.trials` only if the space has no more."""
+
+
+def apply_point(config: AlgorithmConfig, point: Mapping[str, Any]) -> AlgorithmConfig:
+    """Return an algorithm with the settings of one trial."""
+    hyper = {key: value for key, value in point.items() if key not in (LR, MOMENTUM)}
+    momentum = point.get(MOMENTUM, config.sgd_momentum)
+    return replace(config, lr=point.get(LR, config.lr), sgd_momentum=momentum, hyper={**config.hyper, **hyper})
+
+
+def plan_searches(
+    tune: TuneSection, algorithms: Sequence[tuple[AlgorithmConfig, AlgorithmSchema]], workload: Workload
+) -> dict[str, Search]:
+    """Return the search of each algorithm by label. Settings in an algorithm's entry stay fixed.
+
+    Raises:
+        ValidationError: With a location relative to the `tune` section.
+    """
+    labels = [config.label for config, _ in algorithms]
+    for label in tune.space:
+        if label not in labels:
+            raise field_error(format_unknown(label, "the label of an algorithm", labels), "space", label)
+    if tune.momentum and workload.optimiser not in MOMENTA:
+        raise field_error(f"does not apply to {workload.optimiser}; remove it.", "momentum")
+    momenta = tune.momentum or MOMENTA.get(workload.optimiser, ())
+    if workload.optimiser == "nesterov" and not (momenta.low if isinstance(momenta, Range) else min(momenta)):
+        raise field_error("must be above 0 for nesterov.", "momentum")
+    rates = tune.lr or Range(workload.lr / LR_FACTOR, workload.lr * LR_FACTOR)
+    searches = {}
+    for config, schema in algorithms:
+        space: dict[str, Any] = {} if config.lr else {LR: rates}
+        declared = {key: values for key, values in schema.search_space.items() if key not in config.hyper}
+        try:
+            space |= _check_space(declared, config, schema, ())
+        except ValidationError as error:
+            details = error.errors()[0]
+            problem = f"search_space of {config.file or config.name} is invalid at {details['loc'][0]}"
+            raise field_error(f"{problem}: {details['msg']}", "trials") from None
+        space |= _check_space(tune.space.get(config.label, {}), config, schema, ("space", config.label))
+        space |= {MOMENTUM: momenta} if momenta and config.sgd_momentum is None else {}
+        points = tuple(islice(_iter_valid_points(space, config, schema), tune.trials))
+        if not points:
+            problem = f"no point in the search space of {config.label} is valid"
+            raise field_error(f"{problem}; set the conflicting hyperparameters in its entry.", "trials")
+        searches[config.label] = Search(space, points)
+    return searches
+
+
+def _check_space(space: SearchSpace, config: AlgorithmConfig, schema: AlgorithmSchema, loc: KeyPath) -> SearchSpace:
+    """Validate the bounds and choices of a space, and return it with their parsed values."""
+    parsed: dict[str, Any] = {}
+    for key, values in space.items():
+        if key in config.hyper:
+            raise field_error(f"is also set in the entry of {config.label}; remove one.", *loc, key)
+        if not (values.high > values.low > (0 if values.log else -math.inf) if isinstance(values, Range) else values):
+            raise field_error("expected choices, or a Range with low < high and, on a log scale, low > 0.", *loc, key)
+        try:
+            items = [values.low, values.high] if isinstance(values, Range) else values
+            items = [serialise(validate_values(schema.hparams, {**config.hyper, key: item})[key]) for item in items]
+        except ValidationError as error:
+            raise prefix_errors(error, *loc) from None
+        parsed[key] = Range(items[0], items[1], values.log) if isinstance(values, Range) else tuple(items)
+    return parsed
+
+
+def _iter_valid_points(
+    space: SearchSpace, config: AlgorithmConfig, schema: AlgorithmSchema
+) -> Iterator[dict[str, Any]]:
+    """Yield the points that the algorithm accepts. Invalid combinations do not count towards the budget."""
+    for point in iter_points(space) if space else [{}]:
+        try:
+            validate_hparams(schema.hparams, apply_point(config, point).hyper)
+        except ValidationError:
+            continue
+        yield point
