@@ -24,7 +24,7 @@ def build_sweep_table(sweep: SweepSummary) -> Table:
     if sweep.bandwidth_curves:
         return _build_bandwidth_table(sweep)
     table = Table(
-        title=Text(f"{sweep.name}: time to {sweep.goal}"), caption=Text(" ".join(_list_notes(sweep))),
+        title=Text(f"{sweep.name}: time to {sweep.goal}"), caption=Text("\n".join(_list_notes(sweep))),
         caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False,
     )  # fmt: skip
     for axis in sweep.axes:
@@ -76,10 +76,11 @@ def _build_bandwidth_table(sweep: SweepSummary) -> Table:
 
 
 def _list_notes(sweep: SweepSummary) -> list[str]:
-    """Return the notes below the table."""
+    """Return the paragraphs below the table."""
     has_epochs = not sweep.winners_only and any(row.epoch for _, summary in sweep.configs for row in summary.algorithms)
-    return ["Second line: time per epoch."] * has_epochs + _list_caveats(sweep)
+    notes = " ".join(["Second line: time per epoch."] * has_epochs + _list_caveats(sweep))
+    return [*filter(None, [notes]), *(f"{line}." for line in list_sweep_failure_warnings(sweep))]
 
 
 def _list_caveats(sweep: SweepSummary) -> list[str]:
-    return [f"{line}." for line in (sweep.sim_caveat, *sweep.caveats, *list_sweep_failure_warnings(sweep)) if line]
+    return [f"{line}." for line in (sweep.sim_caveat, *sweep.caveats) if line]

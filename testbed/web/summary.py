@@ -25,6 +25,7 @@ from testbed.errors import UserError
 from testbed.paths import get_cache_dir
 from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.results import Results, load_results
+from testbed.spec.note_names import ACCEPTED
 from testbed.spec.run import RunSpec
 from testbed.version import version
 from testbed.web.runs import Run
@@ -87,7 +88,7 @@ def load_summary(path: Path, state: CacheKey, version: str) -> PageData:
     # The other tables are slow to load and only needed for traffic, energy and time breakdowns.
     tables = ("metrics", "classes", "links", "notes")
     results = drop_messages(load_results(path.parent, path.name, tables=tables))
-    if has_failures(results) or list_counted_runs(results):  # needed to detect stalls and ignored workers
+    if has_failures(results) or list_counted_runs(results, [ACCEPTED]):  # needed to detect stalls and ignored workers
         results = drop_messages(load_results(path.parent, path.name, tables=(*tables, "spans")))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():

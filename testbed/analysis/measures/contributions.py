@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Collection
 
 import numpy as np
 import pandas as pd
@@ -10,7 +11,7 @@ import pandas as pd
 from testbed.analysis.measures.activity import drop_control_messages
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.epochs import RunKey
-from testbed.analysis.measures.outages import RunView, iter_runs
+from testbed.analysis.measures.outages import STALENESS, RunView, iter_runs
 from testbed.analysis.measures.stalls import Stall, find_stall
 from testbed.analysis.measures.time_intervals import NO_INTERVALS, compute_coverage, compute_coverage_outside
 from testbed.record.results import Results
@@ -59,10 +60,10 @@ def compute_mean_shares(results: Results) -> pd.DataFrame:
     return pd.DataFrame({label: pd.concat(runs, axis=1).mean(axis=1) for label, runs in shares.items()}).T.dropna()
 
 
-def list_counted_runs(results: Results) -> set[RunKey]:
-    """Return the runs that recorded accepted updates."""
+def list_counted_runs(results: Results, names: Collection[str] = (ACCEPTED, STALENESS)) -> set[RunKey]:
+    """Return the runs that recorded accepted updates in notes with one of `names`."""
     notes = results.notes
-    rows = notes.loc[(notes["name"] == ACCEPTED) & (notes["peer"] != ""), RUN_KEY].drop_duplicates()
+    rows = notes.loc[notes["name"].isin(names) & (notes["peer"] != ""), RUN_KEY].drop_duplicates()
     return set(rows.itertuples(index=False, name=None))
 
 
@@ -71,9 +72,10 @@ def compute_shares(run: RunView, stall: Stall | None) -> pd.DataFrame:
     workers = pd.Index(run.spec.network.workers, name="worker")
     times = np.array([run.end, run.end if stall is None or stall.is_partial else stall.time])
     uptime, active = np.array([times - compute_coverage(run.get_downtime(worker), times) for worker in workers]).T
-    # Several nodes may accept the same update, as in an all-reduce.
-    counts = run.get_notes(ACCEPTED).groupby(["peer", "value", "node"]).size().groupby(["peer", "value"]).max()
-    accepted = counts.groupby("peer").sum().reindex(workers, fill_value=0).to_numpy(float)
+    notes = run.accepted
+    if notes["node"].nunique() > 1:  # count an update once even if several nodes accept it
+        notes = notes[notes["node"] == notes.groupby(["peer", "value"])["node"].transform("first")]
+    accepted = notes["peer"].value_counts().reindex(workers, fill_value=0).to_numpy(float)
     frame = pd.DataFrame({"uptime": uptime, "accepted": math.nan, "share": math.nan, "ignored": False}, workers)
     if not accepted.sum() or not active.sum():
         return frame

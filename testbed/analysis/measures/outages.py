@@ -15,9 +15,11 @@ from testbed.analysis.measures.epochs import RunKey
 from testbed.analysis.measures.program_usage import get_active_ends
 from testbed.analysis.measures.time_intervals import FloatArray, Intervals, compute_bin_coverage, merge_intervals
 from testbed.record.results import Results
-from testbed.spec.note_names import NOT_RESTARTED
+from testbed.spec.note_names import ACCEPTED, NOT_RESTARTED
 from testbed.spec.run import PAUSE, Failure, RunSpec
 
+STALENESS = "staleness"
+"""Name of the note that asynchronous servers log for each update that they apply, with its sender as the peer."""
 NUM_BINS = 400
 """Number of time bins in a downtime profile."""
 
@@ -69,12 +71,22 @@ class RunView:
         }
 
     @cached_property
-    def _notes(self) -> pd.DataFrame:
-        return self._tables.select("notes", self.key).sort_values("time", kind="stable")
+    def _notes(self) -> dict[object, pd.DataFrame]:
+        notes = self._tables.select("notes", self.key).sort_values("time", kind="stable")
+        return {None: notes.iloc[:0], **dict(iter(notes.groupby("name")))}
 
     def get_notes(self, name: str) -> pd.DataFrame:
         """Return the notes with a given name, in chronological order."""
-        return self._notes[self._notes["name"] == name]
+        return self._notes.get(name, self._notes[None])
+
+    @cached_property
+    def accepted(self) -> pd.DataFrame:
+        """The notes on accepted updates. Updates known only by their staleness get distinct negative versions."""
+        if len(notes := self.get_notes(ACCEPTED)):
+            return notes
+        notes = self.get_notes(STALENESS)
+        notes = notes[notes["peer"].isin(self.spec.network.workers)]
+        return notes.assign(value=-1.0 - np.arange(len(notes)))
 
     @cached_property
     def failures(self) -> list[Failure]:
@@ -83,7 +95,8 @@ class RunView:
 
     @cached_property
     def _not_restarted(self) -> dict[str, float]:
-        return {str(node): time for node, time in self.get_notes(NOT_RESTARTED).groupby("node")["time"].min().items()}
+        notes = self.get_notes(NOT_RESTARTED)[::-1]  # the earliest note of a node wins
+        return dict(zip(notes["node"], notes["time"], strict=True))
 
     def get_downtime(self, node: str) -> Intervals:
         """Return the periods in which a node did not run, including the time after its host recovered without it."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import cached_property
 
 import numpy as np
 import pandas as pd
@@ -14,10 +15,11 @@ from testbed.analysis.measures.outages import RunView, get_host, iter_runs
 from testbed.analysis.measures.stalls import Stall, find_stall
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.record.results import Results
-from testbed.spec.note_names import ACCEPTED, PEER_LOST, REJOINED
+from testbed.spec.note_names import PEER_LOST, REJOINED
 from testbed.spec.run import PAUSE, Failure
 
 COLUMNS = ("host", "kind", "start", "end", "detection", "recovery", "rejoin")
+_MODEL_COLUMNS = ("source", "target", "created", "arrived", "used", "from_server", "to_server")
 
 
 def build_outage_frame(results: Results) -> pd.DataFrame:
@@ -94,12 +96,11 @@ class _Progress:
 
     def __init__(self, run: RunView) -> None:
         self._run = run
-        accepted = run.get_notes(ACCEPTED)
+        accepted = run.accepted
         self._accepted_at = accepted["time"].to_numpy(float)
         self._rounds = accepted.groupby(["node", "value"]).ngroup().to_numpy()
         self._contributors = get_hosts(accepted["peer"]).to_numpy()
         self._acceptors = get_hosts(accepted["node"]).to_numpy()
-        self._deliveries = _find_used_models(run) if accepted.empty else accepted.iloc[:0]
 
     def find_next(self, failure: Failure) -> float:
         """Return the time of the first progress after a failure, or NaN if there is none."""
@@ -107,10 +108,22 @@ class _Progress:
             return _find_first(np.sort(self._run.metrics["time"].to_numpy(float)), failure.time)
         if len(self._accepted_at):
             return self._find_next_update(failure)
-        models = self._deliveries
-        later = models[models["sent"].to_numpy() >= failure.time]
-        involves_host = (later["source"] == failure.host) | (later["target"] == failure.host)
-        return float(later["used"][~involves_host | (later["sent"] >= failure.end)].min())
+        return self._find_next_model(failure)
+
+    @cached_property
+    def _models(self) -> dict[str, np.ndarray]:
+        return {str(name): column.to_numpy() for name, column in _list_models(self._run).items()}
+
+    def _find_next_model(self, failure: Failure) -> float:
+        """Return the time at which a survivor first computed after receiving a model made after the failure."""
+        source, target, created, arrived, used, from_server, to_server = (self._models[name] for name in _MODEL_COLUMNS)
+        involves_host = (source == failure.host) | (target == failure.host)
+        is_new = (created >= failure.time) & (~involves_host | (created >= failure.end))
+        if len(uploads := arrived[to_server & (source == failure.host) & (created < failure.time)]):
+            # Skip the server's model that includes the failed worker's last update.
+            next_model = created[from_server & (created >= uploads.max())].min(initial=math.inf)
+            is_new &= ~(from_server & (created == next_model) & (created < failure.end))
+        return float(np.fmin.reduce(used[is_new], initial=math.nan))
 
     def _find_next_update(self, failure: Failure) -> float:
         """Skip rounds that complete with an update from before the failure, because the failure delays the next one."""
@@ -120,12 +133,20 @@ class _Progress:
         return _find_first(times[~np.isin(self._rounds, skipped)], failure.time)
 
 
-def _find_used_models(run: RunView) -> pd.DataFrame:
-    """Return the models that workers received, with host names and the start of the next computation in `used`."""
-    models = drop_control_messages(run.messages)
-    used = np.full(len(models), np.nan)
+def _list_models(run: RunView) -> pd.DataFrame:
+    """Return the delivered models with `_MODEL_COLUMNS`.
+
+    `source` and `target` are hosts, and `used` is the start of the receiver's next computation. `created` is the send
+    time or, since a server sends a version again to restarted workers, the time at which it first sent that version.
+    """
+    models, workers = drop_control_messages(run.messages), run.spec.network.workers
+    used, arrived = np.full(len(models), np.nan), models["arrived"].to_numpy(float)
     for worker, rows in models.groupby("target").indices.items():
         if spans := run.compute_spans.get(str(worker)):
-            used[rows] = np.append(spans[0], np.nan)[np.searchsorted(spans[0], models["arrived"].to_numpy(float)[rows])]
-    hosts = {end: get_hosts(models[end]).astype("category") for end in ("source", "target")}
-    return models[["sent"]].assign(used=used, **hosts).dropna()
+            used[rows] = np.append(spans[0], np.nan)[np.searchsorted(spans[0], arrived[rows])]
+    from_server, to_server = (~models[end].isin(workers) for end in ("source", "target"))
+    first_sent = models.groupby(["source", "tag", "version"])["sent"].transform("min")
+    created = first_sent.where(from_server & (models["version"].max() > 0), models["sent"])
+    hosts = {end: get_hosts(models[end]) for end in ("source", "target")}
+    columns = models.assign(created=created, used=used, from_server=from_server, to_server=to_server, **hosts)
+    return columns[list(_MODEL_COLUMNS)]

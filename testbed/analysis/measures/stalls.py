@@ -64,12 +64,15 @@ def find_stall(run: RunView) -> Stall | None:
     if not run.failures:
         return None
     declared, final = _read_stalled_nodes(run)
-    if stall := _find_server_stall(run, final):
-        return stall
     workers = run.spec.network.workers
     live = [worker for worker in workers if not run.is_down_at_end(worker)]
     last_active = {worker: float(ends.max()) for worker, (_, ends) in run.compute_spans.items()}
     last = max(last_active.values(), default=0.0)
+    # A node records a stall when it detects the failure, which may be long after the last computation.
+    final = {node: _Wait(min(since, last_active.get(node, last)), peers) for node, (since, peers) in final.items()}
+    if stall := _find_server_stall(run, final):
+        return stall
+    final |= _find_dependent_workers(run, final, last_active)
     if (live and all(worker in final for worker in live)) or _is_idle(run, live, last):
         return _make_stall(run, last, list(declared.values()) if live else [_Wait(last, tuple(workers))])
     waits = final | _infer_stalled_workers(run, [worker for worker in live if worker not in final], last_active)
@@ -134,6 +137,20 @@ def _is_idle(run: RunView, live: list[str], last: float) -> bool:
         return False
     is_waiting = not live or bool(run.spec.algorithm.programs) or not _get_open_waits(run).empty
     return is_waiting and not _is_transferring(run, (max(last, run.failures[0].time) + run.end) / 2)
+
+
+def _find_dependent_workers(
+    run: RunView, final: Mapping[str, _Wait], last_active: Mapping[str, float]
+) -> dict[str, _Wait]:
+    """Return the wait of each worker that has waited for a stalled node for longer than any earlier gap."""
+    if not final:
+        return {}
+    limit = run.end - _compute_threshold(run, run.compute_spans.values()) / IDLE_FACTOR
+    return {
+        node: _Wait(last_active[node], final[peer].peers)
+        for node, peer in _get_open_waits(run)[["node", "peer"]].itertuples(index=False)
+        if peer in final and node not in final and last_active.get(node, limit) < limit
+    }
 
 
 def _infer_stalled_workers(run: RunView, workers: list[str], last_active: Mapping[str, float]) -> dict[str, _Wait]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
+from testbed.analysis.measures.outages import get_host
 from testbed.analysis.measures.resilience import Incidents, OutageStats
 from testbed.analysis.measures.stalls import Stall
 from testbed.analysis.text.formatting import format_count, join_names, join_truncated
@@ -108,7 +109,7 @@ def _format_not_restarted(incidents: Incidents) -> str:
     nodes = list(dict.fromkeys(node for names in incidents.not_restarted.values() for node in names))
     if not nodes:
         return ""
-    subject = "its host" if len(nodes) == 1 else "their hosts"
+    subject = "the host" if len(set(map(get_host, nodes))) == 1 else "the hosts"
     return f"{_join(nodes)} stayed down after {subject} recovered, because the algorithm does not let such nodes rejoin"
 
 

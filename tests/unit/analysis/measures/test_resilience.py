@@ -41,10 +41,25 @@ def test_recovery_without_accepted_updates_ends_when_a_survivor_uses_a_new_model
     assert build_outage_frame(make_crash_and_restart(counted=False).build())["recovery"].item() == pytest.approx(2.7)
 
 
-def test_round_with_an_earlier_update_of_the_failed_worker_is_not_the_recovery():
-    log = RoundLog(Failure("w2", 4.9)).add_rounds(5).add_rounds(5, SURVIVORS, duration=3.0)
+def test_model_that_is_sent_again_to_a_restarted_worker_is_not_the_recovery():
+    log = RoundLog(Failure("w2", 4.4), counted=False).add_rounds(4).add_rounds(2, SURVIVORS, duration=8.0)
+    log.tables["messages"].append(("ps", "w1", "model", 4, 1000, 6.0, 6.1))
+    log.span("w1", "compute", 6.1, 6.7)
+    assert build_outage_frame(log.build())["recovery"].item() == pytest.approx(12.1 - 4.4)
+
+
+def test_staleness_notes_count_as_accepted_updates():
+    log = RoundLog(counted=False)
+    for index, worker in enumerate(["w0", "w0", "w1", "w0"]):
+        log.note(index, "ps", "staleness", worker, 1)
+    assert get_workers(log)["share"].tolist() == [0.75, 0.25, 0.0]
+
+
+@pytest.mark.parametrize(("counted", "resumed"), [(True, 8.0), (False, 8.1)])
+def test_round_with_an_earlier_update_of_the_failed_worker_is_not_the_recovery(counted, resumed):
+    log = RoundLog(Failure("w2", 4.9), counted=counted).add_rounds(5).add_rounds(5, SURVIVORS, duration=3.0)
     (row,) = build_outage_frame(log.build()).itertuples()
-    assert (row.recovery, row.end) == pytest.approx((8.0 - 4.9, math.inf))
+    assert (row.recovery, row.end) == pytest.approx((resumed - 4.9, math.inf))
     assert math.isnan(row.rejoin)
 
 
@@ -90,7 +105,7 @@ def test_node_that_is_not_restarted_stays_down():
     log = RoundLog(Failure("w2", 4.0, 1.0)).add_rounds(4).add_rounds(16, SURVIVORS).note(5.0, "w2", "not_restarted")
     assert get_workers(log)["uptime"]["w2"] == 4.0
     (warning,) = list_warnings(log.build())
-    assert warning.startswith("fedavg: w2 stayed down after its host recovered")
+    assert warning.startswith("fedavg: w2 stayed down after the host recovered")
 
 
 def test_phases_exclude_downtime():

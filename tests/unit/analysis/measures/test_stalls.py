@@ -90,3 +90,14 @@ def test_curve_ends_at_the_stall_with_the_next_score():
     truncated = truncate_at_stalls(steps, {("a", 1): Stall(2.5, ("w2",))})
     assert truncated[["time", "score"]].to_numpy().tolist() == [[1.0, 0.1], [2.0, 0.2], [2.5, 0.3]]
     assert truncate_at_stalls(steps, {("a", 1): Stall(2.5, ("w2",), ("w1",))}) is steps
+
+
+def test_late_detection_does_not_delay_the_stall():
+    log = RoundLog(Failure("w2", 2.3, kind="silent")).add_rounds(2).block(SURVIVORS)
+    assert find(log.note(12.0, "ps", "stalled", "w2", 12.0)) == (2.7, ("w2",), ())
+
+
+def test_worker_that_waits_for_a_stalled_worker_is_stalled():
+    log = RoundLog(Failure("w2", 17.0)).add_rounds(17).add_rounds(2, ["w0"]).note(17.1, "w1", "stalled", "w2", 17.1)
+    assert find(log) == (17.0, ("w2",), ("w1",))
+    assert find(log.span("w0", "recv", 18.7, END, "w1")) == (18.7, ("w2",), ())
