@@ -89,7 +89,7 @@ def load_summary(path: Path, state: CacheKey, version: str) -> PageData:
     tables = ("metrics", "classes", "links", "notes")
     results = drop_messages(load_results(path.parent, path.name, tables=tables))
     if has_failures(results) or list_counted_runs(results, [ACCEPTED]):  # needed to detect stalls and ignored workers
-        results = drop_messages(load_results(path.parent, path.name, tables=(*tables, "spans")))
+        results = load_results(path.parent, path.name, tables=(*tables, "spans", "messages"))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():
         specs.setdefault(label, spec)

@@ -11,10 +11,12 @@ from matplotlib.ticker import PercentFormatter
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.styles import BLACK, RED, Style, get_styles
-from testbed.analysis.measures.contributions import compute_mean_shares
-from testbed.analysis.measures.outages import compute_downtime_profile
+from testbed.analysis.measures.contributions import compute_mean_shares, list_counted_runs
+from testbed.analysis.measures.outages import compute_downtime_profile, has_failures
+from testbed.analysis.measures.resilience import find_incidents
 from testbed.analysis.measures.summary import Summary
 from testbed.record.results import Results
+from testbed.spec.note_names import ACCEPTED
 
 STRIP_HEIGHT = 0.06
 """Height of the downtime strip as a fraction of the axes height."""
@@ -37,8 +39,9 @@ def draw_downtime(axes: Axes, results: Results) -> None:
     heights = STRIP_HEIGHT * np.append(profile.counts, 0) / profile.counts.max()
     transform = axes.get_xaxis_transform()
     axes.fill_between(profile.edges, heights, step="post", transform=transform, color=RED, alpha=0.35, linewidth=0)
-    axes.text(0.995, STRIP_HEIGHT + 0.008, profile.label, transform=axes.transAxes, ha="right", va="bottom",
-              fontsize=SMALL_SIZE, color=RED)  # fmt: skip
+    time, alignment = profile.label_anchor
+    axes.text(max(time, axes.get_xlim()[0]), STRIP_HEIGHT + 0.008, profile.label, transform=transform, ha=alignment,
+              va="bottom", fontsize=SMALL_SIZE, color=RED)  # fmt: skip
 
 
 def mark_stalls(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[str, Style]) -> None:
@@ -57,7 +60,12 @@ def make_stall_handles(summary: Summary) -> list[Line2D]:
 
 
 def plot_update_shares(results: Results, width: float = PAGE_WIDTH) -> PaperFigure | None:
-    """Plot each worker's share of the accepted updates, or return None if the shares are unknown or all equal."""
+    """Plot each worker's share of the accepted updates.
+
+    Return None if the shares are unknown or equal, or if no host failed and no update was dropped or worker ignored.
+    """
+    if not (has_failures(results) or list_counted_runs(results, [ACCEPTED]) or find_incidents(results)):
+        return None
     shares = compute_mean_shares(results)
     if shares.empty or np.allclose(shares, 1 / shares.shape[1]):
         return None

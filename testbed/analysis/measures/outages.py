@@ -6,6 +6,7 @@ import math
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Literal
 
 import numpy as np
 import pandas as pd
@@ -159,6 +160,13 @@ class DowntimeProfile:
     """Mean number of hosts that are down in each bin."""
     label: str
     """Description for a figure, such as "w3 down" or "hosts down: up to 3"."""
+
+    @property
+    def label_anchor(self) -> tuple[float, Literal["left", "right"]]:
+        """Time and alignment that place the label at the last outage, or at the first if all outages are early."""
+        bins = np.flatnonzero(self.counts)
+        is_early = bins[-1] < NUM_BINS / 2
+        return (float(self.edges[bins[0]]), "left") if is_early else (float(self.edges[bins[-1] + 1]), "right")
 
 
 def compute_downtime_profile(results: Results, end: float) -> DowntimeProfile | None:

@@ -31,7 +31,8 @@ def add_downtime_strip(figure: go.Figure, profile: DowntimeProfile) -> None:
                        fill="tozeroy", fillcolor=DOWNTIME_COLOUR, hovertemplate=hover)  # fmt: skip
     strip = {"domain": [0, STRIP_HEIGHT], "visible": False, "fixedrange": True, "range": [0, float(counts.max())]}
     figure.update_layout(yaxis={"domain": [STRIP_HEIGHT + 0.06, 1]}, yaxis2=strip, xaxis={"anchor": "y2"})
-    position = {"xref": "paper", "yref": "paper", "x": 1, "y": STRIP_HEIGHT, "xanchor": "right", "yanchor": "bottom"}
+    time, alignment = profile.label_anchor
+    position = {"yref": "paper", "x": time, "y": STRIP_HEIGHT, "xanchor": alignment, "yanchor": "bottom"}
     figure.add_annotation(text=escape(profile.label), showarrow=False, font={"size": 11}, **position)
 
 

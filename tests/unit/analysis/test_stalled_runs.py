@@ -34,7 +34,7 @@ def results(tmp_path_factory):
     root, crash = tmp_path_factory.mktemp("results"), Failure("w2", 12.0)
     stalled = RoundLog(crash, label="ssgd", counted=False).add_rounds(12).block(("w0", "w1"))
     stalled.note(END, "ps", "stalled", "w2", 12.0).write(root)
-    RoundLog(crash).add_rounds(12).add_rounds(8, ("w0", "w1")).write(root)
+    RoundLog(crash).add_rounds(12).add_rounds(8, ("w0", "w1")).span("w0", "recv", 0.0, 0.1, "ps").write(root)
     return tb.load(root / "demo")
 
 
@@ -81,7 +81,7 @@ def test_curve_ends_at_the_stall_and_is_marked(results):
 
 def test_dashboard_shows_the_stall(results):
     data = load_summary(results.folder, (), "")
-    assert f"ssgd: {STALL}" in data.warnings
+    assert data.warnings == (f"ssgd: {STALL}",)
     styles, summary = assign_line_styles(data.specs), data.summary
     chart = plot_curves("", [(styles[curve.label], curve) for curve in data.curves], summary.metric, [0.8], END)
     assert [[x for x, _ in line.stalls] for line in chart.lines] == [[], [60.0]]
