@@ -72,9 +72,7 @@ def build_outage_table(summary: Summary) -> Table | None:
     """Build the table of recovery times and lost work. Return None if no host failed."""
     if not (rows := format_outage_table(summary.outages, summary.incidents)):
         return None
-    table = Table(
-        caption=Text(OUTAGE_NOTE), caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False
-    )
+    table = Table(caption=Text(OUTAGE_NOTE), caption_justify="left", box=SIMPLE_HEAD, padding=0, pad_edge=False)
     for index, heading in enumerate(rows[0]):
         no_wrap = not index and max(len(row[0]) for row in rows) <= MAX_UNWRAPPED_NAME
         text = Text(heading.replace(" ", "\n", 1))
