@@ -9,6 +9,7 @@ vectors passed to it, so they may be modified after the call, even while a spawn
 
 from testbed.api.aggregation import AggregationOptions, coordinate_median, select_krum, trimmed_mean
 from testbed.api.algorithm import Algorithm, NoHyper
+from testbed.api.cancellation import Cancellable
 from testbed.api.client_updates import (
     AttackOptions,
     PrivacyOptions,
@@ -48,6 +49,7 @@ __all__ = [
     "AggregationOptions",
     "Algorithm",
     "AttackOptions",
+    "Cancellable",
     "Cipher",
     "Clocks",
     "ComputeError",

@@ -82,7 +82,8 @@ class NodeSupervisor:
 
     async def _pause(self, failure: Failure) -> None:
         self._timer.suspend_until(failure.end)
-        if self._timer.remaining <= 0:
+        if self._timer.remaining <= 0:  # messages that arrived meanwhile must not be processed
+            self.node.transport.abort()
             await self._cancel()
         elif self._is_up and self._main is None:
             self._start()

@@ -27,6 +27,7 @@ VARIANTS = {
     "diloco": [{"synchronous_steps": 20}, {"bits": 4}],
     "fedavg": [{"fraction": 0.5}],
     "nbsync": [{"n_max": 3}],
+    "prague": [{"generator": "random"}],
     "netmax": [{"period": 1.0}],
 }
 TOLERANT = [name for name in NAMES if find_algorithm(AlgorithmConfig(name, name)).fault_tolerance != "none"]
@@ -108,6 +109,8 @@ def _check_progress(run, steps, stalls):
     algorithm, workers = make_algorithm(run.algorithm), run.network.workers
     server_failed = any(item.kind != "pause" or not item.duration for item in run.get_outages("server"))
     if algorithm.fault_tolerance == "none" or (server_failed and "server" in algorithm.roles):
+        return
+    if "generator" in algorithm.roles and run.get_outages("server"):  # unlike a server, it can time out
         return
     survivors = set(workers) - run.get_failed_hosts(HORIZON)
     hyper = dataclasses.asdict(algorithm.hyper)
