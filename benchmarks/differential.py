@@ -1,14 +1,17 @@
 """Compare transfer times of random experiments on the virtual engine with the sim engine and with analytic bounds.
 
-    python benchmarks/differential.py [--cases 200] [--first 0]
+    python benchmarks/differential.py [--cases 200] [--first 0] [--sensitivity]
 
 A case that disagrees by more than 2x is repeated with suspected causes removed. The discrepancy is explained if the
 engines then agree. The exit code is 1 if a case fails or remains unexplained.
+
+--sensitivity repeats each case that drops packets on the virtual engine, with links that are 0.1% faster. The change in
+its time shows how closely any model can be expected to predict it.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import asdict, replace
 
@@ -22,6 +25,8 @@ UNLIMITED_QUEUE = 2_000_000_000
 """Queue size in bytes that holds all traffic of a case."""
 MIN_DURATION, DILATION = 0.01, 100
 """Duration in seconds below which a case is time-dilated to hide system call overhead, and the dilation factor."""
+PERTURBATION = 1.001
+"""Factor by which --sensitivity changes the link rate."""
 
 
 def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case]]:
@@ -48,8 +53,10 @@ def main() -> None:
     parser = make_parser(__doc__, "differential")
     parser.add_argument("--cases", type=int, default=200)
     parser.add_argument("--first", type=int, default=0, help="seed of the first case")
+    parser.add_argument("--sensitivity", action="store_true", help="also compare the virtual engine with itself")
     args = parser.parse_args()
-    checkpoint, verdicts, ratios = Checkpoint(args.output, args.budget), Counter[str](), []
+    checkpoint, verdicts = Checkpoint(args.output, args.budget), Counter[str]()
+    errors: dict[str, list[float]] = defaultdict(list)
     print(f"{'case (times in seconds)':66}{'virtual':>11}{'sim':>11}{'bound':>11}{'ideal TCP':>11}{'drops':>8}")
     for case in map(generate_case, range(args.first, args.first + args.cases)):
         label = (
@@ -58,7 +65,11 @@ def main() -> None:
         )
         try:
             result = measure(checkpoint, case, label)
-            ratios.append(max(result.virtual / result.sim, result.sim / result.virtual))
+            for group in ("all cases", "cases with drops" if result.drops else "cases without drops"):
+                errors[f"sim, {group}"].append(abs(result.sim / result.virtual - 1))
+            if args.sensitivity and result.drops:
+                faster = measure(checkpoint, replace(case, rate=case.rate * PERTURBATION), "      0.1% faster")
+                errors["virtual 0.1% faster, cases with drops"].append(abs(faster.virtual / result.virtual - 1))
             causes = (
                 cause
                 for cause, control in list_controls(case, result)
@@ -69,9 +80,9 @@ def main() -> None:
             print(f"{label} FAILED: {str(error).splitlines()[0]}", flush=True)
             verdicts["failed"] += 1
     print("; ".join(f"{verdict}: {count}" for verdict, count in verdicts.most_common()))
-    if ratios:
-        median, p90, worst = np.quantile(ratios, [0.5, 0.9, 1])
-        print(f"ratio between the engines: median {median:.2f}, 90th percentile {p90:.2f}, maximum {worst:.1f}")
+    for label, values in sorted(errors.items()):
+        median, p95, worst = np.quantile(values, [0.5, 0.95, 1])
+        print(f"{label} ({len(values)}): median error {median:.1%}, 95th percentile {p95:.1%}, maximum {worst:.0%}")
     raise SystemExit(int(bool(verdicts["failed"] or verdicts["unexplained"])))
 
 

@@ -59,7 +59,7 @@ horizon:
   evaluate_every: 2 s
   target: 80 %        # target test accuracy; or {loss: 0.5}, {perplexity: 6}, {worst: 70%}
 
-engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a flow-level simulation
+engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a network simulation
 # fidelity: {goodput: 2 %}  # optional: tolerances of the network self-test (default: 0.1 ms RTT, 1% goodput)
 # failures: {w3: 30 s}      # optional: hosts that crash during the run
 # sim: {slow_start: false}  # optional, for the sim engine: do not model TCP slow start

@@ -14,10 +14,14 @@ from testbed.spec.run import RunSpec
 
 UNSUPPORTED_KEY = "left_out"
 """Key of the unsupported settings in the `env.json` of a simulated run."""
-LOSS = "loss"
+LOSS, BUFFER, PACKETS = "loss", "tcp buffer", "packets"
 BBR, REROUTING = "what losses do to bbr", "ways round a cut link"
 """Frozen identifiers in stored results. Of BBR's loss response, only the retransmission delay is modelled."""
-DISPLAY_NAMES = {BBR: "BBR loss response", REROUTING: "rerouting after link failure"}
+DISPLAY_NAMES = {
+    BBR: "BBR loss response",
+    REROUTING: "rerouting after link failure",
+    PACKETS: "individual packets (flow model)",
+}
 """User-facing text for stored labels. All other labels are displayed unchanged."""
 
 
@@ -26,7 +30,10 @@ def list_unsupported(run: RunSpec) -> list[str]:
     labels = list_packet_level_settings(run)
     if not run.sim.slow_start:
         return labels
-    return [BBR if label == LOSS else label for label in labels if label != LOSS or run.tcp.congestion == "bbr"]
+    if run.simulates_packets:
+        return [label for label in labels if label not in (LOSS, BUFFER)]
+    labels = [BBR if label == LOSS else label for label in labels if label != LOSS or run.tcp.congestion == "bbr"]
+    return [*labels, PACKETS]
 
 
 def list_packet_level_settings(run: RunSpec) -> list[str]:
@@ -42,7 +49,7 @@ def list_packet_level_settings(run: RunSpec) -> list[str]:
         LOSS: any(0 < loss < 1 for loss in losses),
         "jitter": any(channel.jitter for channel in channels),
         **dict.fromkeys(sorted(disciplines), True),
-        "tcp buffer": run.tcp.buffer is not None,
+        BUFFER: run.tcp.buffer is not None,
         REROUTING: run.network.forwarding == "sdn" and any(_can_reroute(run.network, event) for event in events),
     }
     return [setting for setting, is_used in used.items() if is_used]

@@ -25,17 +25,19 @@ class InlineBackend:
     """`ComputeBackend` that calls an objective shared by all nodes."""
 
     def __init__(
-        self, objective: Objective, rank: int, counter: SampleCounter, sink: Callable[[Snapshot], None]
-    ) -> None:
+        self, objective: Objective, rank: int, counter: SampleCounter, sink: Callable[[Snapshot], None],
+        timed: bool = True,
+    ) -> None:  # fmt: skip
         self.initial, self.tensors = objective.initial, objective.tensors
         self.dataset_size = len(objective.parts[rank]) if rank >= 0 else 0
         self._objective, self._rank, self._counter, self._sink = objective, rank, counter, sink
         self._optimiser = Optimiser(objective.workload)
         self._result: tuple[Vector, float] | NonFiniteError | None = None
         self.cpu_time = 0.0
+        self._timer = time.thread_time if timed else float  # reading the CPU clock is a system call
 
     def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
-        start = time.thread_time()
+        start = self._timer()
         try:
             if job in (Job.GRADIENT, Job.RAW_GRADIENT):
                 compute = self._objective.gradient if job is Job.GRADIENT else self._objective.raw_gradient
@@ -49,7 +51,7 @@ class InlineBackend:
                 self._result = self._objective.train(model, self._rank, offset, steps, batch_size, self._optimiser, lrs)
         except NonFiniteError as error:
             self._result = error
-        self.cpu_time = time.thread_time() - start
+        self.cpu_time = self._timer() - start
 
     async def wait(self, due: float | None = None) -> None:
         """Return immediately, since `submit` runs the job synchronously."""

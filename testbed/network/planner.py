@@ -52,10 +52,15 @@ def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> 
         routes=() if uses_sdn else _build_routes(network, layout),
         ports=tuple(layout.ports),
         sysctls=build_sysctls(tcp, compute_max_bdp(network, changes)),
-        gso_max_segs=1 if has_random_loss(network, changes) else _GSO_MAX_SEGS,
+        gso_max_segs=get_gso_max_segs(network, changes),
         expectations=_predict_paths(network),
         sdn_network=network if uses_sdn else None,
     )
+
+
+def get_gso_max_segs(network: Network, changes: Sequence[Change]) -> int:
+    """Return the maximum number of segments per GSO packet. Random loss must hit segments individually."""
+    return 1 if has_random_loss(network, changes) else _GSO_MAX_SEGS
 
 
 def has_random_loss(network: Network, changes: Sequence[Change]) -> bool:

@@ -6,6 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import count
 
 from testbed.api import Message, PeerLostError
@@ -14,7 +15,7 @@ RequiredPeers = Callable[[], Iterable[str]]
 """Callback returning the peers that the caller still needs messages from."""
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class _Waiter:
     """Pending receive from `sender` or any of `allowed`. It fails if a peer in `required` is lost."""
 
@@ -23,9 +24,6 @@ class _Waiter:
     required: RequiredPeers
     allowed: Container[str] | None
     future: asyncio.Future[Message]
-
-    def accepts(self, message: Message) -> bool:
-        return not self.future.done() and _matches(message, self.sender, self.version, self.allowed)
 
 
 class Mailbox:
@@ -43,14 +41,17 @@ class Mailbox:
         self.handlers: dict[str, Callable[[Message], None]] = {}
         """Callbacks by tag, for messages that are not queued."""
 
+    @cached_property
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()  # cached, because each call makes a system call
+
     def put(self, message: Message) -> None:
         """Deliver a message to the first matching waiter, or queue it. Stale messages are dropped."""
         if message.tag in self.handlers:
             self.handlers[message.tag](message)
-        elif not self._is_stale(message) and not self._wake_waiter(message):
+        elif not (self._stale_versions and self._is_stale(message)) and not self._wake_waiter(message):
             seq = next(self._seq)
-            for key in self._get_keys(message):
-                self._unread[key][seq] = message
+            self._unread[message.tag, message.sender][seq] = self._unread[message.tag, None][seq] = message
 
     @staticmethod
     def _get_keys(message: Message) -> tuple[tuple[str, str | None], ...]:
@@ -80,14 +81,13 @@ class Mailbox:
         return max_stale is not None and message.version <= max_stale
 
     def _remove(self, seq: int, message: Message) -> None:
-        for key in self._get_keys(message):
-            del self._unread[key][seq]
+        del self._unread[message.tag, message.sender][seq], self._unread[message.tag, None][seq]
 
     def _wake_waiter(self, message: Message) -> bool:
         waiters = self._waiters[message.tag]
-        for index, waiter in enumerate(waiters):
-            if waiter.accepts(message):
-                del waiters[index]
+        for waiter in waiters:
+            if _matches(message, waiter.sender, waiter.version, waiter.allowed) and not waiter.future.done():
+                waiters.remove(waiter)
                 waiter.future.set_result(message)
                 return True
         return False
@@ -131,7 +131,7 @@ class Mailbox:
         Raises:
             PeerLostError: If `sender` or a peer in `required` is lost before its message arrives.
         """
-        future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[Message] = self._loop.create_future()
         waiter = _Waiter(sender, version, required, allowed, future)
         for peer in required() if self.lost_peers else ():
             if peer in self.lost_peers and self._is_unsatisfiable(tag, waiter, peer):

@@ -18,13 +18,14 @@ from testbed.api import ComputeError, DeadlineExceededError, Gradient, Message, 
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
 from testbed.node.failure_detector import PONG
+from testbed.node.local_frame import pack_local
 from testbed.node.mailbox import Mailbox, RequiredPeers
 from testbed.node.membership import JOIN, MembershipMixin
 from testbed.node.payload import Payload
 from testbed.node.placement import NodePlacement, Participants
 from testbed.node.point_to_point import CONTROL_PREFIX
 from testbed.node.processing_time import MessageProcessor
-from testbed.node.protocols import FrameTransport, RecordWriter
+from testbed.node.protocols import FrameTransport, RecordWriter, open_table
 from testbed.node.quorum import Quorum
 from testbed.node.tasks import TaskHandle, TaskSet
 from testbed.node.wire_format import Frame, FrameHeader, pack
@@ -35,6 +36,7 @@ from testbed.workload.partition.iid_sampling import make_node_rng
 from testbed.workload.step_time import StepTimeSampler
 
 T = TypeVar("T")
+_MESSAGE_COLUMNS = ("source", "target", "tag", "version", "bytes", "sent", "arrived")
 
 
 class NodeImpl(MembershipMixin):
@@ -59,9 +61,18 @@ class NodeImpl(MembershipMixin):
         """Callback invoked when the run reaches its round or sample limit."""
         self._wait_ids = count()
         self._run, self._records, self._backend = run, writer, backend
-        self._clock: Callable[[], float] = asyncio.get_running_loop().time
+        self._add_message = open_table(writer, "messages", *_MESSAGE_COLUMNS)
+        self._add_span = open_table(writer, "spans", "node", "phase", "peer", "start", "end", "bytes")
+        self._try_send: Callable[[str, Frame], bool] | None = None
+        self._loop = asyncio.get_running_loop()
+        self._clock: Callable[[], float] = self._loop.time
+        self._is_simulated = ENGINES[run.engine].simulated
+        if self._is_simulated:  # training starts at time 0, and a node reads the clock several times per message
+            self.now = self._clock  # type: ignore[method-assign]
+        self._pack_frame = pack_local if self._is_simulated and run.tcp.streams == 1 else pack
         self._compute_lock = asyncio.Lock()
         self._step_times = StepTimeSampler(run.compute, self.batch_size, placement.rank, run.seed)
+        self._max_samples = run.max_samples
         self._offset = 0  # position in the sample stream
         self._last_batch: tuple[int, int] | None = None  # offset and size
         self._next_snapshot = 0.0
@@ -78,6 +89,10 @@ class NodeImpl(MembershipMixin):
         self.payload_tensors = self._payload.tensors
         slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
         self._processor = MessageProcessor(run.compute, slowdown, self.tasks, self._record_span)
+
+    def enable_immediate_sends(self, try_send: Callable[[str, Frame], bool]) -> None:
+        """Skip the task per peer for frames that `try_send` accepts. Runs with failures must monitor every send."""
+        self._try_send = None if self._run.failures else try_send
 
     def restart(self) -> NodeImpl:
         """Return a node without this node's state. Its random and sample streams continue rather than repeat."""
@@ -147,7 +162,8 @@ class NodeImpl(MembershipMixin):
             error = f"{self.name} cannot compute {steps} steps of {size} samples"
             raise ComputeError(f"{error}; expected steps >= 0 and batch >= 1")
         model = model.copy() if self._compute_lock.locked() else model
-        async with self._compute_lock:
+        await self._compute_lock.acquire()
+        try:
             result = None
             if reuse_batch:
                 if self._last_batch is None:
@@ -160,7 +176,7 @@ class NodeImpl(MembershipMixin):
                 self._last_batch = self._offset - size, size
             self._backend.submit(job, model, offset, size, steps, reset, self.lr)
             try:
-                with self._record_span("compute") as start:
+                with _Span(self, "compute", "", 0) as start:
                     cpu_time = None
                     if self._run.compute.measured:
                         await self._backend.wait()
@@ -170,14 +186,16 @@ class NodeImpl(MembershipMixin):
                         if start <= pause.time < start + duration:
                             duration += min(pause.end, self._run.horizon.time) - pause.time
                     await asyncio.sleep(duration - (self.now() - start))  # subtract the time already elapsed
-                    if result is None:
+                    if result is None and not self._is_simulated:
                         await self._backend.wait(self.start_time + start + duration)
             finally:
                 result = result or self._backend.collect()  # free the slot even on cancellation
             self._backend.add_samples(0 if reuse_batch else steps * size)
-            if self._run.max_samples is not None and self._backend.num_processed >= self._run.max_samples:
+            if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
                 self.on_end()
             return result
+        finally:
+            self._compute_lock.release()
 
     async def charge_compression(self, method: str, fraction: float = 1.0) -> None:
         if not 0 <= fraction < math.inf:
@@ -231,9 +249,7 @@ class NodeImpl(MembershipMixin):
         deadline: float | None = None,
         payload_bytes: int | None = None,
     ) -> Coroutine[Any, Any, None]:
-        return self.broadcast(
-            [peer], tag, vector, version=version, meta=meta, deadline=deadline, payload_bytes=payload_bytes
-        )
+        return self._send([peer], tag, self._pack(tag, vector, version, meta, payload_bytes), deadline)
 
     def broadcast(
         self,
@@ -263,13 +279,14 @@ class NodeImpl(MembershipMixin):
     ) -> Frame:
         # The caller may modify the vector while the send is in progress.
         vector = None if vector is None else vector.copy()
-        padding = 0 if vector is None else self._compute_padding(vector.nbytes, payload_bytes)
-        return pack(tag, version, self.now(), meta, vector, padding)
+        is_exact = self._is_simulated and payload_bytes is None and self._run.workload.payload is None
+        padding = 0 if vector is None or is_exact else self._compute_padding(vector.nbytes, payload_bytes)
+        return self._pack_frame(tag, version, self.now(), meta, vector, padding)
 
     def _compute_padding(self, size: int, payload_bytes: int | None) -> int:
         """Return the padding for a vector. Sockets cannot apply negative padding, so the excess is recorded."""
         padding = self._payload.compute_padding(size, payload_bytes)
-        if ENGINES[self._run.engine].simulated:
+        if self._is_simulated:
             return padding
         if (excess := self._payload.track_excess(size, padding)) is not None:
             self.log("payload_excess", excess)
@@ -279,11 +296,12 @@ class NodeImpl(MembershipMixin):
         if self.name in peers:
             self._loop_back(frame)
             peers = [peer for peer in peers if peer != self.name]
-        if peers:
+        try_send = self._try_send
+        if blocked := peers if try_send is None else [peer for peer in peers if not try_send(peer, frame)]:
             size = frame.size - len(frame.header)
             with self._record_span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
                 # Send concurrently so that backpressure from one peer does not block the others.
-                send = self._send_frame(peers[0], frame) if len(peers) == 1 else self._send_to_all(peers, frame)
+                send = self._send_frame(blocked[0], frame) if len(blocked) == 1 else self._send_to_all(blocked, frame)
                 await self.wait_for(send, f"{tag!r} to be sent to {_format_peers(peers)}", timeout)
 
     def _loop_back(self, frame: Frame) -> None:
@@ -330,15 +348,25 @@ class NodeImpl(MembershipMixin):
     async def _recv(
         self, tag: str, sender: str | None, version: int | None, timeout: float | None, required: RequiredPeers = tuple
     ) -> Message:
-        if sender is not None:
+        if sender is not None and sender not in self.indices:
             self._check_peers(sender)
         if (message := self.mailbox.pop(tag, sender, version)) is not None:
             return message
-        if sender is not None:
+        if sender is not None and self._detector is not None:
             self._watch(sender)
-        with self._record_span("recv", sender or ""):
-            description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
-            return await self.wait_for(self.mailbox.wait(tag, sender, version, required), description, timeout)
+        description = f"{tag!r} from {sender or 'any node'}" + ("" if version is None else f" of version {version}")
+        waiting = self.mailbox.wait(tag, sender, version, required)
+        # Most messages pass through here, so `_record_span` and, if there is no timeout, `wait_for` are inlined.
+        start, wait_id = self.now(), next(self._wait_ids)
+        try:
+            if timeout is not None:
+                return await self.wait_for(waiting, description, timeout)
+            self.pending_ops[wait_id] = description
+            return await waiting
+        finally:
+            self.pending_ops.pop(wait_id, None)
+            if (end := self.now()) > start:
+                self._add_span((self.name, "recv", sender or "", start, end, 0))
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
         return self.mailbox.pop(tag, sender, version)
@@ -361,8 +389,10 @@ class NodeImpl(MembershipMixin):
             messages: list[Message] = []
             try:
                 for index, sender in enumerate(senders):
-                    required = partial(islice, senders, index + 1, None)
-                    messages.append(await self._recv(tag, sender, version, None, required))
+                    if (message := self.mailbox.pop(tag, sender, version)) is None:
+                        required = partial(islice, senders, index + 1, None)
+                        message = await self._recv(tag, sender, version, None, required)
+                    messages.append(message)
             except BaseException:
                 self.mailbox.requeue(messages)
                 raise
@@ -424,22 +454,24 @@ class NodeImpl(MembershipMixin):
 
     def deliver(self, sender: str, header: FrameHeader, vector: Vector) -> None:
         """Record an incoming frame and dispatch its message."""
-        self._records.write(
-            "messages", source=sender, target=self.name, tag=header.tag, version=header.version,
-            bytes=header.size, sent=header.send_time, arrived=self.now(),
-        )  # fmt: skip
+        self._add_message((sender, self.name, header.tag, header.version, header.size, header.send_time, self.now()))
         if self._run.failures:
             self._observe(sender, vector)
         message = Message(sender, header.tag, header.version, vector, header.meta)
-        unscaled = round((header.payload + header.padding) / self._run.workload.scale)
-        self._processor.aggregate(sender, unscaled, partial(self._dispatch, message))
+        if self._run.compute.aggregation:
+            unscaled = round((header.payload + header.padding) / self._run.workload.scale)
+            self._processor.aggregate(sender, unscaled, partial(self._dispatch, message))
+        elif header.tag.startswith(CONTROL_PREFIX):
+            self._dispatch(message)
+        else:
+            self.mailbox.put(message)
 
     def _dispatch(self, message: Message) -> None:
         if not (message.tag.startswith(CONTROL_PREFIX) and self.handle_control(message)):
             self.mailbox.put(message)
 
     def _record_span(self, phase: str, peer: str = "", size: int = 0) -> _Span:
-        return _Span(self, self._records, phase, peer, size)
+        return _Span(self, phase, peer, size)
 
 
 class _Span:
@@ -448,10 +480,10 @@ class _Span:
     A run creates millions of spans, so this avoids the overhead of `contextlib.contextmanager`.
     """
 
-    __slots__ = ("_fields", "_node", "_records", "_start")
+    __slots__ = ("_fields", "_node", "_start")
 
-    def __init__(self, node: NodeImpl, records: RecordWriter, phase: str, peer: str, size: int) -> None:
-        self._node, self._records, self._fields = node, records, (phase, peer, size)
+    def __init__(self, node: NodeImpl, phase: str, peer: str, size: int) -> None:
+        self._node, self._fields = node, (phase, peer, size)
 
     def __enter__(self) -> float:
         self._start = self._node.now()
@@ -460,7 +492,7 @@ class _Span:
     def __exit__(self, *_: object) -> None:
         if (end := self._node.now()) > self._start:
             name, (phase, peer, size) = self._node.name, self._fields
-            self._records.write("spans", node=name, phase=phase, peer=peer, start=self._start, end=end, bytes=size)
+            self._node._add_span((name, phase, peer, self._start, end, size))
 
 
 def _format_peers(peers: Sequence[str]) -> str:

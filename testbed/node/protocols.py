@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Protocol
 
 from testbed.node.wire_format import Frame
@@ -26,3 +27,10 @@ class RecordWriter(Protocol):
 
     def write(self, table: str, **row: Any) -> None:
         """Add a row to a table."""
+
+
+def open_table(writer: RecordWriter, table: str, *columns: str) -> Callable[[tuple[Any, ...]], None]:
+    """Return a function that adds a row, given as a tuple. A writer may offer a faster one under the same name."""
+    if (open_directly := getattr(writer, "open_table", None)) is not None:
+        return open_directly(table, columns)  # type: ignore[no-any-return]
+    return lambda values: writer.write(table, **dict(zip(columns, values, strict=True)))

@@ -37,6 +37,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("partition.natural.custom", "groups that are named after sites or workers stay there"),
     ("compute.failures", "algorithms continue or stall after a failure, and crashed workers can restart"),
     ("engine.programs.failures", "a crash resets the connections of a program instead of closing them"),
+    ("flow_model", "the simulator models individual packets, unless the run uses BBR or a payload above 1 GB"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

@@ -160,10 +160,22 @@ def write_rows(path: Path, table: str, rows: Iterable[Mapping[str, Any]], metric
     Raises:
         ValueError: If a row does not match the table's schema.
     """
+    return _write_batches(path, table, [_to_arrow(table, batch, metrics) for batch in _split_batches(rows)], metrics)
+
+
+def write_columns(path: Path, table: str, columns: Mapping[str, Sequence[Any]]) -> int:
+    """Like `write_rows`, for equally long columns of valid values. Optional columns may be omitted."""
+    import pyarrow as pa
+
+    length = len(next(iter(columns.values())))
+    omitted = {name: [COLUMN_DEFAULTS[table, name]] * length for name in TABLES[table] if name not in columns}
+    return _write_batches(path, table, pa.table({**columns, **omitted}, get_schema(table)).to_batches(), ())
+
+
+def _write_batches(path: Path, table: str, batches: list[Any], metrics: Sequence[str]) -> int:
     import pyarrow as pa
     import pyarrow.parquet as pq
 
-    batches = [_to_arrow(table, batch, metrics) for batch in _split_batches(rows)]
     merged = pa.Table.from_batches(batches, get_schema(table, metrics)).combine_chunks()
     order = [*SORT_KEYS[table], *(name for name in TABLES[table] if name not in SORT_KEYS[table])]
     merged = merged.sort_by([(name, "ascending") for name in order])

@@ -55,10 +55,15 @@ class _CountingObjective(SyntheticObjective):
 
 
 def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
-    """Return the error of a scaled run against its full-size counterpart, according to the flow model."""
+    """Return the error of a scaled run against its full-size counterpart, according to the simulator."""
     if scaled.algorithm.programs:
         return ScaleEstimate(unknown="the links are scaled, but the messages of programs are not")
-    estimate = compare_messages(_simulate_messages(scaled), _simulate_messages(full))
+    model = full.sim if ENGINES[full.engine].simulated else FlowModel()
+    has_packets = replace(full, sim=model).simulates_packets
+    model = replace(model, model="packet" if has_packets else "flow")  # the same for both sizes
+    estimate = compare_messages(_simulate_messages(scaled, model), _simulate_messages(full, model))
+    if has_packets:
+        return estimate
     small, large = scaled.tcp.buffer, full.tcp.buffer
     if ENGINES[scaled.engine].emulated and small and large and large / 2 < compute_max_bdp(full.network, full.changes):
         if small > (1 + TOLERANCE) * scaled.workload.scale * large:
@@ -92,18 +97,17 @@ def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, 
     return ScaleEstimate(elapsed[0] / elapsed[1] - 1, transfer[0] / transfer[1] - 1)
 
 
-def _simulate_messages(run: RunSpec) -> list[dict[str, Any]]:
-    model = run.sim if ENGINES[run.engine].simulated else FlowModel()
+def _simulate_messages(run: RunSpec, model: FlowModel) -> Sequence[dict[str, Any]]:
     run = replace(run, engine="sim", sim=model, failures=(), compute=replace(run.compute, measured=False))
     objective, num_workers = _CountingObjective(run), len(run.network.workers)
     max_gradients = max(3 * num_workers, min(MAX_GRADIENTS, MAX_GRADIENT_VALUES // objective.dimension))
     remaining = MODELS_PER_WORKER * num_workers * (run.workload.payload or 0) * run.workload.scale
-    messages: list[dict[str, Any]] = []
+    messages: Sequence[dict[str, Any]] = ()
     num_seen = 0
 
     def attach(_: float, results: SimulationResult) -> None:
         nonlocal messages
-        messages = results.rows.setdefault("messages", [])
+        messages = results.rows["messages"]
 
     def is_finished() -> bool:
         nonlocal remaining, num_seen

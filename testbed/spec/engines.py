@@ -16,12 +16,12 @@ class EngineInfo(NamedTuple):
 
     @property
     def simulated(self) -> bool:
-        """Whether the network is a flow-level model."""
+        """Whether the network is a model rather than a kernel's network stack."""
         return not self.emulated
 
 
 ENGINES = {
     "virtual": EngineInfo("packet-level emulation in virtual time", emulated=True, needs_kernel=True),
-    "sim": EngineInfo("flow-level network simulation"),
+    "sim": EngineInfo("network simulation"),
     "live": EngineInfo("packet-level emulation on the host kernel in real time", emulated=True, real_time=True),
 }

@@ -129,6 +129,8 @@ class Workload:
         The count is rounded down to a multiple of `global_batch_size`. Workers in the same synchronous step therefore
         get the same rate, even if some have already started the next step.
         """
+        if not (self.lr_drops or self.lr_warm_up or self.lr_cosine is not None):
+            return self.lr
         samples -= samples % global_batch_size
         rate = math.prod((factor for milestone, factor in self.lr_drops if samples >= milestone), start=self.lr)
         if samples < self.lr_warm_up:
@@ -379,12 +381,18 @@ class Container:
     """Memory limit in bytes; None for unlimited."""
 
 
+MAX_PACKET_PAYLOAD = 10**9
+"""Largest payload in bytes for which `sim` simulates packets by default, since their cost grows with the traffic."""
+
+
 @dataclass(frozen=True)
 class FlowModel:
     """Options of the `sim` engine's network model."""
 
     slow_start: bool = True
     """Whether to model TCP slow start. If not, a message takes latency + size / bandwidth."""
+    model: str = "auto"
+    """`packet`, `flow`, or `auto`, which simulates packets unless the payload exceeds `MAX_PACKET_PAYLOAD`."""
 
 
 @dataclass(frozen=True)
@@ -466,6 +474,13 @@ class RunSpec:
     def _has_fixed_duration(self) -> bool:
         """Whether early stopping is disabled, as it is in emulations with background traffic or SDN."""
         return (bool(self.traffic) or self.network.forwarding == "sdn") and ENGINES[self.engine].emulated
+
+    @property
+    def simulates_packets(self) -> bool:
+        """Whether `sim` uses its packet model rather than its flow model. The packet model does not implement BBR."""
+        if self.sim.model == "auto" and (self.workload.payload or 0) * self.workload.scale > MAX_PACKET_PAYLOAD:
+            return False
+        return self.sim.model != "flow" and self.sim.slow_start and self.tcp.congestion != "bbr"
 
     @cached_property
     def detects_failures(self) -> bool:

@@ -48,7 +48,7 @@ horizon:
   sustain: 3          # consecutive evaluations that must meet the target
   score: workers      # decentralised methods: the mean score of the workers' models; or consensus, the averaged model
 
-engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a flow-level simulation
+engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a network simulation
 # workers: {container: installed}    # a container for each worker
 # failures: {w3: 30 s}               # hosts that crash during the run
 # energy: {computing: 10 W, waiting: 3 W}

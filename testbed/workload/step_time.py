@@ -12,6 +12,9 @@ from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import Compute, Jitter, Stragglers
 from testbed.workload.partition.iid_sampling import make_jitter_rng
 
+JITTER_BATCH = 64
+"""Lognormal multipliers drawn per call, which yields the same sequence as drawing them one by one."""
+
 
 class StepTimeSampler:
     """Step time model of one worker.
@@ -105,6 +108,6 @@ def sample_jitter(jitter: Jitter, rng: np.random.Generator) -> Iterator[float]:
         if jitter.kind == "pareto":
             yield (alpha - 1) / alpha * (1 + float(rng.pareto(alpha)))
         elif jitter.kind == "lognormal" and sigma:
-            yield float(np.exp(rng.normal(-sigma * sigma / 2, sigma)))
+            yield from np.exp(rng.normal(-sigma * sigma / 2, sigma, JITTER_BATCH)).tolist()
         else:
             yield 1.0

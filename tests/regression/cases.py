@@ -141,6 +141,7 @@ CASES: dict[str, Case] = {
     "network.traffic": {"network": {"traffic": [{"between": ["w1", "w4"], "rate": "6 Mbit/s"}]}},
     "network.streams": {"network": {"tcp": {"streams": 3}}},
     "network.reno": {"network": {"tcp": {"congestion": "reno"}, "links": LINK | {"loss": "3%"}}},
+    "network.flow_model": {"sim": {"model": "flow"}},
     "network.no_slow_start": {"sim": {"slow_start": False}},
     "virtual.fedavg": VIRTUAL,
     "virtual.large_payload": VIRTUAL | PAYLOAD | {"horizon": {"rounds": 1}},

@@ -33,7 +33,7 @@ from testbed.spec.run import Compute, RunSpec
 
 ENGINE_CAPTIONS = {
     "virtual": "virtual time: emulated network, Linux TCP",
-    "sim": "SIMULATED: flow-level model of the network",
+    "sim": "SIMULATED: model of the network",
     "live": "wall-clock time: emulated network, Linux TCP",
 }
 MAX_FAILURE_WARNINGS = 8

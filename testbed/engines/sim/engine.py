@@ -28,7 +28,7 @@ GRACE_PERIOD = 30.0
 
 
 class SimEngine:
-    """Engine that executes runs on the flow-level network model."""
+    """Engine that executes runs on a model of the network."""
 
     def __init__(self, on_progress: ProgressCallback, *, jobs: int | None = None, timeout: float = 3600.0) -> None:
         self._on_progress, self._jobs, self._timeout = on_progress, jobs or count_cpus(), timeout

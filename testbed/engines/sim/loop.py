@@ -49,6 +49,8 @@ class SimLoop(asyncio.BaseEventLoop):
         self._timers: list[tuple[float, int, Callback]] = []
         """Heap of (deadline, sequence number, callback)."""
         self._sequence = 0
+        self.create_future = partial(asyncio.Future, loop=self)  # type: ignore[method-assign]
+        self.get_debug = bool  # type: ignore[method-assign]  # every future asks, and this returns False fastest
         self._prune_at = MIN_PRUNE_SIZE
         """Heap size above which cancelled timers are pruned."""
 
@@ -83,7 +85,11 @@ class SimLoop(asyncio.BaseEventLoop):
         ready, timers = self._ready, self._timers
         while True:
             if not ready and not self._stopping:
-                self._now = max(self._now, self._advance(self._get_next_deadline()))
+                deadline = timers[0][0] if timers else None
+                if timers and (timers[0][2]._cancelled or len(timers) > self._prune_at):
+                    deadline = self._get_next_deadline()
+                if (now := self._advance(deadline)) > self._now:
+                    self._now = now
             end_time = self._now + RESOLUTION
             while timers and timers[0][0] <= end_time:  # inclusive: RESOLUTION is rounded away at large times
                 ready.append(heappop(timers)[2])

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Sequence
 from typing import Any
 
 from testbed.api import Vector
 from testbed.compute.inline import InlineBackend
 from testbed.compute.shared_memory import Job
 from testbed.engines.sim.flow_scheduler import FlowScheduler
+from testbed.engines.sim.paths import PathTable
 from testbed.network.model import Channel, Link, Network
 
 NUM_TOP_PORTS = 3
@@ -37,16 +39,37 @@ class MonitoredBackend(InlineBackend):
         self.busy_time += self._loop.time() - self._job_start
 
 
+class PortMonitor:
+    """Monitor of the utilisation of shaped ports."""
+
+    def __init__(self, paths: PathTable) -> None:
+        self._paths = paths
+        self._budget = {port: 0.0 for port in paths.monitored_ports if paths.capacities[port] < math.inf}
+        """Capacity of each port in bytes, accumulated since the last sample."""
+        self._last_time = 0.0
+        self._last_sent: Sequence[float] = [0.0] * len(paths.names)
+
+    def sample_busiest_ports(self, now: float, sent: Sequence[float]) -> dict[str, float]:
+        """Return the utilisation (0 to 1) of the busiest ports since the last sample, in descending order."""
+        self.accrue_budget(now)
+        load = {port: (sent[port] - self._last_sent[port]) / budget for port, budget in self._budget.items() if budget}
+        self._last_sent, self._budget = sent, dict.fromkeys(self._budget, 0.0)
+        ports = sorted((port for port, fraction in load.items() if fraction > 0), key=lambda port: -load[port])
+        return {self._paths.names[port]: min(1.0, round(load[port], 3)) for port in ports[:NUM_TOP_PORTS]}
+
+    def accrue_budget(self, now: float) -> None:
+        """Account for the capacity up to `now`. Call this before a link changes."""
+        for port in self._budget:
+            self._budget[port] += self._paths.capacities[port] * (now - self._last_time)
+        self._last_time = now
+
+
 class MonitoredFlowScheduler(FlowScheduler):
     """Flow scheduler that reports per-port byte counts, including partially sent transfers."""
 
     def __init__(self, network: Network) -> None:
         super().__init__(network)
-        capacities = self.paths.capacities
-        self._budget = {port: 0.0 for port in self.paths.monitored_ports if capacities[port] < math.inf}
-        """Capacity of each port in bytes, accumulated since the last sample."""
-        self._last_time = 0.0
-        self._last_sent = list(self.port_bytes)
+        self._monitor = PortMonitor(self.paths)
 
     def get_sent_bytes(self, now: float) -> list[float]:
         """Return the total wire bytes sent by each port up to `now`."""
@@ -57,19 +80,9 @@ class MonitoredFlowScheduler(FlowScheduler):
         return sent
 
     def update_link(self, link: Link) -> list[tuple[str, Channel]]:
-        self._accrue_budget(self._loop.time())
+        self._monitor.accrue_budget(self._loop.time())
         return super().update_link(link)
 
     def sample_busiest_ports(self, now: float) -> dict[str, float]:
         """Return the utilisation (0 to 1) of the busiest ports since the last sample, in descending order."""
-        self._accrue_budget(now)
-        sent = self.get_sent_bytes(now)
-        load = {port: (sent[port] - self._last_sent[port]) / budget for port, budget in self._budget.items() if budget}
-        self._last_sent, self._budget = sent, dict.fromkeys(self._budget, 0.0)
-        ports = sorted((port for port, fraction in load.items() if fraction > 0), key=lambda port: -load[port])
-        return {self.paths.names[port]: round(load[port], 3) for port in ports[:NUM_TOP_PORTS]}
-
-    def _accrue_budget(self, now: float) -> None:
-        for port in self._budget:
-            self._budget[port] += self.paths.capacities[port] * (now - self._last_time)
-        self._last_time = now
+        return self._monitor.sample_busiest_ports(now, self.get_sent_bytes(now))

@@ -17,7 +17,7 @@ from threading import Thread
 from testbed.node.tasks import format_task_error
 from testbed.record.evaluations import Evaluations
 from testbed.record.run_dir import RunDir
-from testbed.record.tables import TABLES, write_rows
+from testbed.record.tables import TABLES, write_columns, write_rows
 from testbed.spec.run import RunSpec
 
 
@@ -95,9 +95,13 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
             evaluate(replicas)
 
     def write(result: SimulationResult) -> None:
-        rows = {**result.rows, **evaluations.tables, "classes": count_classes(run)}
+        rows = {**evaluations.tables, "classes": count_classes(run)}
         for table in TABLES:
-            write_rows(run_dir.table_path(table), table, rows.get(table, []), run.workload.metric_names)
+            path = run_dir.table_path(table)
+            if recorded := result.rows.get(table):
+                write_columns(path, table, {name: recorded.get_column(name) for name in recorded.columns})
+            else:
+                write_rows(path, table, rows.get(table, []), run.workload.metric_names)
         run_dir.remove_records()
 
     def get_score() -> dict[str, object]:

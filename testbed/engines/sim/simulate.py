@@ -15,14 +15,18 @@ from typing import Any
 from testbed.api import Algorithm
 from testbed.compute.inline import SampleCounter
 from testbed.compute.snapshot import Snapshot
+from testbed.engines.sim.column_table import ColumnTable
 from testbed.engines.sim.cross_traffic import BackgroundSender
+from testbed.engines.sim.flow_network import FlowNetwork
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.engines.sim.loop import SimLoop
-from testbed.engines.sim.monitor import MonitoredBackend, MonitoredFlowScheduler
+from testbed.engines.sim.monitor import MonitoredBackend
+from testbed.engines.sim.packet.network import PacketNetwork
 from testbed.engines.sim.pausing import PausableLoop
+from testbed.engines.sim.protocols import NetworkModel
 from testbed.engines.sim.supervisor import NodeSupervisor
 from testbed.engines.sim.transport import SimTransport
-from testbed.network.model import FRAME_SIZE, Link
+from testbed.network.model import Link
 from testbed.node.node import NodeImpl
 from testbed.node.placement import Participants, place_nodes
 from testbed.node.tasks import get_fatal_error
@@ -45,12 +49,12 @@ class DeadlockError(Exception):
 class SimulationResult:
     """Partial or final results of a simulation."""
 
-    rows: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
+    rows: dict[str, ColumnTable] = field(default_factory=dict)
     """Rows by table name, in event order."""
     sent_bytes: int = 0
     """Total wire bytes sent over WAN links."""
     num_events: int = 0
-    """Number of flow completions and message arrivals."""
+    """Number of message arrivals."""
     activity: dict[str, dict[str, Any]] = field(default_factory=dict)
     """Worker and link activity, as fields of `testbed.record.progress.Progress`."""
     end_time: float = 0.0
@@ -60,7 +64,14 @@ class SimulationResult:
 
     def write(self, table: str, **row: Any) -> None:
         """Add a row to a table."""
-        self.rows.setdefault(table, []).append(row)
+        self.open_table(table, tuple(row))(tuple(row.values()))
+
+    def open_table(self, table: str, columns: tuple[str, ...]) -> Callable[[tuple[Any, ...]], None]:
+        """Return a function that adds a row to a table. All rows of a table must have the same columns."""
+        if table not in self.rows:
+            self.rows[table] = ColumnTable(columns)
+        assert self.rows[table].columns == columns, (table, columns)
+        return self.rows[table].append
 
 
 ProgressCallback = Callable[[float, SimulationResult], None]
@@ -116,7 +127,7 @@ class _Simulation:
         """End time of the run, which early stopping may reduce."""
         self._loop = (PausableLoop if any(item.kind == PAUSE for item in run.failures) else SimLoop)(self._advance)
         self._workers: dict[str, MonitoredBackend] = {}
-        self._scheduler: MonitoredFlowScheduler
+        self._network: NetworkModel
 
     def execute(self) -> SimulationResult:
         loop = self._loop
@@ -140,13 +151,15 @@ class _Simulation:
 
     async def _start(self) -> None:
         specs = place_nodes(self._run, type(self._make_algorithm()))
-        self._scheduler = MonitoredFlowScheduler(self._run.network)
         hosts, participants = {spec.name: spec.host for spec in specs}, Participants(self._run, specs)
         rng = make_rng(self._run.seed, RngStream.EVENTS, len(self._run.events))  # lower indices belong to the events
-        make_transport = partial(SimTransport, hosts, self._scheduler, self._run, rng, self._transports)
+        self._network = PacketNetwork(self._run, rng) if self._run.simulates_packets else FlowNetwork(self._run, rng)
+        make_transport = partial(SimTransport, hosts, self._network, self._run, self._transports)
         for spec in specs:
             rank = spec.rank if spec.role == "worker" else -1
-            backend = MonitoredBackend(self._objective, rank, self._counter, self._on_snapshot)
+            backend = MonitoredBackend(
+                self._objective, rank, self._counter, self._on_snapshot, self._run.compute.measured
+            )
             if spec.role == "worker":
                 self._workers[spec.name] = backend
             node = NodeImpl(self._run, spec, participants, backend, self._results)
@@ -160,12 +173,12 @@ class _Simulation:
         for supervisor in self._nodes.values():
             supervisor.start()
         for traffic, schedule in zip(self._run.traffic, self._run.generate_traffic(), strict=True):
-            BackgroundSender(self._scheduler, traffic.source, traffic.target, schedule)
+            BackgroundSender(self._network, traffic.source, traffic.target, schedule)
         for change in self._run.changes:
             self._loop.call_at(change.time, self._change_link, change.link)
 
     def _change_link(self, link: Link) -> None:
-        for port, channel in self._scheduler.update_link(link):
+        for port, channel in self._network.update_link(link):
             self._results.write("changes", time=self._loop.time(), port=port, **asdict(channel))
 
     def _build_schedule(self, evaluate: EvaluateFn | None) -> Iterator[Action]:
@@ -194,13 +207,18 @@ class _Simulation:
         if self._stopped:
             return self._loop.time()
         if when is None:
-            if self._is_deadlocked():
+            if not self._network.busy and self._is_deadlocked():
                 raise DeadlockError(self._format_deadlock())
             when = horizon
         elif when > horizon:
             when = horizon
-        while self._next_action[0] <= when:
+        while True:
             due, action = self._next_action
+            if (arrival := self._network.advance(due if due < when else when)) is not None:
+                when = arrival
+                break
+            if due > when:
+                break
             action(due)
             self._next_action = next(self._schedule)
         if when < horizon and self._should_stop():
@@ -215,7 +233,7 @@ class _Simulation:
 
     def _is_deadlocked(self) -> bool:
         """Return whether workers are blocked although no event is pending. After a failure, they have stalled."""
-        if self._scheduler.busy or any(failure.time <= self._loop.time() for failure in self._run.failures):
+        if any(failure.time <= self._loop.time() for failure in self._run.failures):
             return False
         return any((main := self._nodes[worker].main) and not main.done() for worker in self._run.network.workers)
 
@@ -225,18 +243,17 @@ class _Simulation:
         return f"deadlock at {self._loop.time():g} s: {'; '.join(lines)}"
 
     def _sample(self, now: float) -> None:
-        paths, sent = self._scheduler.paths, self._scheduler.get_sent_bytes(now)
+        paths, (sent, packets, drops) = self._network.paths, self._network.read_counters(now)
+        record = self._results.open_table("links", ("time", "port", "bytes", "packets", "drops"))
         for port in paths.monitored_ports:
-            size, packets = round(sent[port]), math.ceil(sent[port] / FRAME_SIZE)
-            self._results.write("links", time=now, port=paths.names[port], bytes=size, packets=packets, drops=0)
-        self._results.sent_bytes = round(sum(sent[port] for port in range(2 * len(self._run.network.links))))
-        num_received = sum(transport.num_received for transport in self._transports.values())
-        self._results.num_events = self._scheduler.num_completed + num_received
+            record((now, paths.names[port], round(sent[port]), int(packets[port]), int(drops[port])))
+        self._results.sent_bytes = round(sum(sent[: 2 * len(self._run.network.links)]))
+        self._results.num_events = sum(transport.num_received for transport in self._transports.values())
         workers = self._workers.items()
         self._results.activity = {
             "samples": {name: worker.num_samples for name, worker in workers},
             "computing": {name: round(worker.busy_time / now, 3) if now else 0.0 for name, worker in workers},
-            "fullest": self._scheduler.sample_busiest_ports(now),
+            "fullest": self._network.sample_busiest_ports(now),
         }
         self._on_progress(now, self._results)
 

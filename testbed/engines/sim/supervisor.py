@@ -43,6 +43,7 @@ class NodeSupervisor:
             context = self._gate.context
             callbacks = [partial(self._loop.call_soon, self._call, call, context=context) for call in callbacks]  # type: ignore[misc]
         node.transport = self.transport = self._make_transport(node.name, *callbacks)
+        node.enable_immediate_sends(self.transport.try_send)
 
     def _call(self, callback: Callable[..., None], *args: Any) -> None:
         if self.is_up:

@@ -1,9 +1,7 @@
 """Simulated TCP transport.
 
 As in the real transport, each peer has one connection for control messages and one or more across which vectors are
-striped. Each connection sends messages sequentially. A message arrives one propagation delay after its last byte passes
-the bottleneck. With slow start enabled, the model adds congestion windows, queueing delay and retransmissions; see
-`testbed.engines.sim.tcp.cwnd`.
+striped. Each connection sends messages sequentially. The network model determines when they arrive.
 """
 
 from __future__ import annotations
@@ -13,13 +11,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
 
-import numpy as np
-
 from testbed.api import PeerLostError, Vector
-from testbed.engines.sim.flow_scheduler import FlowScheduler
-from testbed.engines.sim.tcp.connection import Connection
-from testbed.engines.sim.tcp.losses import LossModel
-from testbed.engines.sim.tcp.sender import MessageSender
+from testbed.engines.sim.protocols import Connection, NetworkModel
 from testbed.node.striping import split_frame
 from testbed.node.wire_format import Frame, FrameHeader
 from testbed.spec.run import RunSpec
@@ -30,28 +23,15 @@ PAUSED_BUFFER = 131072
 """Size in bytes of the largest message that a paused node receives: Linux's initial receive buffer."""
 
 
-class _Unacknowledged:
-    """A message to a silent host, which blocks its connection."""
-
-    is_sending = False
-
-    def reschedule(self) -> None:
-        pass
-
-    def cancel(self) -> None:
-        pass
-
-
 class SimTransport:
     """The transport of one incarnation of a simulated node. `registry` maps node names to their latest transports."""
 
     def __init__(
-        self, hosts: Mapping[str, str], scheduler: FlowScheduler, run: RunSpec, rng: np.random.Generator,
-        registry: dict[str, SimTransport], name: str, deliver: OnMessage, on_peer_lost: OnPeerLost,
-        on_peer_restarted: Callable[[str], None],
+        self, hosts: Mapping[str, str], network: NetworkModel, run: RunSpec, registry: dict[str, SimTransport],
+        name: str, deliver: OnMessage, on_peer_lost: OnPeerLost, on_peer_restarted: Callable[[str], None],
     ) -> None:  # fmt: skip
-        self._name, self._hosts, self._scheduler, self._registry = name, hosts, scheduler, registry
-        self._slow_start, self._tcp, self._rng = run.sim.slow_start, run.tcp, rng
+        self._name, self._hosts, self._network, self._registry = name, hosts, network, registry
+        self._tcp = run.tcp
         self._deliver, self._on_peer_lost, self._on_peer_restarted = deliver, on_peer_lost, on_peer_restarted
         self._connections: dict[tuple[str, int], Connection] = {}
         """Connections by (peer, stream). Stream 0 carries control messages, and the rest carry vectors."""
@@ -79,14 +59,20 @@ class SimTransport:
     def _get_connection(self, peer: str, stream: int) -> Connection:
         connection = self._connections.get((peer, stream))
         if connection is None:
-            source, target = self._hosts[self._name], self._hosts[peer]
-            losses = LossModel(self._rng, self._slow_start)
-            connection = Connection(self._scheduler, source, target, self._tcp, losses)
+            connection = self._network.open(self._hosts[self._name], self._hosts[peer], stream == 0)
             self._connections[peer, stream] = connection
         return connection
 
+    def try_send(self, peer: str, frame: Frame) -> bool:
+        """Send a message if that involves no waiting, and return whether it was sent. Failures are ignored."""
+        stream = 0 if frame.vector is None else 1
+        connection = self._connections.get((peer, stream))
+        if connection is None or (stream and self._tcp.streams > 1):
+            return False
+        return connection.try_send(frame.size, partial(self._registry[peer].receive, self, frame))
+
     async def send(self, peer: str, frame: Frame) -> None:
-        """Send a message, returning as soon as its transmission has started."""
+        """Send a message, returning when the connection has accepted it."""
         if peer not in self._hosts:
             raise PeerLostError(peer, f"no such node; expected one of {', '.join(self._hosts)}")
         if self._dead:  # a task that was cancelled is cleaning up
@@ -110,31 +96,26 @@ class SimTransport:
         """Send `size` bytes on a stream and call `on_arrival` when they are delivered."""
         peer = target._name
         is_control, connection = stream == 0, self._get_connection(peer, stream)
-        connection.pending_bytes += size
-        try:
-            await connection.send_lock.acquire()
-        finally:
-            connection.pending_bytes -= size
+        await connection.acquire(size)
         try:
             # The control connection is established before any data connection.
             for required in () if connection.established else (self._get_connection(peer, 0), connection):
                 if target not in self._lost_peers and not required.established:
-                    await self._shake_hands(target, connection)
+                    await self._shake_hands(target, required)
                     required.established = True
             while target._paused is not None and size > PAUSED_BUFFER:
                 await target._paused.wait()
             if target in self._lost_peers:
                 raise PeerLostError(peer, self._lost_peers[target])
         except BaseException:
-            connection.send_lock.release()
+            connection.release()
             raise
-        if target._silent is None:
-            on_sent = partial(self._on_sent, connection, on_arrival)
-            connection.outgoing = MessageSender(connection, size, is_control, self._slow_start, on_sent)
-        elif is_control:
-            connection.send_lock.release()
-        else:
-            connection.outgoing = _Unacknowledged()
+        if target._silent is not None and is_control:
+            connection.release()
+            return
+        if target._silent is not None:
+            connection.stall()
+        await connection.send(size, on_arrival)
 
     async def _shake_hands(self, target: SimTransport, connection: Connection) -> None:
         """Wait for a TCP handshake.
@@ -142,26 +123,12 @@ class SimTransport:
         Raises:
             PeerLostError: If the target's process no longer exists.
         """
-        await asyncio.sleep(connection.rtt + connection.losses.sample_handshake_delay(connection.reverse.loss))
+        await connection.shake_hands()
         if target._silent is not None:
             await target._silent.wait()
-            await asyncio.sleep(connection.rtt)
+            await asyncio.sleep(2 * connection.delay)
         if target._dead:
             raise PeerLostError(target._name, self._lost_peers.setdefault(target, "connection refused"))
-
-    def _on_sent(self, connection: Connection, on_arrival: Callable[[], None], queue_delay: float) -> None:
-        """Schedule the arrival of a fully transmitted message."""
-        connection.outgoing = None
-        connection.send_lock.release()
-        due = self._loop.time() + connection.delay + queue_delay
-        connection.in_flight.add(due, connection.delay, connection.window.recovered_at, on_arrival)
-
-    @staticmethod
-    def _abort(connection: Connection) -> None:
-        if connection.outgoing is not None:
-            connection.outgoing.cancel()
-            connection.outgoing = None
-            connection.send_lock.release()
 
     def receive(self, sender: SimTransport, frame: Frame, size: int | None = None) -> None:
         """Deliver a message with a private copy of its vector. `size` is the total size of a striped message."""
@@ -205,9 +172,8 @@ class SimTransport:
         self._silent = asyncio.Event()
         for other in self._registry.values():
             for stream in range(1, self._tcp.streams + 1) if other._peers.get(self._name) is self else ():
-                if (connection := other._connections.get((self._name, stream))) and connection.outgoing is not None:
-                    connection.outgoing.cancel()
-                    connection.outgoing = _Unacknowledged()
+                if connection := other._connections.get((self._name, stream)):
+                    connection.stall()
 
     def pause(self) -> None:
         """Stop reading, so that large messages to this node wait."""
@@ -221,7 +187,7 @@ class SimTransport:
     def _stop_sending(self) -> None:
         self._dead = True
         for connection in self._connections.values():
-            self._abort(connection)
+            connection.abort()
 
     def on_reset(self, peer: SimTransport) -> None:
         """Handle a connection reset by `peer`."""
@@ -230,6 +196,6 @@ class SimTransport:
         reason = self._lost_peers[peer] = "process exited"
         for stream in range(self._tcp.streams + 1):
             if connection := self._connections.get((peer._name, stream)):
-                self._abort(connection)
+                connection.abort()
         if not self._dead:
             self._on_peer_lost(peer._name, reason)

@@ -69,5 +69,5 @@ def trial(
     hyper = kind.Hyper() if hyper is None else hyper
     snapshots: list[Snapshot] = []
     rows = simulate(run, lambda: kind(hyper), objective, snapshots.append, finished=finished).rows
-    tables = {name: rows.get(name, []) for name in ("messages", "spans", "notes", "links")}
+    tables = {name: list(rows.get(name, ())) for name in ("messages", "spans", "notes", "links")}
     return Trial(snapshots, objective=objective, **tables)

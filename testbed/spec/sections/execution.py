@@ -7,11 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 
 from testbed.spec.catalogue import Context
 from testbed.spec.engines import ENGINES
-from testbed.spec.parsing.diagnostics import value_error
+from testbed.spec.parsing.diagnostics import field_error, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration, Percent, Size
 from testbed.spec.run import REAL_TIME_TOLERANCES, FidelityConfig, FlowModel
@@ -55,10 +55,17 @@ class SimSection(Section):
     """Options of the `sim` engine's network model; ignored by other engines."""
 
     slow_start: Annotated[bool, Field(examples=["false"])] = True
+    model: Annotated[Literal["auto", "packet", "flow"], Field(examples=["flow"])] = "auto"
+
+    @model_validator(mode="after")
+    def _check_model(self) -> SimSection:
+        if self.model == "packet" and not self.slow_start:
+            raise field_error("the packet model always includes slow start; remove model or slow_start.", "model")
+        return self
 
     def to_flow_model(self) -> FlowModel:
         """Convert the section to a `FlowModel`."""
-        return FlowModel(self.slow_start)
+        return FlowModel(self.slow_start, self.model)
 
 
 class FidelitySection(Section):

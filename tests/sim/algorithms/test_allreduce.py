@@ -24,7 +24,7 @@ class EveryReplica(Allreduce):
         node.rank = rank
 
 
-@pytest.mark.parametrize(("workers", "chunks", "horizon"), [(2, 1, 4.0), (3, 4, 4.0), (5, 3, 4.0), (3, 700, 0.6)])
+@pytest.mark.parametrize(("workers", "chunks", "horizon"), [(2, 1, 4.0), (3, 4, 4.0), (5, 3, 4.0), (3, 700, 1.0)])
 def test_replicas_are_bitwise_identical(workers: int, chunks: int, horizon: float) -> None:
     """Includes a case with more chunks than the model's 650 parameters."""
     cls: type[Algorithm[Any]] = EveryReplica

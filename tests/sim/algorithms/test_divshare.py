@@ -8,6 +8,7 @@ import pytest
 from algorithms.divshare import DivShare, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import star
+from testbed.spec.run import FlowModel
 from tests.support.quadratic import get_models, solve
 
 
@@ -31,7 +32,8 @@ def test_slow_link_sends_fresh_fragments_every_round() -> None:
     # In a 0.1 s round, 1 Mbit/s carries 12,500 bytes: about 30 of the 60 messages of 260 bytes plus headers.
     fast, slow = Channel(100e6, 0.001), Channel(1e6, 0.001)
     network = star([(fast, fast)] * 7 + [(slow, fast)])
-    result, _ = solve(DivShare, Hyper(local_steps=5), workers=8, network=network, horizon=20.0)
+    flows = FlowModel(model="flow")  # with packets, small messages also wait in the socket buffer and the link's queue
+    result, _ = solve(DivShare, Hyper(local_steps=5), workers=8, network=network, horizon=20.0, sim=flows)
     rounds = [row["version"] for row in result.messages if row["source"] == "w8"]
     per_round = np.bincount(rounds)[2:-2]
     assert len(per_round) > 150 and per_round.min() > 0 and per_round.max() < 60

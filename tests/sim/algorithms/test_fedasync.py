@@ -16,7 +16,8 @@ SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
 
 
 def test_creates_one_version_per_update() -> None:
-    result, _ = solve(FedAsync, FedAsyncHyper(local_steps=3), speeds=SLOWDOWNS, horizon=20.0)
+    speeds = (1.0, 2**0.5, 3**0.5, 17**0.5)  # simultaneous updates would share one snapshot
+    result, _ = solve(FedAsync, FedAsyncHyper(local_steps=3), speeds=speeds, horizon=20.0)
     trained = [row for row in result.messages if row["tag"] == "trained"]
     assert sorted(get_models(result, "server")) == list(range(len(trained) + 1))
     assert len(get_notes(result, "staleness")) == len(trained) and min(get_notes(result, "staleness")) >= 0

@@ -73,5 +73,5 @@ def test_client_sampling() -> None:
         assert tag == "model"
         sampled.setdefault(version, []).append(peer)
     assert {len(peers) for version, peers in sampled.items() if version < 40} == {2}
-    assert all(peers == sorted(set(peers)) for peers in sampled.values())
+    assert all(len(peers) == len(set(peers)) for peers in sampled.values())
     assert {peer for peers in sampled.values() for peer in peers} == {"w1", "w2", "w3", "w4"}

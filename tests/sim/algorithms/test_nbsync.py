@@ -14,6 +14,7 @@ from testbed.api import Message, Node, Vector
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import star
+from testbed.spec.run import FlowModel
 from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve
 
 SPEEDS = (1.0, 2.0, 3.0, 5.0)
@@ -145,7 +146,7 @@ def test_long_rounds_oscillate_with_period_six() -> None:
     """W_{r+1} = W_r - s W_{r-1}, s = 1 - (1 - lr h)^n near 1: roots of modulus sqrt(s) at an angle of 60 degrees."""
     problem = Quadratic(1, curvature=(1.0, 1.0))
     problem.optimum[:] = 0.0
-    result, _ = run(workers=1, speeds=(1.0,), problem=problem, delay=1.0)
+    result, _ = run(workers=1, speeds=(1.0,), problem=problem, delay=1.0, sim=FlowModel(model="flow"))
     (steps,) = set(get_notes(result, "steps")[2:])
     fraction = 1 - 0.9**steps
     root = np.roots([1.0, -1.0, fraction])[0]

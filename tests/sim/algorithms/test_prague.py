@@ -12,7 +12,7 @@ from testbed.api import Node
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
-from testbed.spec.run import Jitter
+from testbed.spec.run import FlowModel, Jitter
 from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import get_models, get_notes, solve
 
@@ -105,7 +105,7 @@ def test_delayed_fast_worker_is_not_filtered(seed: int) -> None:
     racks = two_racks(8, Channel(1e9, 1e-4), (Channel(50e6, 0.01), Channel(50e6, 0.01)))
     result, _ = solve(
         Prague, workers=8, speeds=(1.0,) * 7 + (10.0,), step=0.2, horizon=50.0, network=racks, seed=seed,
-        jitter=Jitter("lognormal", 0.1),
+        jitter=Jitter("lognormal", 0.1), sim=FlowModel(model="flow"),
     )  # fmt: skip
     steps = [len(get_notes(result, "group", f"w{rank + 1}")) for rank in range(8)]
     assert min(steps[:7]) > 0.9 * max(steps) and steps[7] <= 50 / (0.2 * 10)

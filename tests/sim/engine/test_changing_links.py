@@ -59,7 +59,7 @@ def measure_arrivals(
         horizon=60.0,
         network=star([(link, link), (fast_link, fast_link)]),
         events=events,
-        sim=FlowModel(slow_start),
+        sim=FlowModel(slow_start, "flow"),
     )
     return {row["name"]: row["value"] - START for row in result.notes}
 

@@ -48,7 +48,7 @@ def make_steps(*changes: tuple[int, int], readings: int = 41) -> list[int]:
 @pytest.mark.parametrize("slow_start", [True, False])
 def test_counts_bytes_and_packets_per_port(slow_start: bool) -> None:
     network = star([(FAST, SLOW), (SLOW, FAST), (FAST, FAST)])
-    result = trial(TwoWayTransfer, horizon=40.0, network=network, sim=FlowModel(slow_start))
+    result = trial(TwoWayTransfer, horizon=40.0, network=network, sim=FlowModel(slow_start, "flow"))
     assert [row["bytes"] for row in result.messages] == [144_800, 14_480, 1_448]
     # Ports are sampled every second and transfers take under 0.8 s, so data sent at 5.2 s appears in sample 6.
     forward = make_steps((6, 100 * 1514))
@@ -71,7 +71,9 @@ def test_samples_include_partial_transfers(slow_start: bool) -> None:
             if node.rank == 0:
                 await node.send("w2", "bulk", make_segments(4128))
 
-    result = trial(LargeTransfer, horizon=40.0, network=star([(SLOW, FAST), (FAST, FAST)]), sim=FlowModel(slow_start))
+    result = trial(
+        LargeTransfer, horizon=40.0, network=star([(SLOW, FAST), (FAST, FAST)]), sim=FlowModel(slow_start, "flow")
+    )
     samples = get_samples(result, "site1>hub")
     assert samples[-1] == 4128 * 1514
     assert max(np.diff(samples)) == 625_000
@@ -88,7 +90,7 @@ def test_sampling_interval() -> None:
 
 def test_monitors_shaped_lan_ports() -> None:
     network = two_racks(2, Channel(100e6, 0.001), (FAST, FAST))
-    result = trial(TwoWayTransfer, horizon=40.0, network=network)
+    result = trial(TwoWayTransfer, horizon=40.0, network=network, sim=FlowModel(model="flow"))
     assert (
         get_samples(result, "w1>rack-a")
         == get_samples(result, "rack-a>rack-b")
@@ -117,7 +119,7 @@ def test_port_counters_match_message_totals() -> None:
                 await node.send(peer, "vector", np.zeros(int(node.rng.integers(1, 50_000)), np.float32))
                 await node.pull(peer)
 
-    result = trial(MixedTraffic, workers=4, horizon=100.0)
+    result = trial(MixedTraffic, workers=4, horizon=100.0, sim=FlowModel(model="flow"))
     assert len(result.messages) == 4 * 10 * 4
     for i in range(1, 5):
         for name, column in ((f"site{i}>hub", "source"), (f"hub>site{i}", "target")):

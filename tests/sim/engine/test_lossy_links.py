@@ -43,12 +43,13 @@ def measure_latency(network: Network, segments: int = 0, messages: int = 1000, *
     return np.array([row["arrived"] - row["sent"] for row in result.messages if row["tag"] == "message"][1:])
 
 
-def test_lost_single_segment_waits_for_rto() -> None:
+@pytest.mark.parametrize(("model", "tolerance"), [("flow", 1e-4), ("packet", TICK)])
+def test_lost_single_segment_waits_for_rto(model: str, tolerance: float) -> None:
     """At 5% loss, about 100 of 2,000 messages (standard deviation 10) are delayed by one RTT plus 0.2 s."""
-    latency = measure_latency(build_network(0.05), messages=2000)
+    latency = measure_latency(build_network(0.05), messages=2000, sim=FlowModel(model=model))
     late = latency[latency > 2 * DELAY]
     assert len(late) == pytest.approx(100, abs=40)
-    assert late.min() == pytest.approx(DELAY + 2 * DELAY + 0.2 + 1.5 * TICK, abs=1e-4)
+    assert late.min() == pytest.approx(DELAY + 2 * DELAY + 0.2 + 1.5 * TICK, abs=tolerance)
 
 
 def test_losses_depend_only_on_seed() -> None:

@@ -1,4 +1,4 @@
-"""Analytic tests of transfer times with slow start and queueing.
+"""Analytic tests of the flow model's transfer times with slow start and queueing.
 
 The path has 10 Mbit/s and 100 ms one-way delay, so a segment takes 1.2112 ms and 82.6 segments fill one direction.
 Without queueing, windows of 10, 20, 40, 80 and 160 segments are sent 200 ms apart.
@@ -60,7 +60,9 @@ def measure_arrivals(
 ) -> list[float]:
     algorithm = type("Bulk", (Bulk,), {"sizes": (forward, backward), "ping_at": ping_at})
     channel = Channel(10e6, DELAY / 2)
-    result: Trial = trial(algorithm, horizon=20.0, network=star([(channel, channel)] * 2), sim=FlowModel(slow_start))
+    result: Trial = trial(
+        algorithm, horizon=20.0, network=star([(channel, channel)] * 2), sim=FlowModel(slow_start, "flow")
+    )
     return [row["value"] for row in result.notes if row["name"] == name]
 
 

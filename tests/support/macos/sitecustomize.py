@@ -37,6 +37,11 @@ def reject_linux_path(path):
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
 
 
+def get_machine():
+    """Return arm64, except to wasmtime, which must load the library that is installed."""
+    return os.uname().machine if sys._getframe(1).f_globals["__name__"].startswith("wasmtime") else "arm64"
+
+
 def audit(event, args):
     if event in ("open", "os.listdir", "os.scandir"):
         reject_linux_path(args[0])
@@ -47,4 +52,4 @@ for module, names in LINUX_ONLY.items():
         vars(module).pop(name, None)
 os.stat = hide_paths(os.stat)
 sys.addaudithook(audit)
-platform.system, platform.machine = (lambda: "Darwin"), (lambda: "arm64")
+platform.system, platform.machine = (lambda: "Darwin"), get_machine

@@ -70,7 +70,17 @@ def test_all_settings_are_unsupported_without_slow_start() -> None:
 def test_loss_is_supported_except_with_bbr() -> None:
     run = with_link(loss=0.01, jitter=0.001)
     assert list_unsupported(run) == ["jitter"]
-    assert list_unsupported(replace(run, tcp=Tcp("bbr"))) == ["what losses do to bbr", "jitter"]
+    assert list_unsupported(replace(run, tcp=Tcp("bbr"))) == ["what losses do to bbr", "jitter", "packets"]
+
+
+@pytest.mark.parametrize(
+    ("model", "payload", "expected"),
+    [("auto", 10**9, []), ("auto", 10**9 + 1, ["tcp buffer", "packets"]), ("packet", 10**10, []),
+     ("flow", None, ["tcp buffer", "packets"])],
+)  # fmt: skip
+def test_reports_use_of_the_flow_model(model: str, payload: int | None, expected: list[str]) -> None:
+    run = replace(with_link(), sim=FlowModel(model=model), tcp=Tcp(buffer=100_000))
+    assert list_unsupported(replace(run, workload=replace(run.workload, payload=payload))) == expected
 
 
 def test_results_report_stored_unsupported_settings(tmp_path: Path) -> None:

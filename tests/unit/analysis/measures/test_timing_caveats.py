@@ -58,16 +58,26 @@ def test_no_warning_if_serialisation_dominates(tmp_path: Path) -> None:
 
 def test_buffer_that_cannot_be_scaled_is_reported(tmp_path: Path) -> None:
     sweep = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: 100 kB}")
-    assert "tcp.buffer limits the window" in preview_scale_warning(sweep, tmp_path)
+    assert "Scaling distorts timings" in preview_scale_warning(sweep, tmp_path)
+    file = tmp_path / "x.yaml"
+    file.write_text(file.read_text().replace("payload: 1 MB", "payload: 2 GB"))  # selects the flow model
+    assert "tcp.buffer limits the window" in preview_scale_warning(read_experiment(file), tmp_path)
 
 
-def test_small_estimate_is_not_trusted_with_large_windows(tmp_path: Path) -> None:
+def test_small_estimate_of_the_flow_model_is_not_trusted_with_large_windows(tmp_path: Path) -> None:
+    write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", "0.9")
+    file = tmp_path / "x.yaml"
+    file.write_text(file.read_text().replace("payload: 1 MB", "payload: 2 GB"))
+    assert "loss recovery" in preview_scale_warning(read_experiment(file), tmp_path)
+
+
+def test_scaling_away_queue_overflow_is_reported(tmp_path: Path) -> None:
     """On the virtual engine, this run takes half as long as at full size."""
     (tmp_path / "x.yaml").write_text(
         "network: aws10\nworkload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18, scale: 1/10}\n"
         "compute: {step: 200 ms}\nalgorithms: [dga]\nhorizon: {rounds: 2, time: 1 h, evaluate_every: 1 h, target: 99%}"
     )
-    assert "loss recovery" in preview_scale_warning(read_experiment(tmp_path / "x.yaml"), tmp_path)
+    assert "Scaling distorts timings" in preview_scale_warning(read_experiment(tmp_path / "x.yaml"), tmp_path)
 
 
 def test_control_messages_and_surplus_messages_are_not_compared() -> None:

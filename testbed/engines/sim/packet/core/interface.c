@@ -1,0 +1,139 @@
+/* The interface to Python, which exchanges batches of commands and notifications through `exchange`.
+ *
+ * The layout and the command codes must match `testbed.engines.sim.packet.runtime`.
+ */
+#include "core.h"
+
+#define EXPORT(name) __attribute__((export_name(name)))
+#define CAPACITY 8192
+#define SETUP_TIME 1.5 /* seconds for which the initial connections are idle before training starts */
+#define SIMULTANEOUS 1e-12 /* seconds within which notifications are returned together */
+
+enum Command { SETUP, CONFIGURE_PORT, CONNECT, WRITE_MESSAGE, WRITE_DATA, WATCH_UNSENT, WATCH_BUFFER, CLOSE };
+
+static struct {
+    double time;  /* in: the time of the commands; out: the time reached */
+    double limit; /* in: the time to advance to, unless there is a notification first */
+    double count; /* in: words of commands; out: notifications */
+    double words[CAPACITY];
+} exchange;
+
+Settings settings;
+static Port *ports;
+static Counters *counters;
+static Connection **connections;
+static uint32_t num_connections, max_connections;
+static List notifications;
+
+void notify(Connection *c, int kind) { append(&notifications, new_item(c, kind)); }
+
+/* Arguments: ports, WAN ports (which come first), seed, segments per GSO packet, CUBIC, restart after idle. */
+static double *set_up(double *args) {
+    uint32_t count = args[0];
+    ports = allocate(count * sizeof(Port));
+    counters = allocate(count * sizeof(Counters));
+    for (uint32_t i = 0; i < count; i++) {
+        init_port(&ports[i], &counters[i], (uint64_t)args[2] << 32 | i);
+        ports[i].on_host = i >= args[1];
+    }
+    settings = (Settings){args[3], args[4], args[5]};
+    return args + 6;
+}
+
+/* Arguments: the number of ports, then their indices. Adds the delay of the route to `rtt`. */
+static double *read_route(double *args, Port ***route, double *rtt) {
+    uint32_t count = *args++;
+    *route = allocate((count + 1) * sizeof(Port *));
+    for (uint32_t i = 0; i < count; i++) *rtt += ((*route)[i] = &ports[(uint32_t)*args++])->delay;
+    return args;
+}
+
+/* Arguments: whether to skip the handshake, receive buffer, send buffer, forward route, reverse route. */
+static double *connect(double *args) {
+    if (num_connections == max_connections) {
+        Connection **old = connections;
+        max_connections = max_connections ? 2 * max_connections : 64;
+        connections = allocate(max_connections * sizeof(Connection *));
+        for (uint32_t i = 0; i < num_connections; i++) connections[i] = old[i];
+    }
+    Connection *c = connections[num_connections] = allocate(sizeof(Connection));
+    double rtt = 0, *end = read_route(read_route(args + 3, &c->forward, &rtt), &c->reverse, &rtt);
+    c->id = num_connections++;
+    c->max_receive_buffer = args[1];
+    c->send_buffer = args[2];
+    init_sender(c);
+    init_receiver(c);
+    c->sender.window_end = c->receiver.window_end;
+    if (args[0]) {
+        establish(c, rtt);
+        c->sender.rtt_round_end = -1;
+        update_rtt(c, rtt); /* the HELLO frame has been acknowledged */
+        c->sender.peer_timestamp = c->receiver.measured_at = c->receiver.rtt_window_start = -SETUP_TIME;
+        c->receiver.rtt_window_end = c->receiver.window;
+    } else {
+        send_syn(c);
+    }
+    return end;
+}
+
+/* Executes one command and returns the address of the next. */
+static double *execute(double *words) {
+    enum Command command = (int)words[0];
+    double *args = words + 1;
+    if (command == SETUP) return set_up(args);
+    if (command == CONNECT) return connect(args);
+    if (command == CONFIGURE_PORT) {
+        configure_port(&ports[(uint32_t)args[0]], args[1], args[2], args[3], args[4]);
+        return args + 5;
+    }
+    Connection *c = connections[(uint32_t)args[0]];
+    if (command == WRITE_MESSAGE || command == WRITE_DATA) {
+        if (command == WRITE_MESSAGE) expect_message(c, c->sender.written, args[1]);
+        write_data(c, args[1]);
+        return args + 2;
+    }
+    if (command == WATCH_UNSENT) { /* a writer proceeds if little is unsent, and otherwise waits until nothing is */
+        c->sender.watch_buffer = false;
+        c->sender.watch_unsent = c->sender.written - c->sender.sent > args[1];
+        if (!c->sender.watch_unsent) notify(c, WRITABLE);
+        return args + 2;
+    }
+    if (command == CLOSE) { /* packets in flight still arrive, but nothing more is sent */
+        c->sender.closed = true;
+        set_timer(&c->sender.timer, NEVER);
+    } else {
+        c->sender.watch_unsent = false;
+        c->sender.watch_buffer = true;
+        check_writable(c);
+    }
+    return args + 1;
+}
+
+static void run_until(double limit) {
+    while (expire_next_timer(limit)) process_arrivals();
+}
+
+EXPORT("get_exchange") void *get_exchange(void) { return &exchange; }
+
+EXPORT("get_counters") void *get_counters(void) { return counters; }
+
+/* Executes the commands, then advances until the first notification. A limit in the past only executes commands. */
+EXPORT("advance") void advance(void) {
+    double *end = exchange.words + (uint32_t)exchange.count;
+    *(volatile double *)&exchange.count = -1; /* remains after a trap */
+    run_until(exchange.time);
+    now = MAX(now, exchange.time);
+    for (double *word = exchange.words; word < end;) {
+        word = execute(word);
+        process_arrivals();
+    }
+    uint32_t count = 0;
+    if (exchange.limit >= exchange.time) {
+        while (!notifications.head && expire_next_timer(exchange.limit)) process_arrivals();
+        if (notifications.head) run_until(MIN(now + SIMULTANEOUS, exchange.limit));
+        for (; notifications.head && count < CAPACITY; free_item(pop(&notifications)))
+            exchange.words[count++] = 4.0 * notifications.head->connection->id + notifications.head->kind;
+    }
+    exchange.time = now;
+    exchange.count = count;
+}

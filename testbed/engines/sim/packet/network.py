@@ -1,0 +1,105 @@
+"""The packet model: every GSO packet and ACK passes through the same queues as on the virtual engine.
+
+Packets are handled by a compiled core, which runs between the events of the event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import numpy as np
+
+from testbed.engines.sim.monitor import PortMonitor
+from testbed.engines.sim.packet import runtime
+from testbed.engines.sim.packet.connection import InstantConnection, PacketConnection
+from testbed.engines.sim.paths import PathTable
+from testbed.engines.sim.protocols import Connection, PortCounters
+from testbed.network.model import MSS, Channel, Link
+from testbed.network.planner import get_gso_max_segs
+from testbed.network.sysctl import compute_buffer_size, compute_max_bdp
+from testbed.spec.run import RunSpec
+
+MAX_SITES_FOR_SHARED_BUFFER = 64
+"""Largest network in which socket buffers are sized for the longest path, as in emulation. Finding that path takes
+quadratic time, so each connection of a larger network is sized for its own path."""
+DELIVERY_BATCH = 8
+"""Simultaneous deliveries after which their receivers run, while the vectors are still in the CPU's cache."""
+
+
+class PacketNetwork:
+    """Implementation of `testbed.engines.sim.protocols.NetworkModel`."""
+
+    def __init__(self, run: RunSpec, rng: np.random.Generator) -> None:
+        self.paths, self.core, self.loop = PathTable(run.network), runtime.Core(), asyncio.get_running_loop()
+        self.num_pending = 0
+        self._monitor = PortMonitor(self.paths)
+        self._connections: list[PacketConnection] = []
+        self._tcp = tcp = run.tcp
+        is_small = len(run.network.sites) <= MAX_SITES_FOR_SHARED_BUFFER
+        self._max_bdp = compute_max_bdp(run.network, run.changes) if is_small else None
+        channels = self.paths.channels
+        gso_segments = get_gso_max_segs(run.network, run.changes)
+        self.gso_size = gso_segments * MSS
+        options = gso_segments, tcp.congestion == "cubic", tcp.slow_start_after_idle
+        seed = int(rng.integers(2**32))
+        self.core.submit(0.0, (runtime.SETUP, len(channels), 2 * len(run.network.links), seed, *options))
+        for port in range(len(channels)):
+            self._configure_port(port)
+
+    def _configure_port(self, port: int) -> None:
+        paths, channel = self.paths, self.paths.channels[port]
+        settings = paths.capacities[port], channel.delay, paths.queue_sizes[port], channel.loss
+        self.core.submit(self.loop.time(), (runtime.CONFIGURE_PORT, port, *settings))
+
+    @property
+    def busy(self) -> bool:
+        return self.num_pending > 0
+
+    def open(self, source: str, target: str, is_control: bool) -> Connection:
+        if self.paths.get_route(source, target) or self.paths.get_route(target, source):
+            return PacketConnection(self, source, target)
+        return InstantConnection(self.loop)
+
+    def open_background(self, source: str, target: str) -> Callable[[int], None]:
+        connection = self.open(source, target, False)
+        connection.established = True
+        return connection.write if isinstance(connection, PacketConnection) else lambda size: None
+
+    def connect(self, connection: PacketConnection) -> tuple[int, int]:
+        source, target = connection.endpoints
+        forward, reverse = self.paths.get_route(source, target), self.paths.get_route(target, source)
+        buffer = compute_buffer_size(self._tcp, self._max_bdp or self.paths.compute_bdp(forward, reverse))
+        send_buffer = self._tcp.send_buffer or buffer
+        command = runtime.CONNECT, connection.established, buffer, send_buffer
+        self.core.submit(self.loop.time(), (*command, len(forward), *forward, len(reverse), *reverse))
+        self._connections.append(connection)
+        return len(self._connections) - 1, send_buffer
+
+    def update_link(self, link: Link) -> list[tuple[str, Channel]]:
+        self._monitor.accrue_budget(self.loop.time())
+        ports = self.paths.update_link(link)
+        for port, _ in ports:
+            self._configure_port(port)
+        return [(self.paths.names[port], channel) for port, channel in ports]
+
+    def advance(self, limit: float) -> float | None:
+        # Without pending messages, nothing can concern a node. The core catches up before its next command.
+        if not self.num_pending or not (notifications := self.core.advance(limit)):
+            return None
+        self.loop.call_soon(self._notify, notifications)
+        return self.core.now
+
+    def _notify(self, notifications: list[float], start: int = 0) -> None:
+        for notification in map(int, notifications[start : start + DELIVERY_BATCH]):
+            self._connections[notification >> 2].on_notification(notification & 3)
+        if start + DELIVERY_BATCH < len(notifications):
+            self.loop.call_soon(self._notify, notifications, start + DELIVERY_BATCH)
+
+    def read_counters(self, now: float) -> PortCounters:
+        self.core.catch_up(now)
+        counters = self.core.map_array("get_counters", 3 * len(self.paths.names)).tolist()
+        return PortCounters(counters[0::3], counters[1::3], counters[2::3])
+
+    def sample_busiest_ports(self, now: float) -> dict[str, float]:
+        return self._monitor.sample_busiest_ports(now, self.read_counters(now).bytes)
