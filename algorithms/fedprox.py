@@ -14,21 +14,36 @@ with the normalised averaging of FedNova (Wang, Liu, Liang, Joshi, Poor 2020, ar
     server:    x = x + a * sum_i p_i (w_i - x) / a_i,  a = sum_i p_i a_i
                a_i = sum of the coefficients of the local gradients in x - w_i
 
-Without momentum and rho, a_i is lr times the number of steps.
+Without momentum and rho, a_i is lr times the number of steps. The remaining options are those of `fedavg`.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
 from typing import Annotated
 
 import numpy as np
-from annotated_types import Ge, Le
+from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Message, Node, Range, RoundOptions, Rounds, Vector, recv_latest, weighted_mean
+from testbed.api import (
+    AggregationOptions,
+    Algorithm,
+    FederatedClient,
+    FederatedOptions,
+    FederatedServer,
+    Message,
+    Node,
+    Range,
+    RunSettings,
+    ServerOptimiser,
+    ServerOptimiserOptions,
+    Vector,
+    select_clients,
+)
 
 
 @dataclass(frozen=True)
-class Hyper(RoundOptions):
+class Hyper(ServerOptimiserOptions, FederatedOptions):
     """Hyperparameters of FedProx."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
@@ -39,6 +54,13 @@ class Hyper(RoundOptions):
     """Whether slow workers take fewer steps."""
     normalise: bool = False
     """Whether to normalise updates by their effective number of steps (FedNova)."""
+    fraction: Annotated[float, Gt(0), Le(1)] = 1.0
+    """Fraction of workers sampled per round."""
+
+    def iter_warnings(self, run: RunSettings) -> Iterator[str]:
+        yield from super().iter_warnings(run)
+        if self.normalise and run.optimiser == "adaptive_momentum":
+            yield "normalise assumes a constant momentum, so it misjudges the steps of adaptive_momentum"
 
 
 class FedProx(Algorithm[Hyper]):
@@ -54,11 +76,12 @@ class FedProx(Algorithm[Hyper]):
 
     async def server(self, node: Node) -> None:
         model, steps = node.initial_model(), [self.hyper.local_steps] * len(node.workers)
-        rounds, speeds = Rounds(node, self.hyper), dict[str, float]()
+        server, optimiser, speeds = FederatedServer(node, self.hyper), ServerOptimiser(self.hyper), dict[str, float]()
         for version in count():
-            await rounds.broadcast(node.workers, "model", model, version=version, meta={"steps": steps})
-            updates = await rounds.gather("trained", node.workers, version=version)
-            model = self.mean(model, updates)
+            clients = select_clients(node, self.hyper)
+            await server.broadcast(clients, "model", model, version=version, meta={"steps": steps})
+            updates = await server.gather("trained", clients, version=version)
+            model = optimiser.step(model, self.mean(model, updates))
             node.snapshot(model, version + 1)
             if self.hyper.partial:
                 speeds |= {message.sender: message.meta["speed"] for message in updates}
@@ -68,17 +91,18 @@ class FedProx(Algorithm[Hyper]):
 
     def mean(self, model: Vector, updates: list[Message]) -> Vector:
         """Aggregate the local models into the next global model."""
+        aggregate = AggregationOptions.of(self.hyper).aggregate
         weights = [message.meta["samples"] for message in updates]
         if not self.hyper.normalise:
-            return weighted_mean([message.vector for message in updates], weights)
+            return aggregate([message.vector for message in updates], weights)
         norms = [message.meta["way"] for message in updates]
         deltas = [(message.vector - model) / np.float32(norm) for message, norm in zip(updates, norms, strict=True)]
-        return model + np.float32(np.average(norms, weights=weights)) * weighted_mean(deltas, weights)
+        return model + np.float32(np.average(norms, weights=weights)) * aggregate(deltas, weights)
 
     async def worker(self, node: Node) -> None:
-        rho = np.float32(self.hyper.proximal)
+        client, rho = FederatedClient(node, self.hyper), np.float32(self.hyper.proximal)
         while True:
-            message = await recv_latest(node, "model", node.server)
+            message = await client.recv("model")
             start, steps = node.now(), message.meta["steps"][node.rank]
             model, optimiser = message.vector.copy(), node.optimiser()
             probe, probe_optimiser = np.zeros(1, np.float32), node.optimiser()  # measures a_i with unit gradients
@@ -88,4 +112,4 @@ class FedProx(Algorithm[Hyper]):
                 probe_optimiser.step(probe, 1 + rho * probe, node.lr)
             node.log("steps", steps)
             meta = {"samples": node.num_samples, "speed": steps / (node.now() - start), "way": float(-probe[0])}
-            await node.send(node.server, "trained", model, version=message.version, meta=meta)
+            await client.send("trained", model, origin=message.vector, meta=meta)

@@ -11,17 +11,48 @@ applies the workload's weight decay and momentum.
 
 `timeout: 0` with `quorum: K` averages the first K gradients, which makes the other workers the paper's backup workers.
 Longer timeouts and rejoining workers are extensions.
+
+The other options are off by default. `dp_clip`, `dp_noise`, `worker_momentum` and `attack` act on g_i, in that order,
+and `aggregator` replaces the mean. A robust aggregator with `worker_momentum` is the distributed momentum of El Mhamdi,
+Guerraoui and Rouault (2020, arXiv:2003.00010).
 """
 
+from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import count
+from typing import Annotated
 
-from testbed.api import Algorithm, Node, RoundOptions, Rounds, recv_latest, weighted_mean
+from annotated_types import Gt, Le
+
+from testbed.api import (
+    AggregationOptions,
+    Algorithm,
+    FederatedClient,
+    FederatedOptions,
+    FederatedServer,
+    Node,
+    RunSettings,
+    select_clients,
+)
 
 
-class SSGD(Algorithm[RoundOptions]):
+@dataclass(frozen=True)
+class Hyper(FederatedOptions):
+    """Hyperparameters of SSGD."""
+
+    fraction: Annotated[float, Gt(0), Le(1)] = 1.0
+    """Fraction of workers sampled per round."""
+
+    def iter_warnings(self, run: RunSettings) -> Iterator[str]:
+        yield from super().iter_warnings(run)
+        if self.worker_momentum and (run.momentum or run.optimiser != "sgd"):
+            yield "momentum is applied twice, by worker_momentum and by the workload's optimiser; use plain sgd"
+
+
+class SSGD(Algorithm[Hyper]):
     """Synchronous SGD with a parameter server."""
 
-    Hyper = RoundOptions
+    Hyper = Hyper
     roles = ("server",)
     reference = "Chen et al., Revisiting Distributed Synchronous SGD, 2016, arXiv:1604.00981"
     family = "synchronous"
@@ -29,17 +60,19 @@ class SSGD(Algorithm[RoundOptions]):
     fault_tolerance = "quorum"
 
     async def server(self, node: Node) -> None:
-        model = node.initial_model()
-        optimiser, rounds = node.optimiser(), Rounds(node, self.hyper)
+        model, optimiser, server = node.initial_model(), node.optimiser(), FederatedServer(node, self.hyper)
+        aggregate = AggregationOptions.of(self.hyper).aggregate
         for version in count():
-            await rounds.broadcast(node.workers, "model", model, version=version)
-            messages = await rounds.gather("gradient", node.workers, version=version)
-            gradient = weighted_mean([message.vector for message in messages])  # (1/N) sum_i g_i
+            workers = select_clients(node, self.hyper)  # by default, all N
+            await server.broadcast(workers, "model", model, version=version)
+            messages = await server.gather("gradient", workers, version=version)
+            gradient = aggregate([message.vector for message in messages])  # (1/N) sum_i g_i
             optimiser.step(model, gradient, node.lr, raw=True)  # W_{v+1} = W_v - lr * gradient
             node.snapshot(model, version + 1)
 
     async def worker(self, node: Node) -> None:
+        client = FederatedClient(node, self.hyper)
         while True:
-            message = await recv_latest(node, "model", node.server)
+            message = await client.recv("model")
             gradient = await node.gradient(message.vector, raw=True)
-            await node.send(node.server, "gradient", gradient.vector, version=message.version)
+            await client.send("gradient", gradient.vector)

@@ -8,7 +8,7 @@ _REGULAR_NAMES = (
     "DSE-SGD", "ESync", "Fair ASGD", "FedAsync", "FedAvg", "FedBuff", "FedProx", "Groups in turn", "GSSP", "HALoS",
     "Hermes", "HiPS", "Hop", "LB-BSP", "Local", "NBSync", "NetMax", "NoLoCo", "Overlap-FedAvg", "Overlap-Local-SGD",
     "PowerSGD", "Prague", "SCAFFOLD", "SGP", "Sharded SSGD", "Slim-DP", "SparseLoCo", "SSGD", "SSP", "Streaming DiLoCo",
-    "Planned gossip",
+    "Clustered FL", "Planned gossip", "RMFL",
 )  # fmt: skip
 PUBLISHED_NAMES = {name.lower().replace(" ", "_").replace("-", "_"): name for name in _REGULAR_NAMES}
 """Published spelling of each built-in algorithm, keyed by its name in experiment files."""

@@ -20,6 +20,7 @@ from testbed.api.client_updates import (
 from testbed.api.datatypes import Gradient, MembershipEvent, Message, Seconds, Tensor, Vector
 from testbed.api.encryption import Cipher, EncryptionOptions
 from testbed.api.errors import ComputeError, DeadlineExceededError, PeerLostError, TestbedError
+from testbed.api.federation import FederatedClient, FederatedOptions, FederatedServer
 from testbed.api.graph_planning import plan_graph, spectral_gap
 from testbed.api.graphs import Graph, GraphKind, build_graph, build_ring, mixing_weights
 from testbed.api.group import Group, GroupOptions
@@ -30,6 +31,7 @@ from testbed.api.outer_optimisers import DelayedNesterov, outer_step
 from testbed.api.quantisation import count_quantised_bytes, dequantise, fake_quantise, quantise
 from testbed.api.rounds import RoundOptions, Rounds, gather_quorum, poll_latest, recv_latest, serve_model
 from testbed.api.search import Range, SearchSpace
+from testbed.api.selection import SelectionOptions, select_clients
 from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
@@ -58,6 +60,9 @@ __all__ = [
     "DeadlinePassed",
     "DelayedNesterov",
     "EncryptionOptions",
+    "FederatedClient",
+    "FederatedOptions",
+    "FederatedServer",
     "Gradient",
     "Graph",
     "GraphKind",
@@ -79,6 +84,7 @@ __all__ = [
     "RunSettings",
     "SearchSpace",
     "Seconds",
+    "SelectionOptions",
     "ServerOptimiser",
     "ServerOptimiserOptions",
     "Task",
@@ -116,6 +122,7 @@ __all__ = [
     "recv_latest",
     "ring",
     "rounded",
+    "select_clients",
     "select_krum",
     "serve_model",
     "shares",

@@ -64,13 +64,16 @@ class AttackOptions(Options):
 
     faulty: Annotated[int, Ge(0), Le(1_000_000)] = 0
     """Number of Byzantine workers, which are the last in rank order."""
-    attack: Literal["sign_flip", "noise"] = "sign_flip"
-    """What faulty workers send: the negated update, or Gaussian noise. For label flips, set `workload.flip_labels`."""
+    attack: Literal["sign_flip", "noise", "label_flip"] = "sign_flip"
+    """What faulty workers send: the negated update, or Gaussian noise. For `label_flip`, set `workload.flip_labels`."""
     attack_scale: Annotated[float, Gt(0), Le(1_000_000)] = 1.0
     """Factor of the negated update, or standard deviation of the noise."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
+        if self.attack == "label_flip":
+            hint = f'replace attack and faulty by "flip_labels: {self.faulty or 1}" in the workload section'
+            raise ValueError(f"label flipping changes the data, not the update; {hint}")
         self._require(self.faulty, 'faulty workers, such as "faulty: 1"', "attack", "attack_scale")
 
     def check(self, run: RunSettings) -> None:

@@ -11,7 +11,7 @@ import numpy as np
 from annotated_types import Ge, Le
 
 from testbed.api.aggregation import AggregationOptions
-from testbed.api.datatypes import Vector
+from testbed.api.datatypes import Seconds, Vector
 from testbed.api.node import Node
 from testbed.api.options import Options
 from testbed.api.server_optimisers import ServerOptimiserOptions
@@ -23,9 +23,9 @@ class EncryptionOptions(Options):
 
     ciphertext_expansion: Annotated[float, Ge(1), Le(256)] = 1.0
     """Size of an encrypted vector relative to float32 (reconstructed: a cost model of homomorphic encryption)."""
-    encryption_time: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
+    encryption_time: Annotated[Seconds, Ge(0), Le(1_000_000)] = 0.0
     """Seconds that a worker takes to encrypt one model."""
-    decryption_time: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
+    decryption_time: Annotated[Seconds, Ge(0), Le(1_000_000)] = 0.0
     """Seconds that a worker takes to decrypt one model."""
 
     def __post_init__(self) -> None:

@@ -20,6 +20,8 @@ class RunSettings:
     """The workload's momentum factor."""
     flip_labels: int = 0
     """Number of workers that train on flipped labels."""
+    is_iid: bool = True
+    """Whether the workers' data is identically distributed."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -32,6 +32,17 @@ class RoundOptions:
         return min(self.quorum or (num_workers if self.timeout is None else 1), num_workers)
 
 
+def sample_workers(node: Node, count: int, *, avoid_lost: bool) -> list[str]:
+    """Sample workers uniformly and return them in rank order. Lost workers fill in if too few others remain."""
+    if count >= len(node.workers):
+        return list(node.workers)
+    pool = node.live_workers if avoid_lost else node.workers
+    if len(pool) < count:
+        chosen = {*pool, *[name for name in node.workers if not node.is_alive(name)][: count - len(pool)]}
+        return [name for name in node.workers if name in chosen]
+    return [pool[index] for index in sorted(node.rng.choice(len(pool), count, replace=False))]
+
+
 class Rounds:
     """The server's side of synchronous rounds.
 
@@ -64,15 +75,8 @@ class Rounds:
         Returns:
             Their names in rank order.
         """
-        node = self._node
-        if count >= len(node.workers):
-            return list(node.workers)
-        is_strict = self._options.timeout is None and self._options.quorum is None
-        pool = node.workers if is_strict else node.live_workers
-        if len(pool) < count:
-            chosen = {*pool, *[name for name in node.workers if not node.is_alive(name)][: count - len(pool)]}
-            return [name for name in node.workers if name in chosen]
-        return [pool[index] for index in sorted(node.rng.choice(len(pool), count, replace=False))]
+        avoid_lost = self._options.timeout is not None or self._options.quorum is not None
+        return sample_workers(self._node, count, avoid_lost=avoid_lost)
 
     def offer(
         self,

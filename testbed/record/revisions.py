@@ -106,7 +106,7 @@ VERSIONED_ALGORITHMS = (
     "fedprox", "groups_in_turn", "gssp", "halos", "hermes", "hips", "hop", "lb_bsp", "nbsync", "netmax", "noloco",
     "overlap_fedavg", "overlap_local_sgd", "powersgd", "prague", "scaffold", "sgp", "sharded_ssgd", "slim_dp",
     "sparseloco", "ssgd", "ssp", "streaming_diloco",
-    "local", "planned_gossip",
+    "local", "planned_gossip", "rmfl", "clustered_fl",
 )  # fmt: skip
 """The built-in algorithms. Any other file in `algorithms/` is user code, which is compared by its syntax tree."""
 

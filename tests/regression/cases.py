@@ -50,6 +50,11 @@ VARIANTS = [
     ("hips", "asynchronous", True), ("hop", "skip", 10), ("nbsync", "n_max", 3), ("prague", "generator", "random"),
     ("sgp", "overlap", 1), ("ssp", "extra", 3),
 ]  # fmt: skip
+OPTIONS: dict[str, dict[str, Any]] = {
+    "over_selection": {"fraction": 0.5, "over_selection": 1.5, "server_optimiser": "fedyogi"},
+    "robust": {"aggregator": "median", "faulty": 1, "worker_momentum": 0.5, "dp_clip": 0.1, "dp_noise": 0.01},
+    "encryption": {"send_order": "slowest_first", "ciphertext_expansion": 2, "encryption_time": 0.01},
+}
 UNGUARDED = {"engine.live", "dataset.cifar10", "dataset.cifar100", "dataset.tiny-shakespeare"}
 """Components without a reference: real time is not reproducible, and `make setup` does not install these datasets."""
 TRACE_CASES = {"network.trace", "compute.trace"}
@@ -82,6 +87,7 @@ VIRTUAL = {"engine": "virtual"}
 CASES: dict[str, Case] = {
     **{f"algorithm.{name}": use_algorithm(name) for name in VERSIONED_ALGORITHMS},
     **{f"algorithm.{name}.{key}={value}": use_algorithm(name, **{key: value}) for name, key, value in VARIANTS},
+    **{f"algorithm.fedavg.{name}": use_algorithm("fedavg", local_steps=3, **hyper) for name, hyper in OPTIONS.items()},
     **{
         f"model.{name}": use_model(
             name, "./custom.py:text" if Modality.TEXT in model.modalities else "./custom.py:images"

@@ -79,6 +79,15 @@ def expect_hierarchical(merge_after: int) -> Rule:
     return rule
 
 
+def check_cluster_models(traffic: Traffic) -> None:
+    """Check for B up and, after the first round, 2 B down per worker and round."""
+    rounds = Counter((row["source"], row["target"], row["version"]) for row in traffic.messages)
+    assert len(rounds) >= 8 * traffic.workers and max(rounds.values()) == 1
+    for row in traffic.messages:
+        models = 2 if row["source"] == "server" and row["version"] else 1
+        assert 0 < row["bytes"] - models * traffic.model <= MAX_HEADER_BYTES
+
+
 def check_group_servers(traffic: Traffic) -> None:
     """Check for B each way within a group of n workers, and B to the other group per n pushes."""
     vectors = traffic.get_model_messages()
@@ -288,6 +297,8 @@ RULES: dict[str, Rule] = {
     "fedprox": expect_push_pull(),
     "fedbuff": expect_push_pull(),
     "scaffold": expect_push_pull(models=2),  # model and control variate
+    "rmfl": expect_push_pull(models=2),  # model and momentum
+    "clustered_fl": check_cluster_models,
     "hermes": expect_push_pull(),
     "nbsync": expect_push_pull(),
     "overlap_fedavg": expect_push_pull(behind=1),

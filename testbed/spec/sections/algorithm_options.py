@@ -40,4 +40,5 @@ def _build_options(entry: AlgorithmConfig, catalogue: Catalogue) -> Options:
 
 
 def _build_settings(workload: Workload, num_workers: int) -> RunSettings:
-    return RunSettings(num_workers, workload.optimiser, workload.momentum, workload.flip_labels)
+    is_iid = workload.partition == "iid"
+    return RunSettings(num_workers, workload.optimiser, workload.momentum, workload.flip_labels, is_iid)

@@ -1,0 +1,151 @@
+"""The two sides of a synchronous round with all shared options: selection, aggregation, privacy and encryption."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from testbed.api.aggregation import AggregationOptions
+from testbed.api.client_updates import AttackOptions, PrivacyOptions, UpdateTransform, WorkerMomentumOptions
+from testbed.api.datatypes import Message, Vector
+from testbed.api.encryption import Cipher, EncryptionOptions
+from testbed.api.errors import DeadlineExceededError, PeerLostError
+from testbed.api.node import Node
+from testbed.api.rounds import RoundOptions, Rounds, recv_latest
+from testbed.api.selection import RECEIPT_TAG, SelectionOptions, SlowestFirst
+
+_COMPUTE_TIME = "compute_time"
+"""Metadata key of the seconds between a worker's receipt of the model and its reply."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class FederatedOptions(
+    EncryptionOptions, PrivacyOptions, AttackOptions, WorkerMomentumOptions, AggregationOptions, SelectionOptions
+):
+    """All groups of hyperparameters that `FederatedServer` and `FederatedClient` implement."""
+
+
+class FederatedServer(Rounds):
+    """`Rounds` with over-selection, a send order and encrypted messages. Workers must use `FederatedClient`.
+
+    With over-selection, a round ends as soon as it has the updates that it needs. If the timeout passes first, or too
+    few workers are alive, it ends with a quorum.
+
+    Args:
+        node: The server.
+        hyper: Hyperparameters. `SelectionOptions` and `EncryptionOptions` apply if it has them.
+    """
+
+    def __init__(self, node: Node, hyper: object) -> None:
+        options = SelectionOptions.of(hyper)
+        self._goal = options.count_updates(len(node.workers)) if options.over_selection > 1 else None
+        if self._goal is None:
+            super().__init__(node, hyper)
+        else:
+            super().__init__(node, RoundOptions(timeout=options.timeout, quorum=options.get_quorum(self._goal)))
+        self._cipher = Cipher(node, hyper)
+        self._scheduler = SlowestFirst(node, self._add_recipient) if options.send_order == "slowest_first" else None
+
+    async def broadcast(
+        self,
+        workers: Sequence[str],
+        tag: str,
+        model: Vector | None,
+        *,
+        version: int,
+        meta: dict[str, Any] | None = None,
+    ) -> None:
+        """Send a model as `Rounds.broadcast` does. With over-selection or a send order, this does not block."""
+        model = None if model is None else self._cipher.pad(model)
+        if self._scheduler is None and self._goal is None:
+            await super().broadcast(workers, tag, model, version=version, meta=meta)
+            return
+        self.offer((), tag, model, version=version, meta=meta)
+        if self._scheduler is not None:
+            self._scheduler.start(workers, version)
+        else:
+            for worker in workers:
+                self._add_recipient(worker)
+
+    def _add_recipient(self, worker: str) -> None:
+        self._recipients = [*self._recipients, worker]
+        self._outdated.add(worker)
+        self._update(worker)
+
+    async def gather(self, tag: str, workers: Sequence[str], *, version: int, record: bool = True) -> list[Message]:
+        """Receive the updates of a round as `Rounds.gather` does, but no more than the round needs."""
+        if self._goal is None or self._goal >= len(workers):
+            updates = await super().gather(tag, workers, version=version, record=record)
+        else:
+            updates = await self._gather_first(tag, workers, version, self._goal)
+            for update in updates if record else ():
+                self._node.log_accepted(update.sender, version)
+        if self._scheduler is not None:
+            self._scheduler.compute_times |= {update.sender: update.meta[_COMPUTE_TIME] for update in updates}
+        return [replace(update, vector=self._cipher.unpad(update.vector)) for update in updates]
+
+    async def _gather_first(self, tag: str, workers: Sequence[str], version: int, goal: int) -> list[Message]:
+        node, timeout = self._node, self._options.timeout
+        expiry = None if timeout is None else node.now() + timeout
+        try:
+            updates = await node.gather_some(tag, workers, quorum=goal, version=version, deadline=timeout)
+        except (PeerLostError, DeadlineExceededError):
+            updates = await self._gather_quorum(tag, workers, version, expiry)
+        node.discard(tag, node.workers, version)
+        if len(updates) > goal:  # simultaneous arrivals; choosing by rank would bias the model
+            updates = [updates[index] for index in sorted(node.rng.choice(len(updates), goal, replace=False))]
+        return updates
+
+
+class FederatedClient:
+    """A worker's side of the rounds of a `FederatedServer`.
+
+    Args:
+        node: The worker.
+        hyper: Hyperparameters. The groups of `FederatedOptions` apply if it has them.
+    """
+
+    def __init__(self, node: Node, hyper: object) -> None:
+        self._node, self._cipher, self._transform = node, Cipher(node, hyper), UpdateTransform(node, hyper)
+        self._is_scheduled = SelectionOptions.of(hyper).send_order == "slowest_first"
+        self._version, self._start = 0, 0.0
+
+    async def recv(self, tag: str) -> Message:
+        """Receive and decrypt the server's latest model, skipping those of rounds that have ended.
+
+        Args:
+            tag: Tag to match.
+
+        Returns:
+            The server's message.
+
+        Raises:
+            PeerLostError: If the server has failed.
+        """
+        node = self._node
+        message = await recv_latest(node, tag, node.server)
+        self._version = message.version
+        if self._is_scheduled:
+            self._start = node.now()
+            node.post(node.server, RECEIPT_TAG, version=message.version)
+        return replace(message, vector=await self._cipher.decrypt(message.vector))
+
+    async def send(
+        self, tag: str, vector: Vector, *, origin: Vector | None = None, meta: dict[str, Any] | None = None
+    ) -> None:
+        """Reply to the latest model with an update, after applying `UpdateTransform` and encryption.
+
+        Args:
+            tag: Message tag.
+            vector: A gradient or, with `origin`, a locally trained model.
+            origin: Model from which local training started.
+            meta: JSON-serialisable metadata.
+
+        Raises:
+            PeerLostError: If the server has failed.
+        """
+        node, ciphertext = self._node, await self._cipher.encrypt(self._transform.apply(vector, origin))
+        if self._is_scheduled:
+            meta = {**(meta or {}), _COMPUTE_TIME: round(node.now() - self._start, 6)}
+        await node.send(node.server, tag, ciphertext, version=self._version, meta=meta)
