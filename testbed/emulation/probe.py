@@ -5,6 +5,7 @@ All waits have timeouts. The result dataclasses are stored with each run.
 
 from __future__ import annotations
 
+import ctypes
 import math
 import select
 import socket
@@ -31,6 +32,7 @@ _JITTER_SAMPLES = 30
 _PORT = 50_001
 DEFAULT_TOLERANCE = FidelityConfig()
 _CHUNK_SIZE = 256 * 1024
+_POLLS_PER_CLOCK_READ = 8
 _WARMUP_WINDOWS = 3
 """Windows sent before measuring. Slow start ends after two."""
 _MEASURED_BYTES = 3_000_000
@@ -42,6 +44,10 @@ _PACING_MARGIN = 0.1
 _MAX_IN_FLIGHT = 300_000_000
 """Largest measurable bandwidth-delay product in bytes. Socket buffers of twice this size fit in any guest."""
 _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_MAX_PACING_RATE, _TCP_WINDOW_CLAMP = 32, 33, 47, 10
+
+
+class _PollFd(ctypes.Structure):
+    _fields_ = (("fd", ctypes.c_int), ("events", ctypes.c_short), ("revents", ctypes.c_short))
 
 
 @dataclass(frozen=True)
@@ -223,23 +229,28 @@ def _transfer(sender: socket.socket, receiver: socket.socket, warmup: int, size:
     payload, buffer = ZEROS, bytearray(2 * _CHUNK_SIZE)
     sent, received, low_water, total = 0, 0, 0, size + _TAIL_BYTES
     checkpoints: list[tuple[float, int]] = []
-    poll = select.poll()
-    poll.register(sender, select.POLLOUT)
-    poll.register(receiver, select.POLLIN)
+    # `select.poll` reads the clock on every call with a timeout, which costs a guest as much as receiving a chunk.
+    fds = (_PollFd * 2)(_PollFd(sender.fileno(), select.POLLOUT), _PollFd(receiver.fileno(), select.POLLIN))
+    writable, readable = fds
+    poll, polls_left, timeout = ctypes.CDLL(None).poll, 0, 0.0
     while received < total:
         next_offset = (warmup, size, total)[len(checkpoints)]
         # A large low-water mark avoids a wakeup per packet.
         if low_water != (low_water := min(_CHUNK_SIZE, next_offset - received)):
             receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, low_water)
-        timeout = deadline - time.monotonic()
-        if timeout <= 0:
-            raise TimeoutError(f"timed out after {received} of {size} bytes")
-        for fd, _ in poll.poll(timeout * 1000):
-            if fd == sender.fileno():
-                sent += _send(sender, payload[: total - sent])
-                if sent == total:
-                    poll.unregister(sender)
-                continue
+        if not polls_left:
+            polls_left, timeout = _POLLS_PER_CLOCK_READ, deadline - time.monotonic()
+            if timeout <= 0:
+                raise TimeoutError(f"timed out after {received} of {size} bytes")
+        if poll(fds, ctypes.c_ulong(2), math.ceil(min(timeout, 3600) * 1000)) <= 0:
+            polls_left = 0
+            continue
+        polls_left -= 1
+        if writable.revents:
+            sent += _send(sender, payload[: total - sent])
+            if sent == total:
+                writable.fd = -1
+        if readable.revents:
             count = receiver.recv_into(buffer, 0, socket.MSG_TRUNC)
             if count == 0:
                 raise ConnectionError(f"connection closed after {received} of {size} bytes")

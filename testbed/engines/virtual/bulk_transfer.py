@@ -14,7 +14,7 @@ from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 
 TRANSFER_SIZE = 20_000_000
-"""Transfer size in bytes. One transfer takes about 0.1 s on a typical machine."""
+"""Transfer size in bytes."""
 
 
 def main(plan_json: str) -> None:
