@@ -11,6 +11,7 @@
 typedef struct {
     int32_t num_delivered;
     bool advanced, sacked, has_retransmission, has_original;
+    double echo;
     double earliest, latest; /* transmission times of the segments that give RTT samples */
 } Progress;
 
@@ -47,7 +48,9 @@ static void mark_delivered(Connection *c, int64_t index, Progress *progress) {
     segment->flags &= ~(LOST | RETRANSMITTING);
     if (segment->flags & RETRANSMITTED) {
         progress->has_retransmission = true;
-        if (now - segment->sent < s->min_rtt - RESOLUTION) return; /* the ACK is for an earlier transmission */
+        /* The ACK may be for an earlier transmission, which timestamps reveal after a spurious timeout. */
+        if (now - segment->sent < s->min_rtt - RESOLUTION) return;
+        if (s->state == LOSS && index == s->una && progress->echo < s->first_retransmission) return;
     } else {
         progress->has_original |= index < s->recovery_end;
         progress->earliest = MIN(progress->earliest, segment->sent);
@@ -62,7 +65,7 @@ static void mark_delivered(Connection *c, int64_t index, Progress *progress) {
 
 static Progress update_scoreboard(Connection *c, Item *ack) {
     Sender *s = &c->sender;
-    Progress progress = {.advanced = ack->first > s->una, .earliest = NEVER};
+    Progress progress = {.advanced = ack->first > s->una, .echo = ack->echo, .earliest = NEVER};
     for (; s->una < ack->first; s->una++) {
         Segment *segment = get_segment(c, s->una);
         s->acked += segment->size;
