@@ -211,7 +211,7 @@ class Group:
         timeout = self._timeout and max(item["timeout"] for item in ready.values())
         if timeout and set(waiting) == set(self.members) and any(item["timed_out"] for item in ready.values()):
             timeout *= 2
-            node.log("timeout", timeout)
+            node.log("timeout_raised", timeout)
         members = [name for name in dict.fromkeys([*self.members, *waiting]) if name in ready]
         view = {
             "id": " {}@{:.6f}.{}".format(node.name, *ready[node.name]["ticket"]), "members": members,

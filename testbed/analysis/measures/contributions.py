@@ -86,6 +86,19 @@ def compute_shares(run: RunView, stall: Stall | None) -> pd.DataFrame:
     return frame.assign(accepted=accepted, share=accepted / accepted.sum(), ignored=ignored)
 
 
+def compute_shares_after_outages(run: RunView) -> tuple[float, pd.DataFrame]:
+    """Return the time of the last failure or recovery, and `share` and `ignored` of the workers that are up after it.
+
+    A restart shifts a worker's steps relative to the others', which can change who makes a quorum from then on.
+    """
+    since = max((time for item in run.failures for time in (item.time, item.end) if time < run.end), default=0.0)
+    workers = [worker for worker in run.spec.network.workers if not run.is_down_at_end(worker)]
+    accepted = run.accepted.loc[run.accepted["time"] > since, "peer"].value_counts().reindex(workers, fill_value=0)
+    equal_share = accepted.sum() / max(len(workers), 1)
+    ignored = (accepted < IGNORED_RATIO * equal_share) & (equal_share >= MIN_EXPECTED / 2)
+    return since, pd.DataFrame({"share": accepted / max(accepted.sum(), 1), "ignored": ignored})
+
+
 def _count_attempts(run: RunView, accepted: np.ndarray) -> np.ndarray:
     """Estimate the number of updates that each worker computed. A worker that is not sampled computes none."""
     spans = [run.compute_spans.get(worker, NO_INTERVALS) for worker in run.spec.network.workers]

@@ -10,12 +10,17 @@ from statistics import median
 
 import pandas as pd
 
-from testbed.analysis.measures.contributions import compute_lost_work, compute_shares, list_counted_runs
+from testbed.analysis.measures.contributions import (
+    compute_lost_work,
+    compute_shares,
+    compute_shares_after_outages,
+    list_counted_runs,
+)
 from testbed.analysis.measures.outages import RunView, iter_runs
 from testbed.analysis.measures.recovery import COLUMNS, list_outages
 from testbed.analysis.measures.stalls import Stall, find_stall
 from testbed.record.results import Results
-from testbed.spec.note_names import NOT_RESTARTED
+from testbed.spec.note_names import FROM_SCRATCH, NOT_RESTARTED, TASK_ENDED, TIMEOUT_RAISED
 
 
 @dataclass(frozen=True)
@@ -27,6 +32,8 @@ class IgnoredWorkers:
     """Their combined fraction of the accepted updates."""
     num_workers: int
     """Number of workers in the run."""
+    since: float = 0.0
+    """Time from which the updates are counted."""
 
 
 @dataclass(frozen=True)
@@ -43,6 +50,12 @@ class Incidents:
     """Ignored workers, by seed."""
     not_restarted: dict[int, tuple[str, ...]] = field(default_factory=dict)
     """Nodes that stayed down after their host recovered, by seed."""
+    from_scratch: dict[int, float] = field(default_factory=dict)
+    """Time at which a worker first restarted from the initial model because no peer had a model, by seed."""
+    ended_tasks: dict[int, tuple[str, ...]] = field(default_factory=dict)
+    """Nodes of a custom algorithm on which a `PeerLostError` ended a background task, by seed."""
+    timeouts: dict[int, float] = field(default_factory=dict)
+    """Value to which an all-reduce group raised its timeout, by seed."""
 
 
 @dataclass(frozen=True)
@@ -73,12 +86,27 @@ def find_incidents(results: Results) -> dict[str, Incidents]:
         entry = incidents.setdefault(label, Incidents(int((results.done["algorithm"] == label).sum())))
         if stall:
             (entry.partial_stalls if stall.is_partial else entry.stalls)[seed] = stall
-        shares = compute_shares(run, stall)
+        since, shares = 0.0, compute_shares(run, stall)
+        if run.failures and not shares["ignored"].any():
+            since, shares = compute_shares_after_outages(run)
         if len(ignored := shares[shares["ignored"]]):
-            entry.ignored[seed] = IgnoredWorkers(tuple(ignored.index), float(ignored["share"].sum()), len(shares))
-        if nodes := tuple(run.get_notes(NOT_RESTARTED)["node"].unique()):
-            entry.not_restarted[seed] = nodes
+            share = float(ignored["share"].sum())
+            entry.ignored[seed] = IgnoredWorkers(tuple(ignored.index), share, len(shares), since)
+        _add_noted_incidents(entry, run)
     return {label: entry for label, entry in incidents.items() if entry != Incidents(entry.num_seeds)}
+
+
+def _add_noted_incidents(entry: Incidents, run: RunView) -> None:
+    seed = run.key[1]
+    if nodes := tuple(run.get_notes(NOT_RESTARTED)["node"].unique()):
+        entry.not_restarted[seed] = nodes
+    if run.spec.algorithm.file and (nodes := tuple(run.get_notes(TASK_ENDED)["node"].unique())):
+        entry.ended_tasks[seed] = nodes
+    if len(timeouts := run.get_notes(TIMEOUT_RAISED)):
+        entry.timeouts[seed] = float(timeouts["value"].max())
+    first_step = min((ends[0] for _, ends in run.compute_spans.values() if len(ends)), default=math.inf)
+    if restarts := [time for time in run.get_notes(FROM_SCRATCH)["time"] if time > first_step]:
+        entry.from_scratch[seed] = float(min(restarts))
 
 
 def summarise_outages(results: Results, incidents: Mapping[str, Incidents]) -> dict[str, OutageStats]:

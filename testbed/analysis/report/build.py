@@ -181,7 +181,10 @@ def _build_breakdown(results: Results, summary: Summary, fractions: pd.DataFrame
         wait_times[label] = analyse_stragglers(spans, messages, summary.horizon, results.ends)
         phases = f"Workers compute {compute} of the time"  # programs record no messages
         phases += "." if messages.empty else f", transfer {transfer} and wait {wait}."
-        rows.append({"algorithm": label, "phases": phases, "waits": describe_stragglers(wait_times[label])})
+        waits = describe_stragglers(wait_times[label])
+        if waits and any(run.failures for run in results.specs.values()):
+            waits += " This includes waits for hosts that are down or paused."
+        rows.append({"algorithm": label, "phases": phases, "waits": waits})
     baseline_waits = wait_times.get(summary.baseline, StragglerStats({}))
     lead = explain_utilisation(labels[0], summary.baseline, busy, baseline_waits) if summary.ranked else ""
     return {"speedups": speedups, "rows": rows, "lead": lead}

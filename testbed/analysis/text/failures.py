@@ -119,14 +119,39 @@ def _format_ignored(incidents: Incidents) -> str:
     seed, ignored = max(incidents.ignored.items(), key=lambda item: len(item[1].workers))
     subject = f"{len(ignored.workers)} of {ignored.num_workers} workers ({_join(ignored.workers)})"
     share = f"only {100 * ignored.share:.2g}%" if ignored.share else "none"
-    scope = _format_seed(seed, len(incidents.ignored), incidents.num_seeds)
+    scope = f" after {format_time(ignored.since)}" if ignored.since else ""
+    scope += _format_seed(seed, len(incidents.ignored), incidents.num_seeds)
     return (
         f"{subject} contributed {share} of the accepted updates{scope}, so the model barely reflects their data; "
         "if the algorithm has a quorum or a timeout, increase it"
     )
 
 
-INCIDENT_FORMATTERS = (format_stalls, _format_partial_stalls, _format_not_restarted, _format_ignored)
+def _format_from_scratch(incidents: Incidents) -> str:
+    if not incidents.from_scratch:
+        return ""
+    seed, time = min(incidents.from_scratch.items(), key=lambda item: item[1])
+    scope = _format_seed(seed, len(incidents.from_scratch), incidents.num_seeds)
+    return f"a worker restarted from the initial model at {format_time(time)}{scope}, because no live peer had a model"
+
+
+def _format_ended_tasks(incidents: Incidents) -> str:
+    nodes = list(dict.fromkeys(node for names in incidents.ended_tasks.values() for node in names))
+    problem = f"a PeerLostError ended a background task on {_join(nodes)}" if nodes else ""
+    return problem and f"{problem}; catch it, or send with node.post"
+
+
+def _format_timeouts(incidents: Incidents) -> str:
+    if not incidents.timeouts:
+        return ""
+    raised = format_time(max(incidents.timeouts.values()))
+    return f"the timeout was raised to {raised}, because the all-reduce exceeded it with all workers present"
+
+
+INCIDENT_FORMATTERS = (
+    format_stalls, _format_partial_stalls, _format_not_restarted, _format_ignored, _format_from_scratch,
+    _format_ended_tasks, _format_timeouts,
+)  # fmt: skip
 """One function for each kind of incident, which returns its warning or an empty string."""
 
 

@@ -162,7 +162,7 @@ def test_group_replicas_stay_identical_across_outages(kind):
 
 def test_group_doubles_a_timeout_that_is_shorter_than_the_all_reduce():
     result, _ = solve(Elastic, GroupOptions(timeout=0.1, quorum=4), horizon=3)  # 6 steps of 20 ms each
-    assert [row["value"] for row in list_notes(result, "timeout")][:1] == [0.2]
+    assert [row["value"] for row in list_notes(result, "timeout_raised")][:1] == [0.2]
     assert max(item.version for item in result.snapshots) > 8
 
 

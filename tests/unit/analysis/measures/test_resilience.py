@@ -127,3 +127,23 @@ def test_downtime_profile_averages_over_seeds():
     profile = compute_downtime_profile(results, END)
     assert profile.counts[[50, 150, 300]].tolist() == pytest.approx([0.5, 1.0, 0.5])
     assert profile.label == "hosts down, mean over seeds: up to 1"
+
+
+def test_warns_about_workers_that_are_ignored_only_after_an_outage():
+    log = RoundLog(Failure("w2", 9.0, 0.5)).add_rounds(20, duration=0.5).add_rounds(40, accepted=["w2"], duration=0.2)
+    assert not get_workers(log)["ignored"].any()
+    (warning,) = [line for line in list_warnings(log.build()) if "accepted updates" in line]
+    assert "2 of 3 workers (w0 and w1) contributed only 4.7% of the accepted updates after 9.5 s" in warning  # 2 of 43
+
+
+def test_warns_about_lost_models_raised_timeouts_and_ended_tasks():
+    log = RoundLog(Failure("w2", 4.4, 5.1)).add_rounds(20).note(0.05, "w1", "from_scratch")  # before any training
+    log.note(4.5, "w0", "task_ended", "w2")
+    assert not [line for line in list_warnings(log.build()) if "initial model" in line or "background" in line]
+    log.note(9.6, "w2", "from_scratch").note(12, "w0", "timeout_raised", value=4).note(
+        15, "w0", "timeout_raised", value=8
+    )
+    log.spec = replace(log.spec, algorithm=replace(log.spec.algorithm, file="/mine.py"))
+    text = "\n".join(list_warnings(log.build()))
+    assert "restarted from the initial model at 9.6 s" in text and "the timeout was raised to 8 s" in text
+    assert "a PeerLostError ended a background task on w0" in text
