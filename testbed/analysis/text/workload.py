@@ -76,6 +76,7 @@ def describe_training(workload: Workload, rates: Mapping[str, float] = MappingPr
     text += f", momentum {workload.momentum:g}" if workload.momentum else ""
     text += f", weight decay {workload.weight_decay:g}" if workload.weight_decay else ""
     text += f", gradients clipped at {workload.clip:g}" if workload.clip else ""
+    text += f", labels flipped on {workload.flip_labels} of the workers" if workload.flip_labels else ""
     text += f", loss {strip_directory(workload.loss)}" if workload.loss else ""
     text += f", starting from {strip_directory(workload.checkpoint)}" if workload.checkpoint else ""
     percent = f"{100 * workload.validation:g}%"

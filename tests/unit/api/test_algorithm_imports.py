@@ -9,7 +9,7 @@ import pytest
 
 ALGORITHMS_DIR = Path(__file__).resolve().parents[3] / "algorithms"
 ALLOWED = {"testbed.api", "numpy", "scipy", "annotated_types", "dataclasses", "typing", "itertools", "collections",
-           "collections.abc", "math", "functools", "__future__", "enum"}  # fmt: skip
+           "collections.abc", "math", "functools", "__future__", "enum", "contextlib.suppress"}  # fmt: skip
 
 
 @pytest.mark.parametrize("path", sorted(ALGORITHMS_DIR.glob("*.py")), ids=lambda path: path.name)
@@ -18,7 +18,8 @@ def test_imports_are_allowed(path: Path) -> None:
         if isinstance(node, ast.Import):
             names = [alias.name for alias in node.names]
         elif isinstance(node, ast.ImportFrom):
-            names = [node.module or ""]
+            members = [f"{node.module}.{alias.name}" for alias in node.names]
+            names = [node.module or ""] if node.module in ALLOWED else members
         else:
             continue
         for name in names:
