@@ -84,7 +84,7 @@ def folder(tmp_path: Path) -> Path:
          f'6: failure: "failure" is not a known key; did you mean "failures"? {KEYS}'),
         ("seeds: 1..3", "momentum: 0.9",
          '6: momentum: belongs in "workload"; move it there (in a matrix, use "workload.momentum").'),
-        ("seeds: 1..3", "sim: false", "6: sim: expected a mapping such as {slow_start: false}, got false."),
+        ("seeds: 1..3", "sim: false", "6: sim: expected a mapping such as {slow_start: false, model: flow}, got false."),
         ("seeds: 1..3", 'sim: {slow_start: "no"}', '6: sim.slow_start: expected true or false, got "no".'),
         ("seeds: 1..3", "simm: {}", f'6: simm: "simm" is not a known key; did you mean "sim"? {KEYS}'),
         ("seeds: 1..3", "engine: Sim", f'6: engine: "Sim" is not a valid value; did you mean "sim"? {ENGINES}'),
