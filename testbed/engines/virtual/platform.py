@@ -32,7 +32,7 @@ class GuestPlatform(GuestComputeProvider, Platform):
         return {"paused_ns": paused, "host_ns": now}
 
     def build_network(self, plan: Plan) -> Any:
-        raise_network_limits(self._config["stored_fraction"])
+        raise_network_limits(self._config.get("stored_fraction", 1.0))
         return build_network(plan)
 
     def open_job_channel(self, slots: list[Slot]) -> JobChannel:
