@@ -27,6 +27,10 @@ SLOWEST = replace(FAST, rate=12e3)
 UNLIMITED = replace(FAST, rate=None, queue=None)
 TOLERANCE = 1e-4
 """Allowance for processing time in the guest, in seconds."""
+SKEW = 5e-6
+"""Seconds by which the system calls that change a port may lag or lead those that send. The arrival times after a
+hundredfold slowdown shift by a hundred times as much.
+"""
 
 Case = tuple[list[tuple[float, Channel]], list[tuple[float, int]]]
 """Schedules of (time, port settings) and (time, packet count)."""
@@ -111,11 +115,10 @@ def test_rate_change_applies_immediately(results: dict[str, Any], name: str) -> 
     channels, sends = CASES[name]
     first_arrivals = dict(reversed(results[name]["arrivals"]))
     assert len(results[name]["arrivals"]) == 10 * len(sends)
+    schedules = [[(time + skew, channel) for time, channel in channels] for skew in (-SKEW, SKEW)]
     for index in range(1, len(sends)):
-        earliest, latest = (
-            compute_send_time(channels, index * GSO_SIZE - FRAME),
-            compute_send_time(channels, index * GSO_SIZE),
-        )
+        earliest = min(compute_send_time(schedule, index * GSO_SIZE - FRAME) for schedule in schedules)
+        latest = compute_send_time(channels, index * GSO_SIZE)
         assert earliest - TOLERANCE <= first_arrivals[index] <= latest + TOLERANCE
 
 

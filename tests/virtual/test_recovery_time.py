@@ -21,13 +21,18 @@ algorithms:
   - fedavg: {timeout: 4 s, local_steps: 1}
 horizon: {time: 14 s, evaluate_every: 2 s, target: 90%}
 """
+ENGINES = {
+    "flow": "engine: sim\nsim: {model: flow}",
+    "packet": "engine: sim\nsim: {model: packet}",
+    "virtual": "engine: virtual",
+}
 
 
-@pytest.mark.parametrize("engine", ["sim", pytest.param("virtual", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("engine", ["flow", "packet", pytest.param("virtual", marks=pytest.mark.exhaustive)])
 def test_recovery_takes_the_timeout_and_one_model_transfer(engine, request, tmp_path):
     if engine == "virtual":
         request.getfixturevalue("kernel")
-    (tmp_path / "x.yaml").write_text(f"{EXPERIMENT}engine: {engine}\n")
+    (tmp_path / "x.yaml").write_text(f"{EXPERIMENT}{ENGINES[engine]}\n")
     result = run_without_report(tmp_path, "x.yaml")
     assert result.returncode == 0, result.stderr
     results = tb.load(tmp_path / "results" / "x")
@@ -35,11 +40,11 @@ def test_recovery_takes_the_timeout_and_one_model_transfer(engine, request, tmp_
 
     # The first all-reduce starts after one step. In a ring of two, each worker sends half of the model twice.
     assert outages.loc["allreduce", "detection"] == pytest.approx(STEP + TIMEOUT, abs=0.005)
-    # With real TCP, acknowledgements queue behind the data in the opposite direction.
+    # Acknowledgements queue behind the data in the opposite direction, which only the flow model ignores.
     assert (
         TRANSFER
         <= outages.loc["allreduce", "recovery"] - STEP - TIMEOUT
-        <= TRANSFER * (1.03 if engine == "sim" else 1.2)
+        <= TRANSFER * (1.03 if engine == "flow" else 1.2)
     )
 
     # The server closes the round at the timeout, and the survivors resume when they have the new model.

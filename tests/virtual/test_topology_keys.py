@@ -30,7 +30,7 @@ sites:
   paris:
     hosts: [s1, w1]
     lan: {rate: 1 Gbit/s, delay: 1 ms, loss: 0.01%, jitter: 100 us, queue: 1 MB, discipline: fifo}
-  tokyo: {hosts: [w2]}
+  tokyo: {hosts: [w2], nat: {idle_timeout: 4 min}}
   oslo: {hosts: [w3, w4]}
 links:
   - {between: [paris, tokyo], rate: 20 Mbit/s, rtt: 40 ms, loss: 0.1%, jitter: 1 ms, queue: 200 kB, discipline: red}
@@ -86,6 +86,7 @@ HUB = """
 topohub: topozoo/Abilene
 rate: 50 Mbit/s
 workers: 2
+nat: true
 """
 GRAPH = """
 graph: ./zoo.gml
