@@ -9,14 +9,17 @@ import dataclasses
 import math
 import os
 from collections import Counter
+from functools import partial
 
 import numpy as np
 
+from testbed.engines.sim.simulate import simulate
 from testbed.network.model import Tcp
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, Failure, Jitter, RunSpec, Workload
 from tests.support.heterogeneous import NAMES, SETTINGS, build_random_star
+from tests.support.quadratic import Quadratic
 
 HORIZON, LAST_RECOVERY, FAILURE_TIMEOUT = 14.0, 7.0, 1.0
 VARIANTS = {
@@ -74,6 +77,19 @@ def _generate_outages(rng, host):
             return
         yield Failure(host, time, duration, kind)
         time += duration
+
+
+def check_simulation(run: RunSpec) -> None:
+    """Simulate a run twice, and assert that it replays identically and passes `check_run`."""
+    print(run.algorithm.name, run.algorithm.hyper, *run.failures, sep="\n")
+    outcomes = []
+    for _ in range(2):
+        snapshots, problem = [], Quadratic(len(run.network.workers), run.workload)
+        rows = simulate(run, partial(make_algorithm, run.algorithm), problem, snapshots.append).rows
+        tables = {name: list(rows.get(name, [])) for name in ("messages", "spans", "notes")}
+        outcomes.append((tables, [snapshot.model.tobytes() for snapshot in snapshots]))
+    assert outcomes[0] == outcomes[1]
+    check_run(run, outcomes[0][0])
 
 
 def check_run(run: RunSpec, tables: dict[str, list[dict]]) -> None:

@@ -85,7 +85,7 @@ class Hosts:
 
 
 def _list_pids() -> Iterator[int]:
-    """Yield the processes of this session's PID namespace."""
+    """Yield the PID of every process in the current PID namespace."""
     return (int(name) for name in os.listdir("/proc") if name.isdigit())
 
 

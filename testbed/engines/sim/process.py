@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import math
 import os
 import select
 import signal
 import traceback
 from collections.abc import Callable
 from contextlib import chdir
-from dataclasses import asdict
 from functools import partial
 from multiprocessing.connection import Connection
 from threading import Thread
 
 from testbed.node.tasks import format_task_error
-from testbed.record.evaluations import Evaluations
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, write_columns, write_rows
 from testbed.spec.run import RunSpec
@@ -53,8 +50,7 @@ def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
 def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None:
     # Imported lazily, so that the parent never loads PyTorch.
     from testbed.compute.final_model import FinalModel
-    from testbed.compute.replicas import LatestReplicas, Replicas, evaluate_submission
-    from testbed.compute.snapshot import Snapshot
+    from testbed.engines.sim.evaluator import Evaluator
     from testbed.engines.sim.simulate import SimulationResult, simulate
     from testbed.node.algorithm_loader import find_algorithm, make_algorithm
     from testbed.workload.objective import Objective
@@ -65,34 +61,8 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
     final_model = FinalModel(objective, run_dir.path, run.horizon.time)
     if run.compute.measured:
         objective.warm_up()
-    evaluations = Evaluations(run)
-    latest = LatestReplicas(run)
-    last_capture: Replicas | None = None
-
-    def evaluate(models: Snapshot | Replicas) -> None:
-        final_model.update(models)
-        for row in evaluate_submission(objective, models):
-            if row is not None:
-                evaluations.add(asdict(row))
-
-    def on_snapshot(snapshot: Snapshot) -> None:
-        if snapshot.replica:
-            latest.add(snapshot)
-        else:
-            evaluate(snapshot)
-
-    def evaluate_replicas(now: float, samples: int) -> None:
-        nonlocal last_capture
-        if (last_capture := latest.capture(now, samples)) is not None:
-            evaluate(last_capture)
-
-    def evaluate_final_replicas(end: float, samples: int) -> None:
-        if last_capture is not None and (end < last_capture.time or math.isclose(end, last_capture.time)):
-            if last_capture.per_worker:
-                return
-            end = last_capture.time  # same replicas, but only their mean has been evaluated so far
-        if (replicas := latest.capture(end, samples, final=True)) is not None:
-            evaluate(replicas)
+    evaluator = Evaluator(run, objective, final_model)
+    evaluations = evaluator.evaluations
 
     def write(result: SimulationResult) -> None:
         rows = {**evaluations.tables, "classes": count_classes(run)}
@@ -118,8 +88,10 @@ def _simulate_and_write(run: RunSpec, run_dir: RunDir, pipe: Connection) -> None
     factory = partial(make_algorithm, run.algorithm)
     find_algorithm(run.algorithm)  # import its file before the working directory changes
     with chdir(run_dir.path if run.algorithm.file else "."):
-        result = simulate(run, factory, objective, on_snapshot, report, evaluate_replicas, should_stop)
-    evaluate_final_replicas(result.end_time, result.num_samples)
+        result = simulate(
+            run, factory, objective, evaluator.add_snapshot, report, evaluator.evaluate_replicas, should_stop
+        )
+    evaluator.evaluate_final_replicas(result.end_time, result.num_samples)
     pipe.send(get_score())  # the last report predates the final model
     write(result)
     final_model.save()

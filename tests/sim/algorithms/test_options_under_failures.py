@@ -1,16 +1,13 @@
 """Random combinations of the shared options under random failure schedules."""
 
 from dataclasses import fields, replace
-from functools import partial
 
 import numpy as np
 import pytest
 
-from testbed.engines.sim.simulate import simulate
-from testbed.node.algorithm_loader import find_algorithm, make_algorithm
+from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmConfig
-from tests.support.quadratic import Quadratic
-from tests.support.random_failures import check_run, generate_run, list_seeds
+from tests.support.random_failures import check_simulation, generate_run, list_seeds
 
 NAMES = ["ssgd", "fedavg", "fedprox", "rmfl", "clustered_fl"]
 CHOICES = [
@@ -33,13 +30,4 @@ def generate_algorithm(seed):
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_schedule_is_handled_and_replays_identically(seed):
-    run = replace(generate_run(seed, "sim"), algorithm=generate_algorithm(seed))
-    print(run.algorithm.name, run.algorithm.hyper, *run.failures, sep="\n")
-    outcomes = []
-    for _ in range(2):
-        snapshots, problem = [], Quadratic(len(run.network.workers), run.workload)
-        rows = simulate(run, partial(make_algorithm, run.algorithm), problem, snapshots.append).rows
-        tables = {name: list(rows.get(name, [])) for name in ("messages", "spans", "notes")}
-        outcomes.append((tables, [snapshot.model.tobytes() for snapshot in snapshots]))
-    assert outcomes[0] == outcomes[1]
-    check_run(run, outcomes[0][0])
+    check_simulation(replace(generate_run(seed, "sim"), algorithm=generate_algorithm(seed)))
