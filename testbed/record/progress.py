@@ -37,3 +37,5 @@ class Progress:
     """Recent utilisation of the busiest ports, in descending order."""
     scored: float = 0.0
     """Virtual time of the snapshot that `score` refers to, in seconds."""
+    stall: str = ""
+    """Time and cause of a finished run's stall, such as "at 12 s waiting for w3"; empty if it did not stall."""

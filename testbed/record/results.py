@@ -188,6 +188,24 @@ def load_results(
         raise FileNotFoundError(f"no results for {experiment!r} in {results}")
     stored_runs = [StoredRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected))]
     warnings = relabel_unpoolable(stored_runs)
+    runs, specs, frames = _read_runs(stored_runs, tables)
+    calibration, mismatch = _load_calibration(root, runs, specs)
+    return Results(
+        experiment, runs, specs=specs, calibration=calibration, calibration_doubt=mismatch, unlike=warnings,
+        power=read_power(root), scale_errors=read_scale_errors(root), **frames,
+    )  # fmt: skip
+
+
+def load_single_run(run: RunSpec, path: Path) -> Results:
+    """Load the tables of one run from its directory, without the experiment's calibration and energy settings."""
+    runs, specs, frames = _read_runs([StoredRun(run.algorithm.label, run.seed, path)], TABLES)
+    return Results(run.experiment, runs, specs=specs, **frames)
+
+
+def _read_runs(
+    stored_runs: list[StoredRun], tables: Collection[str]
+) -> tuple[pd.DataFrame, dict[tuple[str, int], RunSpec], dict[str, Any]]:
+    """Return the table of runs, their specs, and a frame for every other table."""
     chunks: dict[str, list[RunTable]] = {table: [] for table in TABLES}
     for run in stored_runs:
         try:
@@ -200,11 +218,7 @@ def load_results(
     frames = {table: _concat_runs(parts, table) for table, parts in chunks.items()}
     runs = pd.DataFrame([run.row for run in stored_runs], columns=list(RUN_COLUMNS))
     specs = {(run.label, run.seed): run.spec for run in stored_runs if run.spec is not None}
-    calibration, mismatch = _load_calibration(root, runs, specs)
-    return Results(
-        experiment, runs, specs=specs, calibration=calibration, calibration_doubt=mismatch, unlike=warnings,
-        power=read_power(root), scale_errors=read_scale_errors(root), **frames,
-    )  # fmt: skip
+    return runs, specs, frames
 
 
 def load(folder: Path | str) -> Results:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
@@ -133,8 +133,34 @@ def execute_batch(
     reporter = Reporter(reruns.work, eta=eta.estimate_remaining)
     with listener.running(Batch(runs, eta.estimate_remaining)) as on_progress:
         callback = reruns.wrap(_add_logging(on_progress))
-        executor.run(reruns.work, eta.wrap(reporter.wrap(callback)), keep_going)
+        executor.run(reruns.work, _add_stalls(reruns.work, eta.wrap(reporter.wrap(callback))), keep_going)
     return reruns.finish()
+
+
+def _add_stalls(work: WorkItems, on_progress: ProgressCallback) -> ProgressCallback:
+    """Wrap a progress callback so that the last update of a stalled run describes the stall."""
+    with_failures = {(run.title, run.seed): (run, run_dir) for run, run_dir in work if run.failures}
+
+    def wrapper(progress: Progress) -> None:
+        if progress.state == "done" and (item := with_failures.get((progress.label, progress.seed))):
+            progress = replace(progress, stall=_describe_stall(*item))
+        on_progress(progress)
+
+    return wrapper
+
+
+def _describe_stall(run: RunSpec, run_dir: RunDir) -> str:
+    """Return the time and the cause of a finished run's stall, or "" unless the whole run stalled."""
+    from testbed.analysis.measures.stalls import find_stalls
+    from testbed.analysis.text.failures import format_wait
+    from testbed.record.results import load_single_run
+
+    try:
+        stalls = find_stalls(load_single_run(run, run_dir.path))
+    except Exception:  # the status line must not abort the remaining runs
+        log.debug("cannot check %s for a stall", run_dir.path, exc_info=True)
+        return ""
+    return next((format_wait(stall) for stall in stalls.values() if not stall.is_partial), "")
 
 
 def _add_logging(on_progress: ProgressCallback) -> ProgressCallback:

@@ -54,7 +54,7 @@ def format_speed(progress: Progress) -> str:
 
 def format_progress(progress: Progress, horizon: float, metric: Metric = ACCURACY) -> str:
     """Format the progress of a run on one line."""
-    state, detail = get_display_status(progress.state, progress.detail)
+    state, detail = _get_status(progress)
     fields = [
         f"{progress.label} seed {progress.seed}: {state}",
         format_elapsed(progress, horizon),
@@ -64,6 +64,13 @@ def format_progress(progress: Progress, horizon: float, metric: Metric = ACCURAC
         format_speed(progress),
     ]
     return ", ".join(fields) + (f" - {_join_lines(detail)}" if detail else "")
+
+
+def _get_status(progress: Progress) -> tuple[str, str]:
+    """Return the state and the detail to display for a run."""
+    if progress.stall:
+        return "stalled", "; ".join(filter(None, (progress.stall, progress.detail)))
+    return get_display_status(progress.state, progress.detail)
 
 
 def _join_lines(detail: str) -> str:
@@ -149,7 +156,7 @@ class LiveView:
         for heading in (self._time_heading, self._metric.name, "MB on links", "elapsed", "speed"):
             table.add_column(heading, justify="right", no_wrap=True)
         for run in visible:
-            status, detail = get_display_status(run.state, run.detail)
+            status, detail = _get_status(run)
             state = Text(status, style=COLOURS.get(status, "yellow"), no_wrap=True, overflow="ellipsis")
             if detail and status not in ("failed", "stopped"):
                 state.append(f" {_join_lines(detail)}", style="dim")
@@ -163,6 +170,7 @@ class LiveView:
         states = [get_display_status(run.state, run.detail)[0] for run in runs]
         total = "" if self._total is None else f" of {self._total}"
         text = f"{states.count('done')}{total} runs done"
+        text += f" ({stalled} stalled)" if (stalled := sum(bool(run.stall) for run in runs)) else ""
         text += "".join(f", {count} {state}" for state in ("failed", "stopped") if (count := states.count(state)))
         text += f", {len(runs) - num_shown} not shown" if num_shown < len(runs) else ""
         remaining = self._estimate_remaining()

@@ -16,7 +16,7 @@ import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from matplotlib.ticker import FuncFormatter
+from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
 from testbed.analysis.figures.fonts import omit_layout_tables, register_fallback_fonts, sanitise_figure
 from testbed.analysis.figures.line_labels import label_hline
@@ -142,7 +142,7 @@ def _draw_time(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[s
         if max(times.values()) > LOG_SCALE_RATIO * min(times.values()) > 0:
             axes.set_xlim(left=min(times.values()) / LOG_SCALE_RATIO)
             axes.set_xscale("log")
-            axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
+            _set_log_ticks(axes)
             axes.set_xlabel(f"{get_time_label(results)}, log scale")
     draw_downtime(axes, results)
     mark_stalls(axes, steps, summary, styles)
@@ -179,12 +179,21 @@ def _draw_bytes(axes: Axes, steps: pd.DataFrame, summary: Summary, styles: dict[
     _style_panel(axes, summary)
     if x_ends and max(x_ends) > LOG_SCALE_RATIO * min(x_ends):
         axes.set_xscale("log")
-        axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
         axes.set_xlim(left=min(x_starts, default=min(x_ends)) / 1.5)
+        _set_log_ticks(axes)
     else:
         axes.set_xlim(left=0)
     axes.set_xlabel(f"total data sent ({unit})")
     _set_title(axes, "Communication cost")
+
+
+def _set_log_ticks(axes: Axes) -> None:
+    """Label the powers of ten on the x-axis and, if it spans less than two decades, their multiples 2 and 5."""
+    left, right = axes.get_xlim()
+    if right < 100 * left:
+        axes.xaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
+    axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
+    axes.xaxis.set_minor_formatter(NullFormatter())
 
 
 def _set_title(axes: Axes, title: str) -> None:

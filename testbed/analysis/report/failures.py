@@ -18,7 +18,8 @@ from testbed.record.results import Results
 from testbed.spec.run import CRASH, PAUSE, SILENT
 
 DOWNTIME_COLOUR = "rgba(200, 60, 50, 0.45)"
-KIND_COLOURS = {CRASH: "#D55E00", SILENT: "#CC79A7", PAUSE: "#56B4E9"}
+LATE_JOIN = "not yet joined"
+KIND_COLOURS = {CRASH: "#D55E00", SILENT: "#CC79A7", PAUSE: "#56B4E9", LATE_JOIN: "#999999"}
 STRIP_HEIGHT = 0.08
 """Height of the downtime strip as a fraction of the chart height."""
 
@@ -63,7 +64,7 @@ def plot_schedule(results: Results) -> Chart | None:
     hosts = [host for host in run.spec.network.hosts if host in failed]
     traces = []
     for kind, colour in KIND_COLOURS.items():
-        if outages := [failure for failure in failures if failure.kind == kind]:
+        if outages := [failure for failure in failures if (failure.kind if failure.time else LATE_JOIN) == kind]:
             traces.append(go.Bar(
                 base=[item.time for item in outages], x=[min(item.end, end) - item.time for item in outages],
                 y=[escape(item.host) for item in outages], orientation="h", name=kind, width=0.7,

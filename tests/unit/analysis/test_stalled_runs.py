@@ -6,14 +6,16 @@ import json
 import math
 
 import pytest
+from matplotlib.figure import Figure
 
 import testbed as tb
 from testbed.analysis.exports import comparison_frame
-from testbed.analysis.figures.comparison import plot_time_to_accuracy
+from testbed.analysis.figures.comparison import _set_log_ticks, plot_time_to_accuracy
 from testbed.analysis.figures.outages import plot_update_shares
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.measures.sweep import summarise_sweep
 from testbed.analysis.report.build import write_report
+from testbed.analysis.report.failures import plot_schedule
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.analysis.trace.timeline import write_trace
 from testbed.record.run_dir import RunDir
@@ -77,6 +79,20 @@ def test_curve_ends_at_the_stall_and_is_marked(results):
     assert [line.get_xdata()[-1] for line in curves] == [END, 12.0]
     assert [line.get_xydata().tolist() for line in axes.lines if line.get_marker() == "X"] == [[[12.0, 0.6]]]
     assert {"w2 down", "stalled at 12 s"} <= {text.get_text() for text in axes.texts}
+
+
+def test_late_join_is_not_plotted_as_a_crash():
+    records = RoundLog(Failure("w1", 0.0, 2.0), Failure("w2", 12.0)).add_rounds(12).build()
+    bars = {bar.name: list(bar.y) for bar in plot_schedule(records).figure.data}
+    assert bars == {"crash": ["w2"], "not yet joined": ["w1"]}
+
+
+def test_narrow_logarithmic_axis_has_plain_labels():
+    axes = Figure().subplots()
+    axes.set(xscale="log", xlim=(0.06, 0.7))
+    _set_log_ticks(axes)
+    labels = [label for label in axes.get_xticklabels(which="both") if 0.06 < label.get_position()[0] < 0.7]
+    assert [label.get_text() for label in labels if label.get_text()] == ["0.1", "0.2", "0.5"]
 
 
 def test_dashboard_shows_the_stall(results):

@@ -120,3 +120,9 @@ def test_updates_from_many_threads() -> None:
         for thread in threads:
             thread.join()
     assert sorted(line[:13] for line in stream.getvalue().splitlines()) == [f"fedavg seed {seed}" for seed in range(8)]
+
+
+def test_stalled_run_is_not_shown_as_done() -> None:
+    line, summary = capture_lines([30.0], replace(RUN, state="done", stall="at 12 s waiting for w3"))
+    assert line.startswith("fedavg seed 1: stalled, ") and line.endswith(" - at 12 s waiting for w3")
+    assert summary == "1 of 2 runs done (1 stalled)"
