@@ -15,7 +15,7 @@ from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api.client_updates import AttackOptions
 from testbed.api.datatypes import Vector
-from testbed.api.options import Options, RunSettings
+from testbed.api.options import Options, Requirement, RunSettings
 from testbed.api.vectors import weighted_mean
 
 
@@ -91,10 +91,10 @@ class AggregationOptions(Options):
     krum_keep: Annotated[int, Ge(1), Le(1_000_000)] = 1
     """Number of updates that `krum` selects and averages; more than 1 gives Multi-Krum."""
 
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        self._require(self.aggregator == "trimmed_mean", '"aggregator: trimmed_mean"', "trim")
-        self._require(self.aggregator == "krum", '"aggregator: krum"', "krum_faulty", "krum_keep")
+    def _iter_requirements(self) -> Iterator[Requirement]:
+        yield from super()._iter_requirements()
+        yield self.aggregator == "trimmed_mean", '"aggregator: trimmed_mean"', ["trim"]
+        yield self.aggregator == "krum", '"aggregator: krum"', ["krum_faulty", "krum_keep"]
 
     def aggregate(self, vectors: Sequence[Vector], weights: Sequence[float] | None = None) -> Vector:
         """Apply the aggregation rule.

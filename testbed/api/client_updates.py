@@ -14,7 +14,7 @@ from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api.datatypes import Vector
 from testbed.api.node import Node
-from testbed.api.options import Options, RunSettings
+from testbed.api.options import Options, Requirement, RunSettings
 
 
 def clip_and_add_noise(update: Vector, max_norm: float, noise_multiplier: float, rng: np.random.Generator) -> Vector:
@@ -45,9 +45,9 @@ class PrivacyOptions(Options):
     dp_noise: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
     """z: noise multiplier; each worker adds Gaussian noise with standard deviation z S to its clipped update."""
 
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        self._require(self.dp_clip, 'a threshold such as "dp_clip: 1"', "dp_noise")
+    def _iter_requirements(self) -> Iterator[Requirement]:
+        yield from super()._iter_requirements()
+        yield self.dp_clip, 'a threshold such as "dp_clip: 1"', ["dp_noise"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,11 +70,14 @@ class AttackOptions(Options):
     """Factor of the negated update, or standard deviation of the noise."""
 
     def __post_init__(self) -> None:
-        super().__post_init__()
         if self.attack == "label_flip":
             hint = f'replace attack and faulty by "flip_labels: {self.faulty or 1}" in the workload section'
             raise ValueError(f"label flipping changes the data, not the update; {hint}")
-        self._require(self.faulty, 'faulty workers, such as "faulty: 1"', "attack", "attack_scale")
+        super().__post_init__()
+
+    def _iter_requirements(self) -> Iterator[Requirement]:
+        yield from super()._iter_requirements()
+        yield self.faulty, 'faulty workers, such as "faulty: 1"', ["attack", "attack_scale"]
 
     def check(self, run: RunSettings) -> None:
         """Reject experiments without an honest worker."""

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from inspect import get_annotations
-from typing import Self
+from typing import Self, TypeAlias
+
+Requirement: TypeAlias = tuple[object, str, Sequence[str]]
+"""Whether a requirement is met, its description, and the fields that have no effect without it."""
 
 
 @dataclass(frozen=True)
@@ -22,6 +25,8 @@ class RunSettings:
     """Number of workers that train on flipped labels."""
     is_iid: bool = True
     """Whether the workers' data is identically distributed."""
+    given: frozenset[str] = frozenset()
+    """Names of the hyperparameters that the experiment sets."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,6 +38,9 @@ class Options:
 
     def __post_init__(self) -> None:
         """Raise `ValueError` if the values contradict each other."""
+        for name, default, message in self._iter_inactive():
+            if getattr(self, name) != default:
+                raise ValueError(message)
 
     @classmethod
     def of(cls, hyper: object) -> Self:
@@ -76,14 +84,20 @@ class Options:
         Returns:
             An iterator over the messages.
         """
+        yield from (message for name, _, message in self._iter_inactive() if name in run.given)
+
+    def _iter_requirements(self) -> Iterator[Requirement]:
+        """Yield the requirements of this group's fields. Overrides must also yield those of `super()`."""
         yield from ()
 
-    def _require(self, is_met: object, requirement: str, *names: str) -> None:
-        """Reject non-default values of the fields `names` unless a requirement is met.
+    def _iter_inactive(self) -> Iterator[tuple[str, object, str]]:
+        """Yield the name, the default and a message for each field whose requirement is not met.
 
         A field that a subclass redeclares is exempt, because the subclass may give it another meaning.
         """
-        for name in () if is_met else names:
-            owners = [cls for cls in type(self).__mro__ if name in get_annotations(cls)]
-            if len(owners) == 1 and getattr(self, name) != getattr(owners[0], name):
-                raise ValueError(f"{name} has no effect without {requirement}; add that or remove {name}")
+        for is_met, requirement, names in self._iter_requirements():
+            for name in () if is_met else names:
+                owners = [cls for cls in type(self).__mro__ if name in get_annotations(cls)]
+                if len(owners) == 1:
+                    message = f"{name} has no effect without {requirement}; add that or remove {name}"
+                    yield name, getattr(owners[0], name), message

@@ -23,7 +23,7 @@ from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api.client_updates import WorkerMomentumOptions
 from testbed.api.datatypes import Vector
-from testbed.api.options import Options, RunSettings
+from testbed.api.options import Options, Requirement, RunSettings
 
 _DEFAULTS = {
     "sgd": (1.0, 0.0), "fedavgm": (1.0, 0.9), "fedadagrad": (0.1, 0.0), "fedadam": (0.01, 0.9), "fedyogi": (0.01, 0.9),
@@ -46,11 +46,11 @@ class ServerOptimiserOptions(Options):
     server_tau: Annotated[float, Gt(0), Le(1_000_000)] = 0.001
     """tau: added to the root of the second moment; larger values make the optimiser less adaptive."""
 
-    def __post_init__(self) -> None:
-        super().__post_init__()
+    def _iter_requirements(self) -> Iterator[Requirement]:
+        yield from super()._iter_requirements()
         has_decay = self.server_optimiser in ("fedadam", "fedyogi")
-        self._require(has_decay, '"server_optimiser: fedadam" or "fedyogi"', "server_beta2")
-        self._require(self.is_adaptive, 'an adaptive optimiser, such as "server_optimiser: fedadam"', "server_tau")
+        yield has_decay, '"server_optimiser: fedadam" or "fedyogi"', ["server_beta2"]
+        yield self.is_adaptive, 'an adaptive optimiser, such as "server_optimiser: fedadam"', ["server_tau"]
 
     @property
     def is_adaptive(self) -> bool:

@@ -149,6 +149,12 @@ class Experiment(Section):
         for name, section in (("workload", WorkloadSection), ("compute", ComputeSection), ("horizon", HorizonSection)):
             if key in section._map_keys():
                 return f'belongs in "{name}"; move it there (in a matrix, use "{name}.{key}").'
+        if key == "nat":
+            return 'belongs in "network"; move it there (in a matrix, use "network.nat").'
+        if key in ("timeout", "quorum"):
+            example = "timeout: 2 s" if key == "timeout" else "quorum: 2"
+            other = ' To detect silent hosts sooner, set "failure_timeout".' if key == "timeout" else ""
+            return f'belongs to an algorithm; use e.g. "algorithms: [{{fedavg: {{{example}}}}}]".{other}'
         return super().format_unknown_key(key)
 
     name: Annotated[str, Field(examples=["quickstart"])]

@@ -41,11 +41,14 @@ _MACHINE = r"\b(?:host|hostname|node|worker|client|device|machine|instance|peer|
 _PATTERNS = {
     "host": rf"{_MACHINE}|\b(?:name|id|guid)\b",
     "state": r"\b(?:state|status|up|online|available|availability|alive|active|event|action|type)\b",
-    "end": r"\b(?:end|ended|endtime|stop|finish|until|to|recovered|recovery|repaired|restored)\b",
+    "end": r"\b(?:end|ended|endtime|stop|finish|until|to|recovered|recovery|repaired|restored|up at)\b",
     "duration": r"\b(?:duration|length|lasts|downtime|uptime)\b",
     "time": r"\b(?:start|started|starttime|begin|from|at|failed|failure)\b",
 }
 _BEFORE_START = Decimal("-Infinity")
+_DOWN_FLAG = re.compile(r"(?:(?:is|was|has) )?(?:down|offline|unavailable|inactive|dead|failed|crashed|preempted)")
+"""Heading of a column in which 1, true or yes means that the machine is unavailable."""
+_BOOLEANS = ("1", "1.0", "true", "yes", "0", "0.0", "false", "no")
 _OUTAGE_HEADING = re.compile(r"\b(?:down|downtime|outage|fail|failed|failure|offline)\b")
 
 Outages: TypeAlias = tuple[tuple[float, float], ...]
@@ -85,6 +88,8 @@ def load_availability(path: Path, mapping: ColumnMapping, intervals: str | None 
     ends = _read_ends(reader, times, end)
     events = _read_samples(reader, times) if ends is None else _read_intervals(reader, times, ends, start, intervals)
     reader.raise_errors()
+    if intervals and ends is None:
+        reader.notes.append('"intervals" is ignored, because the rows have no end or duration')
     origin = min(times) if is_absolute else Decimal(0)
     if min(times) < origin:
         raise file_error(path, reader.rows[times.index(min(times))].line or None, "times must not be negative.")
@@ -106,7 +111,7 @@ def _find_column(reader: ColumnReader, quantity: str) -> Column | None:
 
 def _find_start_column(reader: ColumnReader, end: Column | None) -> Column:
     for column in (_find_column(reader, "time"), find_time_column(reader)):
-        if column and column != end:
+        if column and column != end and ("time" in reader.mapping.columns or not _is_down_flag(reader, column)):
             return column
     hint = f"use a header such as {HEADER}, or add e.g. {reader.mapping.suggest(columns={'time': 1})}"
     raise reader.error(f"no time column ({reader.format_header()}); {hint}.")
@@ -147,10 +152,23 @@ def _has_states(reader: ColumnReader, column: Column) -> bool:
     return 2 * sum(cell in _STATES for cell in cells) > len(cells)
 
 
+def _is_down_flag(reader: ColumnReader, column: Column) -> bool:
+    """Return whether a column has a heading such as "is_down" and only Boolean cells."""
+    cells = {cell.casefold() for cell in reader.list_cells(column)}
+    return bool(_DOWN_FLAG.fullmatch(column.name)) and cells <= {*_BOOLEANS, *MISSING}
+
+
+def _is_row_index(reader: ColumnReader, column: Column) -> bool:
+    """Return whether a column is the unnamed index that pandas writes before the named columns."""
+    is_unnamed = column.index == 0 and not column.heading and any(other.heading for other in reader.columns)
+    return is_unnamed and reader.list_cells(column) == [str(index) for index in range(len(reader.rows))]
+
+
 def _find_state_column(reader: ColumnReader) -> Column | None:
     if "state" in reader.mapping.columns:
         return reader.get_mapped("state")
     named = [column for column in reader.list_free() if re.search(_PATTERNS["state"], column.name)]
+    named += [column for column in reader.list_free() if _is_down_flag(reader, column)]
     return max(named, key=lambda column: _has_states(reader, column), default=None)
 
 
@@ -160,13 +178,17 @@ def _read_states(reader: ColumnReader, column: Column) -> list[bool | None]:
     for row, cell in zip(reader.rows, reader.list_cells(column), strict=True):
         if cell.casefold() not in _STATES and cell.casefold() not in MISSING:
             reader.report(row.line, format_expected("a state such as up, down, 1 or 0", cell))
-    return [_STATES.get(cell.casefold()) for cell in reader.list_cells(column)]
+    states = [_STATES.get(cell.casefold()) for cell in reader.list_cells(column)]
+    if not _is_down_flag(reader, column):
+        return states
+    reader.notes.append(f"machines are down where {format_column(column)} is 1 or true")
+    return [None if state is None else not state for state in states]
 
 
 def _read_samples(reader: ColumnReader, times: list[Decimal]) -> _Events:
     """Read a table with one state per row, or with one column of states per machine."""
     host, state = _find_column(reader, "host"), _find_state_column(reader)
-    columns = [column for column in reader.list_free() if _has_states(reader, column)]
+    columns = [item for item in reader.list_free() if _has_states(reader, item) and not _is_row_index(reader, item)]
     if state is None and host is not None and host not in columns and len(columns) == 1:
         state = columns[0]
     if state is not None:

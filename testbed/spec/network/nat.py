@@ -8,7 +8,7 @@ from typing import Annotated, Any, ClassVar, TypeAlias
 from pydantic import BeforeValidator, Field, field_validator
 
 from testbed.network.model import Network
-from testbed.spec.parsing.diagnostics import field_error, format_unknown, raise_issues
+from testbed.spec.parsing.diagnostics import field_error, format_unknown, raise_issues, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 
@@ -44,6 +44,8 @@ class NatSection(SiteNatSection):
 
 
 def _expand_flag(value: Any) -> Any:
+    if isinstance(value, str | list):
+        raise value_error("true, false or a mapping such as {idle_timeout: 4 min}", value)
     return {} if value is True else None if value is False else value
 
 

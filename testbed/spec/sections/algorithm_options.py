@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from testbed.api import Options, RunSettings
+from testbed.api import Options, RoundOptions, RunSettings
 from testbed.spec.catalogue import Catalogue
 from testbed.spec.parsing.diagnostics import Issue
 from testbed.spec.run import AlgorithmConfig, RunSpec, Workload
@@ -17,7 +17,7 @@ def check_options(
     """Yield an issue for each entry whose options do not fit the experiment."""
     for index, entry in enumerate(entries):
         try:
-            _build_options(entry, catalogue).check(_build_settings(workload, num_workers))
+            _build_options(entry, catalogue).check(_build_settings(entry, workload, num_workers))
         except ValueError as error:
             yield (index,), f"{error}."
 
@@ -26,12 +26,23 @@ def list_option_warnings(runs: Iterable[RunSpec], catalogue: Catalogue) -> list[
     """Return the warnings about the options of each algorithm."""
     distinct = {(run.experiment, run.algorithm.label): run for run in runs if not run.algorithm.programs}
     return [
-        f"{run.algorithm.label}: {warning}"
-        for run in distinct.values()
-        for warning in _build_options(run.algorithm, catalogue).iter_warnings(
-            _build_settings(run.workload, len(run.network.workers))
-        )
+        f"{run.algorithm.label}: {warning}" for run in distinct.values() for warning in _iter_warnings(run, catalogue)
     ]
+
+
+def _iter_warnings(run: RunSpec, catalogue: Catalogue) -> Iterator[str]:
+    entry, num_workers = run.algorithm, len(run.network.workers)
+    options = _build_options(entry, catalogue)
+    yield from options.iter_warnings(_build_settings(entry, run.workload, num_workers))
+    if entry.file and not issubclass(catalogue.lookup(entry).hparams, RoundOptions):
+        return  # a custom algorithm may give these names another meaning
+    quorum, timeout = entry.hyper.get("quorum") or 0, entry.hyper.get("timeout")
+    if quorum > (size := options.count_updates(num_workers)):
+        yield f"quorum is {quorum}, but a round has at most {size} updates, so it needs all of them; lower quorum"
+    elif quorum == num_workers and timeout is not None:
+        yield f"timeout cannot end a round early, because quorum requires all {num_workers} workers; lower quorum"
+    if timeout is not None and timeout >= run.horizon.time:
+        yield f"timeout ({timeout:g} s) cannot expire within horizon.time ({run.horizon.time:g} s); lower it"
 
 
 def _build_options(entry: AlgorithmConfig, catalogue: Catalogue) -> Options:
@@ -39,6 +50,6 @@ def _build_options(entry: AlgorithmConfig, catalogue: Catalogue) -> Options:
     return deserialise(cls, entry.hyper) if issubclass(cls, Options) else Options()
 
 
-def _build_settings(workload: Workload, num_workers: int) -> RunSettings:
-    is_iid = workload.partition == "iid"
-    return RunSettings(num_workers, workload.optimiser, workload.momentum, workload.flip_labels, is_iid)
+def _build_settings(entry: AlgorithmConfig, workload: Workload, num_workers: int) -> RunSettings:
+    is_iid, given = workload.partition == "iid", frozenset(entry.hyper)
+    return RunSettings(num_workers, workload.optimiser, workload.momentum, workload.flip_labels, is_iid, given)

@@ -40,6 +40,14 @@ LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 LABEL_RULE = 'use up to 64 letters, digits, ".", "_" and "-", and start with a letter or a digit.'
 MAX_LR = 1e6
 _COLLECTIONS = (tuple, set, frozenset)
+_BASELINES = {
+    **{name: f"server_optimiser: {name}" for name in ("fedavgm", "fedadagrad", "fedadam", "fedyogi")},
+    **{name: f"aggregator: {name}" for name in ("median", "trimmed_mean", "krum")},
+    "fedmedian": "aggregator: median",
+    "fedtrimmedavg": "aggregator: trimmed_mean",
+    **dict.fromkeys(("multikrum", "multi_krum"), "aggregator: krum, krum_keep: 2"),
+}
+"""Hyperparameters of `fedavg` for the methods that papers and Flower name as algorithms."""
 _SYNTAX_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
 
 
@@ -101,6 +109,8 @@ def _find_algorithm(name: str, context: Context) -> tuple[AlgorithmConfig, Algor
     if not is_path(name):
         if name not in algorithms:
             hint = suggest_algorithm(name, context.base_dir, algorithms)
+            if not hint and (option := _BASELINES.get(name.casefold().replace("-", "_"))):
+                raise field_error(f'{quote(name)} is an option of fedavg; use "fedavg: {{{option}}}".')
             raise field_error(format_unknown(name, "an algorithm", algorithms) + hint)
         try:
             return AlgorithmConfig(name, name), algorithms[name]

@@ -10,6 +10,7 @@ failures:
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -23,7 +24,15 @@ from testbed.spec.failure_schedule import MAX_OUTAGES, RESOLUTION, estimate_outa
 from testbed.spec.importers.availability_trace import QUANTITIES, AvailabilityTrace, Outages, load_availability
 from testbed.spec.importers.columns import format_names
 from testbed.spec.network.imports import ImportKeys, import_file
-from testbed.spec.parsing.diagnostics import Issue, KeyPath, find_closest, format_unknown, raise_issues, value_error
+from testbed.spec.parsing.diagnostics import (
+    Issue,
+    KeyPath,
+    field_error,
+    find_closest,
+    format_unknown,
+    raise_issues,
+    value_error,
+)
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
 from testbed.spec.run import Churn, Failure, FailureModel
@@ -93,6 +102,8 @@ _SECTIONS: dict[str, type[_Entry]] = {
     "trace": TraceSection, "mttf": ChurnSection, "mttr": ChurnSection, "joins": JoinSection,
 }  # fmt: skip
 """Section class for each identifying key; the default is `FailureSection`."""
+_ENTRY_KEYS = ("at", "duration", "kind", "after", "correlated", "speedup", "intervals", *_SECTIONS)
+_TRACE_FILE = re.compile(r"\.(?:csv|tsv|txt|jsonl?)$", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -105,6 +116,8 @@ class Failures:
 
 
 def _parse_entry(value: Any, info: ValidationInfo) -> _Entry:
+    if isinstance(value, str) and _TRACE_FILE.search(value):
+        raise ValueError(f'a trace needs its key; use "{{trace: {value}}}".')
     if not isinstance(value, dict):
         return FailureSection.model_construct(at=parse_quantity(value, DURATION))
     keys = [key for key in _SECTIONS if key in value]
@@ -112,6 +125,10 @@ def _parse_entry(value: Any, info: ValidationInfo) -> _Entry:
         first, second = forms[:2]
         hint = f"use a list: [{{{first}: ...}}, {{{second}: ...}}]"
         raise ValueError(f'"{first}" and "{second}" belong to separate entries; {hint}.')
+    if "at" in value and keys == ["mttr"]:
+        raise field_error('applies to random churn; for an outage at a given time, use "duration".', "mttr")
+    if not keys and "at" not in value:  # report a misspelt key once, and not also a missing "at"
+        keys = [closest for key in value if (closest := find_closest(str(key), _ENTRY_KEYS)) in _SECTIONS]
     return (_SECTIONS[keys[0]] if keys else FailureSection).model_validate(value, context=info.context)
 
 
@@ -143,6 +160,7 @@ def parse_failures(
     """
     if not isinstance(value, dict):
         raise value_error(f"a mapping of hosts to times such as {EXAMPLE}", value)
+    _check_structure(value, network)
     scheduled: list[Failure] = []
     churn: list[Churn] = []
     imports: list[str] = []
@@ -174,6 +192,19 @@ def parse_failures(
     return Failures(FailureModel(tuple(scheduled), tuple(churn)), tuple(imports))
 
 
+def _check_structure(section: dict[Any, Any], network: Network | None) -> None:
+    """Reject keys at the wrong level, and a list of hosts that YAML has split at its commas."""
+    names = {*network.hosts, *(site.name for site in network.sites)} if network else set()
+    for key, following in zip(section, [*list(section)[1:], None], strict=False):
+        if key == "failure_timeout" and key not in names:
+            raise field_error('is a top-level key; move it out of "failures".', key)
+        if key in _ENTRY_KEYS and key not in names:
+            raise field_error(f'needs the hosts to which it applies; use e.g. "{ALL_WORKERS}: {{{key}: ...}}".', key)
+        if section[key] is None and key in names and following in names:
+            hint = f'add a time such as "30 s" or, for several hosts within braces, use quotes: "{key}, {following}"'
+            raise field_error(f"missing value; {hint}.", key)
+
+
 def check_failures(failures: Sequence[Failure], network: Network | None, end: float | None) -> list[Issue]:
     """Return issues for hosts without a role and for times outside the run. A None argument skips its check."""
     issues: list[Issue] = []
@@ -200,7 +231,8 @@ def _check_times(entries: Sequence[tuple[KeyPath, _Entry]], end: float | None) -
             outage = _to_failure(entry, "")
             outages.append((outage.time, outage.end, loc))
             time = outage.end if isinstance(entry, JoinSection) else outage.time
-            yield from ((loc, text) for _, text in check_failures([Failure("", time)], None, end))
+            hint = "" if time else " For a host that starts late, use e.g. {joins: 20 s}."
+            yield from ((loc, text + hint) for _, text in check_failures([Failure("", time)], None, end))
         elif isinstance(entry, ChurnSection) and end is not None and entry.after >= end:
             yield (*loc, "after"), f"must be less than horizon.time ({end:g} s), got {entry.after:g} s."
     for (start, recovery, _), (time, _, loc) in pairwise(sorted(outages)):
@@ -234,8 +266,12 @@ def _assign_machines(
     machines, notes = section.trace.machines, []
     if list(machines) == [""]:
         names = dict.fromkeys(hosts, "")
+        if len(hosts) > 1:
+            notes.append(f"no machine names, so these hosts fail together: {format_names(hosts)}")
     elif machines.keys() & set(network.hosts):
         names = {host: host for host in hosts if host in machines}
+    elif (folded := {name.casefold(): name for name in machines}).keys() & {host.casefold() for host in network.hosts}:
+        names = {host: folded[host.casefold()] for host in hosts if host.casefold() in folded}
     else:
         names = dict(zip(hosts, machines, strict=False))
         notes.append(f"assigned in order: {format_names(f'{name} to {host}' for host, name in names.items())}")
@@ -245,7 +281,9 @@ def _assign_machines(
         notes.append(f"not in the trace, so always available: {format_names(missing)}")
     if (length := section.trace.length / section.speedup) < end:
         notes.append(f"hosts keep their last state from {length:g} s")
-    if not any(start / section.speedup < end for name in names.values() for start, _ in machines[name]):
+    if not (starts := [start for name in names.values() for start, _ in machines[name]]):
+        notes.append("none of the selected hosts has an outage in the trace")
+    elif min(starts) / section.speedup >= end:
         notes.append(f'no outage starts within the run of {end:g} s; to compress the trace, add e.g. "speedup: 60"')
     return {host: machines[name] for host, name in names.items()}, notes
 

@@ -11,6 +11,7 @@ import pytest
 import testbed as tb
 from testbed.record.calibration import hash_settings
 from testbed.record.spec_diff import diff_specs
+from testbed.runner.loading import warn_about_ignored_settings
 from testbed.runner.programs import read_programs
 from testbed.scripting.run import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
@@ -160,3 +161,74 @@ def test_errors(load, failures, trace, message):
     with pytest.raises(SpecError) as error:
         load(failures, trace=trace)
     assert message in str(error.value)
+
+
+@pytest.mark.parametrize(
+    "trace",
+    [
+        "time,host,is_down\n0,w1,0\n10,w1,1\n25,w1,0\n",
+        "time,host,Offline\n0,w1,false\n10,w1,true\n25,w1,false\n",
+        "time,host,failed\n0,w1,no\n10,w1,yes\n25,w1,no\n",
+        "time,preempted\n0,0\n10,1\n25,0\n",
+        "time,host,offline\n10,w1,down\n25,w1,up\n",
+        "host,down_at,up_at\nw1,10,25\n",
+        ",time,w1\n0,0,True\n1,10,False\n2,25,True\n",
+        "time,host,state\n5,W2,down\n10,W1,down\n25,W1,up\n",
+    ],
+)
+def test_traces_of_one_outage(load, trace):
+    assert load("{w1: {trace: trace.csv}}", trace=trace).runs[0].failures == (Failure("w1", 10, 15),)
+
+
+@pytest.mark.parametrize(
+    ("keys", "trace", "note"),
+    [
+        (", intervals: down", "time,host,state\n1,w1,down\n", '"intervals" is ignored'),
+        ("", "time,site,state\n1,west,down\n", "these hosts fail together: w1, w2, w3"),
+        ("", "time,host,state\n1,server,down\n", "none of the selected hosts has an outage"),
+        ("", "time,host,state\n100,w1,down\n", 'add e.g. "speedup: 60"'),
+    ],
+)
+def test_trace_notes(load, keys, trace, note):
+    assert note in load(f"{{workers: {{trace: trace.csv{keys}}}}}", trace=trace).first.failures.imports[0]
+
+
+@pytest.mark.parametrize(
+    ("failures", "extra", "message"),
+    [
+        ("{mttf: 9 s, mttr: 1 s}", "", 'failures.mttf: needs the hosts to which it applies; use e.g. "workers: {mttf'),
+        ("{w1: 1 s, failure_timeout: 2 s}", "", "failures.failure_timeout: is a top-level key"),
+        ("{w1, w2: 1 s}", "", 'use quotes: "w1, w2"'),
+        ("{workers: ./trace.csv}", "", 'use "{trace: ./trace.csv}"'),
+        ("{w1: {join: 1 s}}", "", 'did you mean "joins"'),
+        ("{w1: {mtbf: 1 s, kind: silent}}", "", 'did you mean "mttf"'),
+        ("{w1: {at: 1 s, mttr: 1 s}}", "", 'use "duration"'),
+        ("{w1: {at: 0 s, duration: 1 s}}", "", "{joins: 20 s}"),
+        ("{}", "quorum: 2", '"algorithms: [{fedavg: {quorum: 2}}]"'),
+        ("{}", "timeout: 2 s", 'set "failure_timeout"'),
+        ("{}", "nat: true", 'belongs in "network"'),
+    ],
+)
+def test_common_mistakes_get_one_message(load, failures, extra, message):
+    with pytest.raises(SpecError) as error:
+        load(failures, extra=extra)
+    (line,) = str(error.value).splitlines()
+    assert message in line
+
+
+@pytest.mark.parametrize(
+    ("failures", "extra", "message"),
+    [
+        ("{w1: 5 s}", "failure_timeout: 2 s", "failure_timeout is ignored"),
+        (CHURN, "failure_timeout: 3 ms", "at most twice the RTT between some hosts (2 ms)"),
+        (CHURN, "failure_timeout: 5 ms", None),
+        (CHURN, "failure_timeout: 2 s\nmatrix: {failures.workers.mttf: [never, 1000 h, 6 s]}", None),
+        ("{workers: {mttf: 1000 h}}", "", "no host fails"),
+        ("{}", "sim: {model: flow}", "sim is ignored on the virtual engine"),
+        ("{}", "sim: {model: flow}\nengine: sim", None),
+        ("{}", "sim: {model: flow}\ntune: {lr: [0.1, 0.2]}", None),
+    ],
+)
+def test_warnings(load, caplog, failures, extra, message):
+    warn_about_ignored_settings(load(failures, extra=extra))
+    assert [message in text for text in caplog.messages] == [True] if message else not caplog.messages
