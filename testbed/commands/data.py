@@ -56,7 +56,14 @@ def _install(name: str, path: Path | None) -> str:
     """Install a dataset from `path`, or download it if `path` is None. Return a status line."""
     from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
     from testbed.workload.datasets.base import DatasetError
-    from testbed.workload.datasets.registry import DATASETS, INSTALLERS, get_dataset_info, install_dataset, load_dataset
+    from testbed.workload.datasets.registry import (
+        DATASETS,
+        DERIVED_FROM,
+        INSTALLERS,
+        get_dataset_info,
+        install_dataset,
+        load_dataset,
+    )
 
     if is_user_code(name):
         if path is not None:
@@ -66,6 +73,7 @@ def _install(name: str, path: Path | None) -> str:
         return f"{name}: {describe_dataset(get_dataset_info(name))}"
     if name not in DATASETS:
         raise UserError(format_unknown_name(name, "a dataset", DATASETS))
+    name = DERIVED_FROM.get(name, name)
     if name not in INSTALLERS:
         if path is not None:
             raise UserError(f"{name} is not read from files; omit --from")

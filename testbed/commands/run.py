@@ -39,6 +39,9 @@ def run(
             help="Dask scheduler to submit the runs to.",
         ),
     ] = "",
+    only: Annotated[
+        list[str] | None, _flag(metavar="AXIS=VALUE", help="Run only these configurations of the matrix; repeatable.")
+    ] = None,
 ) -> None:  # fmt: skip
     """Run an experiment and compare its algorithms.
 
@@ -54,11 +57,12 @@ def run(
     from testbed.terminal.listener import TerminalListener
 
     options = Options(jobs, timeout, keep_going, rerun_stale, cluster)
+    read = partial(read_experiment, file, only=only or ())
     if dry_run:
-        _list_runs(read_experiment(file, engine), results, options)
+        _list_runs(read(engine), results, options)
         return
     with handle_interrupt():
-        _, outcome = run_with_fallback(partial(read_experiment, file), engine, results, options, TerminalListener())
+        _, outcome = run_with_fallback(read, engine, results, options, TerminalListener())
     if outcome.num_failed:
         raise typer.Exit(1)
 

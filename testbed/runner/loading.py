@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,17 +20,41 @@ if TYPE_CHECKING:
     from testbed.spec.sweep import Sweep
 
 
-def read_experiment(file: Path, engine: str | None = None) -> Sweep:
+def read_experiment(file: Path, engine: str | None = None, only: Sequence[str] = ()) -> Sweep:
     """Read an experiment file, optionally overriding its engine.
+
+    `only` selects configurations of the matrix, as in `["rate=5 Mbit/s"]`. Values of the same axis are alternatives.
 
     Raises:
         SpecError: If the file is invalid.
-        UserError: If the engine does not support the experiment.
+        UserError: If the engine does not support the experiment, or `only` is invalid.
     """
     from testbed.spec.parsing.yaml_loader import read_yaml
 
     arguments = (str(file), "--engine", str(engine)) if engine else (str(file),)
-    return replace(read_document(read_yaml(file), file, engine), arguments=arguments)
+    arguments += tuple(word for selection in only for word in ("--only", selection))
+    return _select_configs(replace(read_document(read_yaml(file), file, engine), arguments=arguments), only)
+
+
+def _select_configs(sweep: Sweep, only: Sequence[str]) -> Sweep:
+    from testbed.spec.parsing.diagnostics import format_unknown
+    from testbed.spec.parsing.key_aliases import canonicalise
+
+    axes, selected = sweep.configs[0].values, dict[str, set[str]]()
+    for selection in only:
+        if not axes:
+            raise UserError(f"--only: {sweep.name} has no matrix; omit the option")
+        axis, separator, value = (part.strip() for part in selection.partition("="))
+        if not separator:
+            example = "=".join(next(iter(axes.items())))
+            raise UserError(f'--only: expected AXIS=VALUE, such as "{example}", got "{selection}"')
+        if (key := axis if axis in axes else canonicalise(axis)) not in axes:
+            raise UserError(f"--only: {format_unknown(axis, 'an axis of the matrix', axes)}")
+        if value not in (values := dict.fromkeys(config.values[key] for config in sweep.configs)):
+            raise UserError(f"--only: {format_unknown(value, f'a value of {axis}', values)}")
+        selected.setdefault(key, set()).add(value)
+    configs = [item for item in sweep.configs if all(item.values[key] in values for key, values in selected.items())]
+    return replace(sweep, configs=tuple(configs))
 
 
 def read_document(document: Document, file: Path, engine: str | None = None) -> Sweep:

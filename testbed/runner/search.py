@@ -1,7 +1,8 @@
 """Hyperparameter search with an equal number of trials for each algorithm (`tune.trials`).
 
 Trials run in batches of 2, 2, 4, 8, ... configurations per algorithm. A trial stops at the target, or once it is slower
-than the best trial of an earlier batch. The state of a search is derived from the stored trials, which makes it
+than the best trial of an earlier batch or than the last finalist. The algorithms in `tune.keep` are tuned first, so
+their times limit every trial of the others. The state of a search is derived from the stored trials, which makes it
 resumable and independent of the number of jobs.
 """
 
@@ -11,6 +12,7 @@ import hashlib
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -86,15 +88,19 @@ def read_search(
     check_validation_split(experiment, experiment.tune.validation)
     configs = [config for config in experiment.algorithms if not config.programs]
     state = SearchState({config.label: [] for config in configs}, [])
-    for batch in _iter_batches(experiment.tune.trials):
-        limits = _find_time_limits(experiment, state) if batch.start else {}
-        for config in configs:
+    first = [config for config in configs if not experiment.tune.keep or config.label in experiment.always_advancing]
+    groups = first, [config for config in configs if config not in first]
+    for group, batch in product(filter(None, groups), _iter_batches(experiment.tune.trials)):
+        limits = _find_time_limits(experiment, state)
+        for config in group:
             limit = limits.get(config.label, experiment.horizon.time)
             for point in experiment.searches[config.label].points[batch]:
                 state.trials[config.label].append(_build_trial(experiment, tuning_dir, config, point, limit))
-        if pending := filter_pending_trials(state.runs, results, rerun_stale, read_only):
+        unread = [run for config in group for trial in state.trials[config.label][batch] for run in trial.runs]
+        if pending := filter_pending_trials(unread, results, rerun_stale, read_only):
             return replace(state, pending=pending)
-        for trials in state.trials.values():
+        for config in group:
+            trials = state.trials[config.label]
             trials[batch] = [replace(trial, result=_load_result(trial, results)) for trial in trials[batch]]
     return state
 
@@ -110,7 +116,7 @@ def _find_time_limits(experiment: Experiment, state: SearchState) -> dict[str, f
     """Return the time after which a trial of each algorithm can no longer be selected."""
     tune, horizon = experiment.tune, experiment.horizon
     assert tune is not None
-    best = {label: state.find_best(label)[1].time for label in state.trials}
+    best = {label: state.find_best(label)[1].time if trials else math.inf for label, trials in state.trials.items()}
     ranked = sorted(time for label, time in best.items() if label not in experiment.controls)
     last_finalist = ranked[tune.finalists - 1] if tune.finalists and tune.finalists <= len(ranked) else math.inf
     factor = 1.0 if len(tune.seeds) % 2 else 2.0  # the median of an even number of times is the mean of two
@@ -118,7 +124,7 @@ def _find_time_limits(experiment: Experiment, state: SearchState) -> dict[str, f
     margin = (horizon.sustain + 1) * horizon.evaluate_every
     limits = {}
     for label, time in best.items():
-        time = time if label in experiment.controls else min(time, last_finalist)
+        time = time if label in experiment.always_advancing else min(time, last_finalist)
         if math.isfinite(time):
             limits[label] = min(float(f"{factor * time + margin:.4g}"), horizon.time)
     return limits
@@ -135,7 +141,7 @@ def _build_trial(
     changes = {
         "name": f"{tuning_dir}/{TRIALS_DIR}/{cell + ',' if cell else ''}trial={digest}", "algorithms": (algorithm,),
         "seeds": experiment.tune.seeds, "engine": experiment.tune.engine,
-        "horizon": experiment.horizon.model_copy(update={"until_target": True, "time": limit}),
+        "horizon": experiment.get_trial_horizon(limit),
     }  # fmt: skip
     trial = experiment.model_copy(update=changes)
     return Trial(point, trial, tuple(expand_trial(trial)))

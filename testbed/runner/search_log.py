@@ -19,6 +19,7 @@ from testbed.runner.search import Trial, read_search
 from testbed.runner.tuning_trials import DIVERGED_RESULT
 from testbed.spec.metric import METRICS
 from testbed.spec.search_space import find_near_bound, format_values
+from testbed.spec.sections.tuning import EFFECTIVE_LR
 
 if TYPE_CHECKING:
     from testbed.spec.sections.tuning import Search
@@ -71,7 +72,9 @@ def _describe_trial(trial: Trial, is_best: bool) -> tuple[object, ...]:
 
 def _iter_near_bounds(trial: Trial, search: Search) -> Iterator[tuple[str, float]]:
     """Yield the hyperparameters whose value is close to a bound. Counts cannot go below 0 or 1."""
+    workload = trial.runs[0].workload
+    point = {EFFECTIVE_LR: workload.lr / (1 - workload.momentum), **trial.point}
     for key, values in search.space.items():
-        if isinstance(values, Range) and (bound := find_near_bound(values, trial.point[key])) is not None:
+        if isinstance(values, Range) and (bound := find_near_bound(values, point[key])) is not None:
             is_natural = bound == 0 or (isinstance(bound, int) and bound == 1)
             yield from () if is_natural else [(key, bound)]

@@ -92,7 +92,7 @@ def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
 
 
 def _restore_tuned(run: RunSpec, stored: RunSpec, search: Search | None) -> RunSpec:
-    space = {LR} if search is None else set(search.space)
+    space = {LR} if search is None else set(search.points[0])
     hyper = {key: value for key, value in run.algorithm.hyper.items() if key not in space}
     hyper |= {key: value for key, value in stored.algorithm.hyper.items() if key in space}
     lr, momentum = ((stored if key in space else run).workload for key in (LR, MOMENTUM))
@@ -129,7 +129,9 @@ def apply_tuning(sweep: Sweep, results: Path) -> Sweep:
         if config.experiment.searches:
             configs.append(replace(config, experiment=_apply_search(config.experiment, sweep, results)))
             continue
-        rates = _select_finalists(outcomes[config.experiment.name], tune.finalists, config.experiment.controls)
+        rates = _select_finalists(
+            outcomes[config.experiment.name], tune.finalists, config.experiment.controls, tune.keep
+        )
         log.debug("tuned learning rates of %s: %s", config.experiment.name, rates)
         finalists = [choice for choice in config.experiment.algorithms if choice.programs or choice.label in rates]
         choices = tuple(replace(choice, lr=rates.get(choice.label)) for choice in finalists)  # None for programs
@@ -154,7 +156,8 @@ def _apply_search(experiment: Experiment, sweep: Sweep, results: Path) -> Experi
         raise _describe_incomplete(sweep, state.pending)
     best = {label: state.find_best(label) for label in state.trials}
     outcomes = {label: {label: result} for label, (_, result) in best.items()}
-    finalists = _select_finalists(outcomes, experiment.tune.finalists if experiment.tune else None, experiment.controls)
+    assert experiment.tune is not None
+    finalists = _select_finalists(outcomes, experiment.tune.finalists, experiment.controls, experiment.tune.keep)
     choices = [choice for choice in experiment.algorithms if choice.programs or choice.label in finalists]
     tuned = tuple(choice if choice.programs else best[choice.label][0].algorithm for choice in choices)
     return experiment.model_copy(update={"algorithms": tuned})
@@ -167,7 +170,8 @@ def assume_finalists(sweep: Sweep) -> Sweep:
         tune, choices = config.experiment.tune, config.experiment.algorithms
         if tune is not None and tune.finalists is not None:
             first = [choice for choice in choices if not choice.programs and not choice.is_control][: tune.finalists]
-            selected = tuple(choice for choice in choices if choice.programs or choice.is_control or choice in first)
+            labels = {*config.experiment.always_advancing, *(choice.label for choice in first)}
+            selected = tuple(choice for choice in choices if choice.programs or choice.label in labels)
             config = replace(config, experiment=config.experiment.model_copy(update={"algorithms": selected}))
         configs.append(config)
     return replace(sweep, configs=tuple(configs))
@@ -188,12 +192,15 @@ def write_rates(sweep: Sweep, results: Path) -> None:
 
 
 def _select_finalists(
-    outcomes: Mapping[str, Mapping[Key, TrialResult]], count: int | None, controls: Sequence[str] = ()
+    outcomes: Mapping[str, Mapping[Key, TrialResult]],
+    count: int | None,
+    controls: Sequence[str] = (),
+    keep: Sequence[str] = (),
 ) -> dict[str, Key]:
     """Return the best learning rate of each algorithm, or of only the `count` fastest.
 
     Algorithms that diverge at every rate cannot be finalists, unless all do. `controls` are always included and do not
-    count towards the limit.
+    count towards the limit. The algorithms in `keep` are included even if they are slower.
     """
     rates = {label: select_best_rate(by_rate) for label, by_rate in outcomes.items()}
     if count is None:
@@ -201,7 +208,7 @@ def _select_finalists(
     candidates = [label for label in rates if label not in controls]
     stable = [label for label in candidates if outcomes[label][rates[label]] != DIVERGED_RESULT] or candidates
     ranked = sorted(stable, key=lambda label: outcomes[label][rates[label]].sort_key)
-    return {label: rates[label] for label in (*ranked[:count], *controls)}
+    return {label: rates[label] for label in (*ranked[:count], *keep, *controls) if label in rates}
 
 
 def select_best_rate(outcomes: Mapping[Key, TrialResult]) -> Key:

@@ -83,7 +83,7 @@ def build_trials(sweep: Sweep, fractions: Mapping[str, float] | None = None) -> 
         fraction = (fractions or {}).get(experiment.name, 1.0)
         time = fraction * experiment.horizon.time
         suffix = f",within={time:g}s" if fraction < 1 else ""
-        horizon = experiment.horizon.model_copy(update={"until_target": True, "time": time})
+        horizon = experiment.get_trial_horizon(time)
         for rate in tune.lr:
             name = f"{sweep.tuning_dir}/{TRIALS_DIR}/{cell + ',' if cell else ''}lr={rate:g}{suffix}"
             workload = experiment.workload.model_copy(update={"lr": rate})
@@ -143,9 +143,7 @@ def find_current_stage(sweep: Sweep, results: Path) -> tuple[float, Outcomes | N
 def _iter_fractions(experiment: Experiment) -> Iterator[float]:
     """Yield the candidate horizon fractions in increasing order, ending with 1."""
     horizon, tune = experiment.horizon, experiment.tune
-    if (
-        tune is not None and tune.finalists is not None and tune.trials is None
-    ):  # otherwise slow algorithms must be tuned too
+    if tune and tune.finalists and tune.trials is None and not tune.keep:  # otherwise slow algorithms are tuned too
         min_time = MIN_EVALUATIONS * horizon.evaluate_every
         yield from (fraction for fraction in HORIZON_FRACTIONS[:-1] if fraction * horizon.time >= min_time)
     yield HORIZON_FRACTIONS[-1]

@@ -317,6 +317,18 @@ class Experiment(Section):
         return self
 
     @model_validator(mode="after")
+    def _check_tuning(self) -> Self:
+        if self.tune is None:
+            return self
+        labels = [entry.label for entry in self.algorithms]
+        for index, label in enumerate(self.tune.keep):
+            if label not in labels:
+                raise field_error(format_unknown(label, "the label of an algorithm", labels), "tune", "keep", index)
+        if self.tune.target and self.tune.target[0] != (metric := self.horizon.target[0]):
+            raise field_error(f"must use the metric of horizon.target, which is {metric}.", "tune", "target")
+        return self
+
+    @model_validator(mode="after")
     def _plan_searches(self, info: ValidationInfo) -> Self:
         for index, entry in enumerate(self.algorithms):
             if entry.sgd_momentum is not None and self.workload.optimiser not in ("sgd", "nesterov"):
@@ -339,6 +351,16 @@ class Experiment(Section):
     def controls(self) -> list[str]:
         """Labels of the no-communication baselines, which are excluded from rankings."""
         return [entry.label for entry in self.algorithms if entry.is_control]
+
+    @property
+    def always_advancing(self) -> list[str]:
+        """Labels of the algorithms that tuning never eliminates: those in `tune.keep`, and the controls."""
+        return list(dict.fromkeys([*(self.tune.keep if self.tune else ()), *self.controls]))
+
+    def get_trial_horizon(self, time: float) -> HorizonSection:
+        """Return the horizon of a tuning trial that lasts up to `time` seconds."""
+        target = (self.tune and self.tune.target) or self.horizon.target
+        return self.horizon.model_copy(update={"until_target": True, "time": time, "target": target})
 
     @property
     def power(self) -> dict[str, Power]:

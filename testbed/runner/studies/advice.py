@@ -155,7 +155,7 @@ def read_sections(file: Path) -> Sections | None:
     require_single(read_document(padded, file), file)
     sections = {key: value for key, value in document.value.items() if key not in ("name", "programs")}
     if "tune" in sections:
-        sections["tune"] = {key: value for key, value in sections["tune"].items() if key != "finalists"}
+        sections["tune"] = {key: value for key, value in sections["tune"].items() if key not in ("finalists", "keep")}
     return sections
 
 

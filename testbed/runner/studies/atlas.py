@@ -45,6 +45,9 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     name = f"{derive_name(file)}-{derive_name(Path(algorithm))}"
     entry = str(Path(algorithm).resolve()) if is_path(algorithm) else algorithm  # relative to the CWD, not the suite
     sections = {key: section for key, section in read_yaml(file).value.items() if key != "programs"}
+    if tune := sections.get("tune"):  # these keys name the suite's algorithms
+        space = {label: values for label, values in tune.get("space", {}).items() if label == algorithm}
+        sections["tune"] = {**tune, "keep": [], "space": space}
     try:
         sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [entry]}), file)
     except SpecError as error:  # the other sections are already validated

@@ -19,10 +19,13 @@ from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.spec.search_space import iter_points
 from testbed.spec.sections.algorithms import MAX_LR, validate_hparams, validate_values
 from testbed.spec.sections.seeds import parse_seeds
+from testbed.spec.sections.target import TargetKey
 from testbed.spec.serialisation import serialise
 
 LR, MOMENTUM = "lr", "sgd_momentum"
 """Keys of an algorithm entry that override the workload."""
+EFFECTIVE_LR = "effective_lr"
+"""Key of a search space that stands for lr / (1 - momentum)."""
 LR_FACTOR = 10
 """Factor by which the default range of learning rates extends below and above the workload's."""
 MOMENTA = {"sgd": (0.0, 0.5, 0.9), "nesterov": (0.5, 0.9)}
@@ -86,6 +89,8 @@ class TuneSection(Section):
         Any, _parse_numbers(LearningRate), AfterValidator(_check_distinct), Field(examples=["[0.05, 0.1, 0.2]"])
     ] = ()
     """A tuple of learning rates or, with `trials`, also a `Range`. Empty selects a range around the workload's."""
+    effective_lr: Annotated[Any, _parse_numbers(LearningRate), Field(examples=["{min: 0.1, max: 1}"])] = ()
+    """Values of lr / (1 - momentum) to search instead of `lr`. Their optimum depends little on the momentum."""
     seeds: Annotated[tuple[int, ...], PlainValidator(parse_seeds), Field(examples=["[101, 102]"])] = (1001,)
     engine: Annotated[Literal["virtual", "sim"], Field(examples=["sim"])] = "sim"
     validation: Annotated[Percent, Field(gt=0, le=0.5, examples=["10%"])] = 0.1
@@ -94,6 +99,10 @@ class TuneSection(Section):
     """
     finalists: Annotated[int | None, Field(ge=1, examples=["5"])] = None
     """Number of fastest algorithms that advance from tuning to the full experiment; all by default."""
+    keep: Annotated[tuple[str, ...], Field(strict=False, examples=["[fedavg, ssgd]"])] = ()
+    """Labels of algorithms that advance even if they are not among the `finalists`."""
+    target: TargetKey | None = None
+    """Target on the validation data; by default, that of the horizon."""
     trials: Annotated[int | None, Field(ge=1, le=1000, examples=["16"])] = None
     """Number of configurations per algorithm. If None, only the learning rates in `lr` are tried."""
     momentum: Annotated[Any, _parse_numbers(Momentum), Field(examples=["[0, 0.9]"])] = ()
@@ -104,12 +113,22 @@ class TuneSection(Section):
     """Hyperparameters to search in addition to, or instead of, those that an algorithm declares, by label."""
 
     @model_validator(mode="after")
+    def _check_keep(self) -> Self:
+        if self.keep and self.finalists is None:
+            raise field_error('has no effect without a limit; add e.g. "finalists: 3", or remove it.', "keep")
+        return self
+
+    @model_validator(mode="after")
     def _check_budget(self) -> Self:
+        if self.lr and self.effective_lr:
+            raise field_error('cannot be combined with "lr"; remove one.', EFFECTIVE_LR)
         if self.trials is not None:
             return self
-        if isinstance(self.lr, Range) or self.momentum or self.space:
-            key = "lr" if isinstance(self.lr, Range) else "momentum" if self.momentum else "space"
-            raise field_error('requires a budget; add e.g. "trials: 16".', key)
+        searched = [LR] * isinstance(self.lr, Range) + [
+            key for key in (EFFECTIVE_LR, "momentum", "space") if getattr(self, key)
+        ]
+        if searched:
+            raise field_error('requires a budget; add e.g. "trials: 16".', searched[0])
         if not self.lr:
             raise field_error('missing required key; use e.g. "lr: [0.05, 0.1, 0.2]", or "trials: 16".', "lr")
         if len(self.lr) < 2:
@@ -145,15 +164,17 @@ def plan_searches(
     for label in tune.space:
         if label not in labels:
             raise field_error(format_unknown(label, "the label of an algorithm", labels), "space", label)
-    if tune.momentum and workload.optimiser not in MOMENTA:
-        raise field_error(f"does not apply to {workload.optimiser}; remove it.", "momentum")
+    for key in ("momentum", EFFECTIVE_LR):
+        if getattr(tune, key) and workload.optimiser not in MOMENTA:
+            raise field_error(f"does not apply to {workload.optimiser}; remove it.", key)
     momenta = tune.momentum or MOMENTA.get(workload.optimiser, ())
     if workload.optimiser == "nesterov" and not (momenta.low if isinstance(momenta, Range) else min(momenta)):
         raise field_error("must be above 0 for nesterov.", "momentum")
-    rates = tune.lr or Range(workload.lr / LR_FACTOR, workload.lr * LR_FACTOR)
+    default_rates = Range(workload.lr / LR_FACTOR, workload.lr * LR_FACTOR)
+    rates = {EFFECTIVE_LR: tune.effective_lr} if tune.effective_lr else {LR: tune.lr or default_rates}
     searches = {}
     for config, schema in algorithms:
-        space: dict[str, Any] = {} if config.lr else {LR: rates}
+        space: dict[str, Any] = {} if config.lr else dict(rates)
         declared = {key: values for key, values in schema.search_space.items() if key not in config.hyper}
         try:
             space |= _check_space(declared, config, schema, ())
@@ -193,6 +214,9 @@ def _iter_valid_points(
 ) -> Iterator[dict[str, Any]]:
     """Yield the points that the algorithm accepts. Invalid combinations do not count towards the budget."""
     for point in iter_points(space) if space else [{}]:
+        if EFFECTIVE_LR in point:
+            lr = point.pop(EFFECTIVE_LR) * (1 - point.get(MOMENTUM, config.sgd_momentum))
+            point = {LR: float(f"{lr:.3g}"), **point}
         try:
             validate_hparams(schema.hparams, apply_point(config, point).hyper)
         except ValidationError:

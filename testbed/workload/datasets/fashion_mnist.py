@@ -6,6 +6,8 @@ import os
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from testbed.downloads.debian import extract_files, open_mirror
 from testbed.downloads.files import DownloadError, download_file
 from testbed.workload.datasets.base import Array, Dataset
@@ -25,6 +27,8 @@ SHA256 = (
 """Checksums of the uncompressed files, in the order of `IDX_NAMES`."""
 MEAN, STD = 0.2860, 0.3530
 """Published mean and standard deviation of the training set."""
+SMALL_SIZES = 12_000, 5_000
+"""Number of training and test images in `fashion-mnist-small`."""
 
 
 def check_fashion_mnist() -> str:
@@ -38,6 +42,21 @@ def load_fashion_mnist() -> Dataset:
         return load_idx_dataset(FASHION_FILES, REINSTALL_FASHION, MEAN, STD)
     arrays: dict[str, Any] = FASHION_MNIST.load()
     return Dataset(**arrays, scale=255, mean=(MEAN,), std=(STD,))
+
+
+def load_small_fashion_mnist() -> Dataset:
+    """Load the first fifth of the training images and the first half of the test images, at 14 x 14 pixels."""
+    full, (train, test) = load_fashion_mnist(), map(slice, SMALL_SIZES)
+    return Dataset(
+        _downsample(full.train_inputs[train]), full.train_labels[train],
+        _downsample(full.test_inputs[test]), full.test_labels[test], scale=255, mean=(MEAN,), std=(STD,),
+    )  # fmt: skip
+
+
+def _downsample(images: Array) -> Array:
+    """Replace each block of 2 x 2 pixels with its rounded mean."""
+    rows = images[:, ::2].astype(np.uint16) + images[:, 1::2]
+    return ((rows[:, :, ::2] + rows[:, :, 1::2] + 2) // 4).astype(np.uint8)
 
 
 def _has_package() -> bool:

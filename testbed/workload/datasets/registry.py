@@ -18,7 +18,12 @@ from testbed.workload.datasets.custom import (
     refresh_custom,
 )
 from testbed.workload.datasets.digits import load_uci_digits
-from testbed.workload.datasets.fashion_mnist import FASHION_MNIST, check_fashion_mnist, load_fashion_mnist
+from testbed.workload.datasets.fashion_mnist import (
+    FASHION_MNIST,
+    check_fashion_mnist,
+    load_fashion_mnist,
+    load_small_fashion_mnist,
+)
 from testbed.workload.datasets.least_squares import make_least_squares
 from testbed.workload.datasets.mnist import MNIST, load_mnist
 from testbed.workload.datasets.shakespeare import SHAKESPEARE, load_shakespeare
@@ -27,6 +32,10 @@ DATASETS: dict[str, DatasetInfo] = {
     "fashion-mnist": DatasetInfo(
         Modality.IMAGE, (1, 28, 28), 10, 60_000, load_fashion_mnist, check_fashion_mnist, min_class_size=6_000,
         description="clothing images, Xiao et al. 2017",
+    ),
+    "fashion-mnist-small": DatasetInfo(
+        Modality.IMAGE, (1, 14, 14), 10, 12_000, load_small_fashion_mnist, check_fashion_mnist, min_class_size=1_122,
+        description="a fifth of fashion-mnist at half the resolution",
     ),
     "mnist": DatasetInfo(
         Modality.IMAGE, (1, 28, 28), 10, 60_000, load_mnist, MNIST.check, min_class_size=5_421,
@@ -58,6 +67,8 @@ DATASETS: dict[str, DatasetInfo] = {
 
 INSTALLERS = {item.name: item for item in (FASHION_MNIST, MNIST, CIFAR10, CIFAR100, SHAKESPEARE, TINY_SHAKESPEARE)}
 """Installers of the downloadable datasets, by name."""
+DERIVED_FROM = {"fashion-mnist-small": FASHION_MNIST.name}
+"""The dataset to install for each dataset that is computed from another."""
 
 
 def get_dataset_info(name: str) -> DatasetInfo:

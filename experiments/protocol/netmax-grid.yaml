@@ -1,0 +1,47 @@
+# Is NetMax 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link at a time is slow?
+#
+#   testbed run experiments/protocol/netmax-grid.yaml
+#   testbed run experiments/protocol/netmax-grid.yaml --engine virtual --only workers=8
+#
+# The claim is from the abstract of Zhou et al., ICDE 2021, arXiv 2009.05766. The network is a reconstruction. Runs last
+# minutes instead of hours, so the slow link moves every 15 s, and the policy period is searched around that.
+
+network:
+  preset: mesh
+  workers: 8
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
+  events: [{every: 15 s, slowdown: [2, 100]}]
+
+workload:
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
+   scale: 1/200}
+
+compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
+
+matrix:
+  network.workers: [4, 8, 16]
+
+algorithms:
+  - netmax
+  - prague
+  - allreduce
+  - adpsgd
+  # Published settings; only the learning rate and momentum are tuned.
+  - {use: prague, label: prague-published, size: 3, lag: 4}
+  - {use: adpsgd, label: adpsgd-published, graph: ring, ahead: 1}
+  - adpsgd_pull    # a variant in which every worker waits for its exchange
+  - local: {lr: 0.1, sgd_momentum: 0.5}
+
+tune:
+  trials: 12
+  effective_lr: {min: 0.1, max: 1.5}
+  validation: 20%
+  target: 84%
+  space: {netmax: {period: {min: 2, max: 30}}}
+
+seeds: 1..5
+
+# Runs continue after the consensus model reaches the target, so that the workers' own models can reach it too.
+horizon: {time: 15 min, samples: 480000, evaluate_every: 1.5 s, target: 81.5%, sustain: 3, score: consensus}
+
+engine: sim
