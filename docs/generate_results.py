@@ -1,0 +1,113 @@
+"""Generate the published tables from the summaries in results/published.
+
+    generate_results.py                 fill in every table
+    generate_results.py save FILE       summarise a finished experiment; accepts --engine, --only and --figure
+    generate_results.py rerun NAME...   run the experiments of existing summaries, then save them again
+    generate_results.py check           list the summaries and pages that are out of date
+
+A table is the text between the lines `<!-- table: KIND NAME... -->` and `<!-- end -->`. NAME is that of a summary,
+which is named after its results directory. KIND is a key of `TABLES`, whose function receives the summaries and returns
+Markdown. A table that uses an out-of-date summary says so.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from pathlib import Path
+from textwrap import fill
+
+from testbed.analysis.markdown.gallery import WIDTH
+from testbed.errors import UserError
+from testbed.runner.studies import published, published_tables
+
+ROOT = Path(__file__).resolve().parents[1]
+SUMMARIES = ROOT / "results" / "published"
+TABLES: dict[str, Callable[..., str]] = {
+    **published_tables.TABLES,
+}
+BLOCK = re.compile(r"^(<!-- table: (\S+) ([^\n]+) -->\n).*?^<!-- end -->$", re.MULTILINE | re.DOTALL)
+
+
+@cache
+def load(name: str) -> published.Publication:
+    return published.read_publication(SUMMARIES / f"{name}.json")
+
+
+@cache
+def list_changes(name: str) -> list[str]:
+    return published.list_changes(load(name), ROOT)
+
+
+def render_block(match: re.Match[str]) -> str:
+    marker, kind, names = match[1], match[2], match[3].split()
+    if missing := [name for name in names if not (SUMMARIES / f"{name}.json").exists()]:
+        return f"{marker}**Not measured:** {', '.join(missing)}.\n<!-- end -->"
+    text = TABLES[kind](*map(load, names)).strip()
+    if changes := dict.fromkeys(change for name in names for change in list_changes(name)):
+        text += "\n\n" + fill(f"**Out of date:** {'; '.join(changes)}.", WIDTH)
+    return f"{marker}\n{text}\n\n<!-- end -->"
+
+
+def iter_changed_pages() -> Iterator[tuple[Path, str]]:
+    """Yield each page whose tables differ from the summaries, with its new text."""
+    for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]:
+        if (text := BLOCK.sub(render_block, page.read_text())) != page.read_text():
+            yield page, text
+
+
+def save(file: str, results: Path, engine: str | None, only: Sequence[str], figure: str) -> None:
+    summary = published.publish(ROOT, str(Path(file).resolve().relative_to(ROOT)), results, engine, only, figure)
+    published.write_publication(SUMMARIES / f"{summary.sweep.name}.json", summary)
+    load.cache_clear()
+
+
+def rerun(name: str, results: Path) -> None:
+    old = load(name)
+    command = [sys.executable, "-m", "testbed", "run", *old.arguments, "--rerun-stale", "--results", str(results)]
+    if subprocess.run(command, cwd=ROOT, check=False).returncode:
+        raise UserError(f"{name} did not finish; repeat this command to resume")
+    save(str(ROOT / old.file), results, old.engine_option, old.only, old.figure)
+
+
+def check() -> int:
+    names = sorted(path.stem for path in SUMMARIES.glob("*.json"))
+    problems = [f"{name}: {change}; rerun it" for name in names for change in list_changes(name)]
+    problems += [
+        f"{page.relative_to(ROOT)}: differs from the summaries; regenerate it" for page, _ in iter_changed_pages()
+    ]
+    print("\n".join(problems) or f"all {len(names)} summaries and their tables are up to date")
+    return int(bool(problems))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("action", nargs="?", choices=["save", "rerun", "check"])
+    parser.add_argument("names", nargs="*", metavar="FILE|NAME")
+    parser.add_argument("--engine")
+    parser.add_argument("--only", action="append", default=[], metavar="AXIS=VALUE")
+    parser.add_argument("--figure", default="", help="where to copy the figure, such as docs/gallery/mesh.png")
+    parser.add_argument("--results", type=Path, default=ROOT / "results")
+    args = parser.parse_args()
+    try:
+        if args.action == "check":
+            return check()
+        for name in args.names:
+            if args.action == "save":
+                save(name, args.results, args.engine, args.only, args.figure)
+            else:
+                rerun(name, args.results.resolve())
+        for page, text in iter_changed_pages():
+            page.write_text(text)
+    except UserError as error:
+        print(error, file=sys.stderr)
+        return 2
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
