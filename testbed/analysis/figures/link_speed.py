@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -19,30 +19,33 @@ from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import GREY, Style, assign_styles
 from testbed.analysis.measures.link_speed import BandwidthCurve
 from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.link_speed import format_axis_values, format_bandwidth_headline
+from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.record.results import Results
 
 NOTES = ["Dashed: ideal link (transfer time = size / bandwidth, without latency or packet loss)"]
 IDEAL_DASH = (0, (3, 2))
 """Dash pattern of the ideal-link curves."""
+Panels = Mapping[str, Mapping[str, BandwidthCurve]]
+"""Curves by panel title and legend label."""
 
 
 @escape_text
 def plot_bandwidth_screen(sweep: SweepSummary, example: Results) -> Figure:
-    """Plot the screen figure, with a panel for each combination of the other matrix axes."""
-    columns, rows = _get_grid_shape(sweep.bandwidth_curves)
+    """Plot the screen figure, with the panels of `group_panels`."""
+    panels = group_panels(sweep.bandwidth_curves)
+    columns, rows = _get_grid_shape(panels)
     fig = create_screen_figure(*_describe_sweep(sweep, example), 0.4 + 1.9 * rows, NOTES)
-    _draw_panels(fig, sweep, columns)
+    draw_panels(fig, panels, columns, sweep.display_names)
     return fig.figure
 
 
 @escape_text
 def plot_bandwidth(sweep: SweepSummary, example: Results, width: float = PAGE_WIDTH) -> PaperFigure:
-    """Plot the publication figure, with a panel for each combination of the other matrix axes."""
-    curves = sweep.bandwidth_curves
-    columns, rows = _get_grid_shape(curves) if width == PAGE_WIDTH else (1, len(_list_panels(curves)))
+    """Plot the publication figure, with the panels of `group_panels`."""
+    panels = group_panels(sweep.bandwidth_curves)
+    columns, rows = _get_grid_shape(panels) if width == PAGE_WIDTH else (1, len(panels))
     fig = paper.create_figure(*_describe_sweep(sweep, example), 0.4 + 1.6 * rows, width, NOTES)
-    _draw_panels(fig, sweep, columns)
+    draw_panels(fig, panels, columns, sweep.display_names)
     return fig
 
 
@@ -52,38 +55,43 @@ def _describe_sweep(sweep: SweepSummary, example: Results) -> tuple[Results, str
     return replace(example, experiment=f"{sweep.name}, first configuration"), title
 
 
-def _list_panels(curves: Sequence[BandwidthCurve]) -> list[str]:
-    """Return the panel titles."""
-    return list(dict.fromkeys(map(format_axis_values, curves)))
+def group_panels(curves: Sequence[BandwidthCurve]) -> Panels:
+    """Group curves into a panel per combination of the other matrix axes, with a line per algorithm.
+
+    With a single algorithm, the lines compare the values of the last axis instead.
+    """
+    by_algorithm = len({curve.algorithm for curve in curves}) > 1 or not curves[0].axis_values
+    panels: dict[str, dict[str, BandwidthCurve]] = {}
+    for curve in curves:
+        *title, label = [*curve.axis_values.values(), *[curve.algorithm] * by_algorithm]
+        panels.setdefault(", ".join(title), {})[label] = curve
+    return panels
 
 
-def _get_grid_shape(curves: Sequence[BandwidthCurve]) -> tuple[int, int]:
+def _get_grid_shape(panels: Panels) -> tuple[int, int]:
     """Return the number of panel columns and rows at page width."""
-    count = len(_list_panels(curves))
-    columns = 2 if count in (2, 4) else min(3, count)
-    return columns, -(-count // columns)
+    columns = 2 if len(panels) in (2, 4) else min(3, len(panels))
+    return columns, -(-len(panels) // columns)
 
 
-def _draw_panels(fig: FigureLike, sweep: SweepSummary, columns: int) -> None:
-    """Draw the panels and the legend."""
-    curves = sweep.bandwidth_curves
-    styles = assign_styles([curve.algorithm for curve in curves], names=sweep.display_names)
-    names = _list_panels(curves)
+def draw_panels(fig: FigureLike, panels: Panels, columns: int, names: Mapping[str, str]) -> None:
+    """Draw the panels and the legend. `names` maps legend labels to display names."""
+    styles = assign_styles([label for curves in panels.values() for label in curves], names=names)
     handles = [*make_handles(styles), Line2D([], [], color=GREY, linestyle=IDEAL_DASH, linewidth=1, label="ideal link")]
-    has_spare = len(names) % columns and columns > 1
-    grid = paper.add_panels(fig, len(names) + bool(has_spare), columns, sharex=True, sharey=True)
+    has_spare = len(panels) % columns and columns > 1
+    grid = paper.add_panels(fig, len(panels) + bool(has_spare), columns, sharex=True, sharey=True)
     if has_spare:  # put the legend in the unused grid cell
-        grid[len(names) - columns].tick_params(labelbottom=True)
+        grid[len(panels) - columns].tick_params(labelbottom=True)
         legend_axes = grid.pop()
         legend_axes.axis("off")
         legend_axes.legend(handles=handles, loc="center", frameon=False, fontsize=LABEL_SIZE, labelspacing=0.7)
     else:
         paper.add_legend(fig, handles)
-    for panel, name in zip(grid, names, strict=True):
-        paper.set_title(panel, name)
-        for curve in curves:
-            if format_axis_values(curve) == name:
-                _draw_curve(panel, curve, styles[curve.algorithm])
+    for panel, (title, curves) in zip(grid, panels.items(), strict=True):
+        paper.set_title(panel, title)
+        _draw_ideal_links(panel, curves, styles)
+        for label, curve in curves.items():
+            _draw_curve(panel, curve, styles[label])
         panel.set_xscale("log")
         panel.xaxis.set_major_locator(LogLocator(10))
         panel.xaxis.set_minor_locator(NullLocator())
@@ -95,11 +103,23 @@ def _draw_panels(fig: FigureLike, sweep: SweepSummary, columns: int) -> None:
     fig.supylabel("compute utilisation", fontsize=LABEL_SIZE)
 
 
+def _draw_ideal_links(axes: Axes, curves: Mapping[str, BandwidthCurve], styles: Mapping[str, Style]) -> None:
+    """Draw each curve's ideal link in its colour, or a single grey line if they all coincide."""
+    first, *others = curves.values()
+    shared = bool(others) and all(map(first.has_same_ideal, others))
+    for label, curve in list(curves.items())[: 1 if shared else None]:
+        x = _sample_rates(curve)
+        ideal = [100 * curve.ideal_utilisation(rate) for rate in x]
+        axes.plot(x, ideal, color=GREY if shared else styles[label].colour, linestyle=IDEAL_DASH, linewidth=0.9)
+
+
+def _sample_rates(curve: BandwidthCurve) -> list[float]:
+    return list(np.geomspace(curve.points[0].rate, curve.points[-1].rate, 200))
+
+
 def _draw_curve(axes: Axes, curve: BandwidthCurve, style: Style) -> None:
     rates = [point.rate for point in curve.points]
-    x = np.geomspace(rates[0], rates[-1], 200).tolist()
-    ideal = [100 * curve.ideal_utilisation(rate) for rate in x]
-    axes.plot(x, ideal, color=style.colour, linestyle=IDEAL_DASH, linewidth=0.9)
+    x = _sample_rates(curve)
     axes.plot(x, [100 * curve.interpolate(rate) for rate in x], color=style.colour, linewidth=1.3, zorder=3)
     measured = [100 * point.stats.utilisation for point in curve.points]
     axes.plot(rates, measured, **{**style.line, "linestyle": ""}, zorder=3)

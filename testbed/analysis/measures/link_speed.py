@@ -120,6 +120,10 @@ class BandwidthCurve:
         stats = self.points[-1].stats
         return stats.computing / (stats.computing + 8 * stats.sent / rate)
 
+    def has_same_ideal(self, other: BandwidthCurve) -> bool:
+        """Return whether both curves require the same bandwidth on an ideal link, to within 1%."""
+        return math.isclose(self.ideal_bandwidth(0.5), other.ideal_bandwidth(0.5), rel_tol=0.01)
+
 
 def build_bandwidth_curves(configs: Sequence[tuple[AxisValues, Results]]) -> tuple[BandwidthCurve, ...]:
     """Build a curve for each algorithm and combination of the non-bandwidth axes.

@@ -76,9 +76,12 @@ def build_bandwidth_rows(curves: Sequence[BandwidthCurve]) -> list[list[str]]:
     rows = [["algorithm", *axes, *(f"{fraction:.0%}" for fraction in UTILISATION_LEVELS)]]
     for label in dict.fromkeys(curve.algorithm for curve in curves):
         group = [curve for curve in curves if curve.algorithm == label]
-        ideal = [format_bandwidth(group[0].ideal_bandwidth(fraction)) for fraction in UTILISATION_LEVELS]
-        rows.append([label, FORMULA, *[""] * len(axes[1:]), *ideal])
+        reference = None
         for curve in group:
+            if reference is None or not curve.has_same_ideal(reference):  # an axis may change traffic or compute time
+                ideal = [format_bandwidth(curve.ideal_bandwidth(fraction)) for fraction in UTILISATION_LEVELS]
+                rows.append(["" if reference else label, FORMULA, *[""] * len(axes[1:]), *ideal])
+                reference = curve
             values = curve.axis_values.values() or [MEASURED]
             rows.append(["", *values, *(_format_required(curve, fraction) for fraction in UTILISATION_LEVELS)])
     return rows

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from pathlib import Path
 
 import pandas as pd
 import pytest
 
+from testbed.analysis.figures.link_speed import group_panels
 from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint, RoundStats, _measure_runs
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, format_bandwidth_headline
 from testbed.record.results import load_results
@@ -73,6 +75,27 @@ def test_headline_and_table() -> None:
         "12 kbit/s",
         "3 bit/s",
     ]
+
+
+def test_formula_follows_an_axis_that_changes_traffic() -> None:
+    """A tenth of the traffic needs a tenth of the bandwidth."""
+    points = tuple(BandwidthPoint(rate, {1: RoundStats(1.0, 1e8 / rate, 12.5e6)}) for rate in (0.5e8, 20e9))
+    rows = build_bandwidth_rows([make_curve(0.0, 0.5e9, 20e9), BandwidthCurve("a", {"delay": "small"}, points)])
+    assert [row[:3] for row in rows[1:]] == [
+        ["a", "formula", "1 Gbit/s"], ["", "0 s", "1 Gbit/s"],
+        ["", "formula", "100 Mbit/s"], ["", "small", "100 Mbit/s"],
+    ]  # fmt: skip
+
+
+def test_lines_compare_the_last_axis_if_there_is_one_algorithm() -> None:
+    def list_lines(curves):
+        return {title: list(lines) for title, lines in group_panels(curves).items()}
+
+    curve = make_curve(0.0, 0.5e9, 20e9)
+    curves = [replace(curve, axis_values={"rtt": rtt, "tcp": tcp}) for rtt in "12" for tcp in ("cubic", "bbr")]
+    assert list_lines(curves) == {"1": ["cubic", "bbr"], "2": ["cubic", "bbr"]}
+    assert list_lines([curves[0], replace(curves[0], algorithm="b")]) == {"1, cubic": ["a", "b"]}
+    assert list_lines([replace(curve, axis_values={})]) == {"": ["a"]}
 
 
 def test_bandwidth_interval_over_seeds() -> None:
