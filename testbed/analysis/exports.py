@@ -12,6 +12,7 @@ import pandas as pd
 from testbed.analysis.measures import confidence_intervals
 from testbed.analysis.measures.confidence_intervals import RATIO_INTERVAL_NAME, describe_interval, sample_median
 from testbed.analysis.measures.milestones import EPOCH_TIME, list_quantities, milestones
+from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.outages import has_failures
 from testbed.analysis.measures.resilience import Incidents, find_incidents
 from testbed.analysis.measures.run_status import describe_degraded_runs
@@ -200,7 +201,9 @@ def export(results: Results, folder: Path, baseline: str = "") -> list[Path]:
     sim_note = format_sim_caveat(results)
     num_seeds = max(results.done["algorithm"].value_counts(), default=0)
     legend = [f"Medians with {describe_interval(num_seeds)}; speedups with {RATIO_INTERVAL_NAME}."] * (num_seeds > 1)
-    caveats = [*results.warnings, *format_caveats(describe_degraded_runs(results), collect_scale_errors(results))]
+    scale_errors = collect_scale_errors(results)
+    legend += [FULL_SIZE_NOTE] * bool(scale_errors)
+    caveats = [*results.warnings, *format_caveats(describe_degraded_runs(results), scale_errors)]
     caveats += list_failure_warnings(find_incidents(results))
     notes = " ".join(legend + [f"Simulated times. {sim_note}."] * bool(sim_note) + [f"{line}." for line in caveats])
     if results.controls and (warning := format_control_warning(summarise(results))):

@@ -39,3 +39,5 @@ class Progress:
     """Virtual time of the snapshot that `score` refers to, in seconds."""
     stall: str = ""
     """Time and cause of a finished run's stall, such as "at 12 s waiting for w3"; empty if it did not stall."""
+    scale: float = 1.0
+    """Factor by which `workload.scale` shrinks the messages that `sent_bytes` counts."""

@@ -114,7 +114,11 @@ class Results:
 
     @cached_property
     def messages(self) -> pd.DataFrame:
-        """Messages: source, target, tag, version, bytes, sent, arrived (NaN if undelivered)."""
+        """Messages: source, target, tag, version, bytes, sent, arrived (NaN if undelivered).
+
+        As in `spans`, `links`, `connections` and `changes`, sizes and rates are those of the run. Divide them by
+        `workload.scale` to obtain the full-size values that figures and summaries report.
+        """
         return self._get_table("messages")
 
     @cached_property

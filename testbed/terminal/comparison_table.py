@@ -7,6 +7,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.measures.confidence_intervals import describe_interval
+from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
 from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table, format_short_stalls, list_failure_warnings
 from testbed.analysis.text.headline import (
@@ -142,6 +143,7 @@ def _format_legend(summary: Summary) -> str:
         f"Values are medians with {describe_interval(num_seeds)}. The last two columns are means.": num_seeds > 1,
         f"Speedup is relative to {summary.baseline}.": len(summary.ranked) > 1,
         'MB, rounds and samples are counted up to the target; "of" gives the total for the run.': True,
+        FULL_SIZE_NOTE: bool(summary.scale_errors),
         f"The target must hold for {summary.sustain} consecutive evaluations.": summary.sustain > 1,
         '"worst" is the score of the worst replica and "dist." is the consensus distance.': has_replicas,
         "Brackets below show 95% confidence intervals.": has_interval and len(summary.ranked) > 1,

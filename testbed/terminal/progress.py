@@ -45,6 +45,11 @@ def format_latest_score(progress: Progress, metric: Metric) -> str:
     return "-" if progress.score is None else metric.format_value(progress.score, 1)
 
 
+def format_traffic(progress: Progress) -> str:
+    """Format the megabytes sent on all links, at full size if the run is scaled."""
+    return f"{progress.sent_bytes / progress.scale / 1e6:.1f}"
+
+
 def format_speed(progress: Progress) -> str:
     """Format the ratio of virtual time to wall-clock time, or "-" before the run starts."""
     if progress.machine_seconds <= 0 or progress.time <= 0:
@@ -59,7 +64,7 @@ def format_progress(progress: Progress, horizon: float, metric: Metric = ACCURAC
         f"{progress.label} seed {progress.seed}: {state}",
         format_elapsed(progress, horizon),
         f"{metric.name} {format_latest_score(progress, metric)}",
-        f"{progress.sent_bytes / 1e6:.1f} MB on links",
+        f"{format_traffic(progress)} MB on links",
         f"{progress.machine_seconds:.1f} s wall-clock",
         format_speed(progress),
     ]
@@ -161,7 +166,7 @@ class LiveView:
             if detail and status not in ("failed", "stopped"):
                 state.append(f" {_join_lines(detail)}", style="dim")
             elapsed, score = format_elapsed(run, self._horizon), format_latest_score(run, self._metric)
-            sent_mb, wall_time = f"{run.sent_bytes / 1e6:.1f}", f"{run.machine_seconds:.1f} s"
+            sent_mb, wall_time = format_traffic(run), f"{run.machine_seconds:.1f} s"
             table.add_row(Text(run.label), str(run.seed), state, elapsed, score, sent_mb, wall_time, format_speed(run))
         return table
 

@@ -6,6 +6,9 @@ import pandas as pd
 
 from testbed.record.results import Results
 
+FULL_SIZE_NOTE = "Traffic is reported at full size, before workload.scale."
+"""Footnote for tables of scaled runs."""
+
 
 def get_network_messages(results: Results) -> pd.DataFrame:
     """Return the inter-host messages of all runs, with unscaled sizes."""

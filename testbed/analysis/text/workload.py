@@ -90,4 +90,5 @@ def describe_payload(workload: Workload) -> str:
     text = f"STAND-IN: {strip_directory(workload.model)} is trained with a {workload.payload / 1e6:.4g} MB payload"
     if workload.scale != 1:
         text += f"; for speed, the payload and all bandwidths were divided by {1 / workload.scale:.4g}"
+        text += ", but bandwidths and traffic are reported at full size"
     return text

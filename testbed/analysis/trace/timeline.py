@@ -1,7 +1,7 @@
 """Export of a run in the JSON Trace Event Format used by Perfetto and chrome://tracing.
 
 Sites map to processes, nodes to threads, messages to flow events and ports to counters. Timestamps are microseconds of
-virtual time since the start of training.
+virtual time since the start of training. Sizes and rates are at full size, before `workload.scale`.
 
 Flow events are underspecified. Perfetto binds each to the most recently started slice on its thread and treats instant
 events as slices, so instant events are placed on separate threads.
@@ -45,6 +45,8 @@ def write_trace(run_dir: RunDir, path: Path) -> int:
     metadata = {"experiment": run.experiment, "algorithm": run.algorithm.label, "seed": run.seed, "engine": run.engine}
     if degraded := read_json(run_dir.path / "fidelity.json").get("degraded"):
         metadata["degraded"] = degraded
+    if (scale := _get_scale(run)) != 1:
+        metadata["scale"] = f"run at 1/{1 / scale:.4g}; sizes and rates are shown at full size"
     num_events = 0
     with replace_atomically(path) as temp_path, temp_path.open("w") as file:
         file.write(f'{{"displayTimeUnit":"ms","otherData":{json.dumps(metadata)},"traceEvents":[')
@@ -60,7 +62,8 @@ def _emit_events(run_dir: RunDir, run: RunSpec) -> Iterator[str]:
     """Yield all events. Metadata events come last but apply to the entire trace."""
 
     def load(name: str) -> pd.DataFrame:
-        return _to_microseconds(read_table(run_dir, name).to_pandas(), run.horizon.time)
+        frame = _to_microseconds(read_table(run_dir, name).to_pandas(), run.horizon.time)
+        return frame if name == "metrics" else _to_full_size(frame, _get_scale(run))
 
     tracks = Tracks()
     yield from _emit_evaluations(load("metrics"), METRICS[run.horizon.metric], tracks)
@@ -70,6 +73,19 @@ def _emit_events(run_dir: RunDir, run: RunSpec) -> Iterator[str]:
         yield from emit_failure_events(run, load("notes"), tracks)
     yield from emit_node_events(run.network, load("spans"), load("messages"), tracks)
     yield from tracks.metadata
+
+
+def _get_scale(run: RunSpec) -> float:
+    """Return the factor by which a run's messages were scaled. The messages of programs never are."""
+    return 1.0 if run.algorithm.programs else run.workload.scale
+
+
+def _to_full_size(frame: pd.DataFrame, scale: float) -> pd.DataFrame:
+    """Divide sizes and rates by `scale`, keeping their data types."""
+    if scale == 1:
+        return frame
+    columns = [name for name in ("bytes", "queue", "rate") if name in frame]
+    return frame.assign(**{name: (frame[name] / scale).round().astype(frame[name].dtype) for name in columns})
 
 
 def _to_microseconds(frame: pd.DataFrame, horizon: float) -> pd.DataFrame:

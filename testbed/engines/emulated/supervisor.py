@@ -208,6 +208,7 @@ class SupervisedRun(RunHandle):
         run, evaluations = self.run, self._evaluations
         progress = Progress(
             run.title, run.seed, self._state, self._time, evaluations.score, self._sent_bytes, self.elapsed, detail,
-            dead=sorted(run.get_failed_hosts(self._time)), scored=evaluations.score_time, stall="", **self._activity,
+            dead=sorted(run.get_failed_hosts(self._time)), scored=evaluations.score_time, stall="",
+            scale=run.workload.scale, **self._activity,
         )  # fmt: skip
         self.updates.append(progress)

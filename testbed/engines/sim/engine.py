@@ -46,7 +46,7 @@ class _SimRun(RunHandle):
         super().__init__(run, run_dir)
         self._reader, self._writer = MP_CONTEXT.Pipe(duplex=False)
         self._process = MP_CONTEXT.Process(target=execute_run, args=(run, run_dir, self._writer), daemon=True)
-        self._progress = Progress(run.title, run.seed, "starting")
+        self._progress = Progress(run.title, run.seed, "starting", scale=run.workload.scale)
 
     def start(self) -> None:
         provenance = collect_environment(None, self.run.algorithm) | describe_inputs(self.run)
