@@ -1,8 +1,7 @@
-# How much do the results of link-speed.yaml owe to enlarged socket buffers?
+# Does BBR help without tuned buffers, and do the results of link-speed.yaml hold in longer runs? This repeats two of
+# its bandwidths at a 100 ms RTT for nine rounds instead of three, with both buffer settings for both CUBIC and BBR.
 #
 #   testbed run experiments/paper/link-speed-buffers.yaml
-#
-# One point of that sweep (500 local steps, 5 Gbit/s, 100 ms between workers, CUBIC), also with stock Linux limits.
 
 network: {preset: star, workers: 4, links: {bandwidth: 5 Gbit/s, rtt: 50 ms, queue: 100 ms}}
 
@@ -12,11 +11,14 @@ compute: {step: 25.2 ms}
 
 matrix:
   network.tcp:
-    enlarged: {congestion: cubic}
-    stock: {congestion: cubic, buffer: default}
+    CUBIC stock: {congestion: cubic, buffer: default}
+    CUBIC tuned: {congestion: cubic}
+    BBR stock: {congestion: bbr, buffer: default}
+    BBR tuned: {congestion: bbr}
+  network.links.bandwidth: [1 Gbit/s, 5 Gbit/s]
 
-algorithms: [{diloco: {local_steps: 500}}]
+algorithms: [{use: diloco, label: diloco-500, local_steps: 500}]
 
 fidelity: {flows: 1}
 
-horizon: {rounds: 3, time: 1 h, evaluate_every: 1 h, target: 99 %}
+horizon: {rounds: 9, time: 1 h, evaluate_every: 1 h, target: 99 %}

@@ -8,7 +8,7 @@ network:
   workers: 4
   links: {bandwidth: 1 Gbit/s, rtt: 0 ms, queue: 50 ms}
 
-workload: {data: fashion-mnist, model: softmax, batch_size: 8, lr: 0.02, payload: 123.4 MB}
+workload: {data: digits, model: softmax, batch_size: 8, lr: 0.02, payload: 123.4 MB}
 
 compute: {step: 25.2 ms}
 
@@ -17,5 +17,7 @@ matrix:
   network.links.bandwidth: [50 Mbit/s, 200 Mbit/s, 1 Gbit/s, 5 Gbit/s]
 
 algorithms: [{diloco: {local_steps: 32}}]
+
+fidelity: {flows: 1}
 
 horizon: {rounds: 5, time: 1 h, evaluate_every: 1 h, target: 99 %}
