@@ -1,5 +1,5 @@
 # Which method trains a language model fastest over a WAN? Four sites with 1 Gbit/s links train a small transformer
-# whose payload matches a 150M-parameter model, so an all-reduce takes as long as seven steps.
+# whose payload matches a 150M-parameter model, so an all-reduce takes longer than seven steps.
 #
 #   testbed data get tiny-shakespeare
 #   testbed run experiments/paper/language.yaml             more than four hours on two cores

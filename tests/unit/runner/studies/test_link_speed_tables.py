@@ -1,0 +1,53 @@
+"""Tests for the tables of the pages on bandwidth requirements and on language models."""
+
+from __future__ import annotations
+
+import math
+import re
+
+import pandas as pd
+import pytest
+
+from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint, RoundStats
+from testbed.analysis.measures.sweep import SweepSummary
+from testbed.runner.studies.link_speed_tables import format_real_machines, format_utilisation
+from testbed.runner.studies.published import Publication
+from tests.support.orphans import ROOT
+
+
+def make_curve(blocked, rates=(1e9,), **axis_values):
+    """Rounds have 9 s of compute and 125 MB of traffic. `blocked` lists the idle time of each seed."""
+    by_seed = {seed: RoundStats(9.0, seconds, 125e6) for seed, seconds in enumerate(blocked)}
+    return BandwidthCurve("a", axis_values, tuple(BandwidthPoint(rate, by_seed) for rate in rates))
+
+
+def publish(*curves):
+    return Publication("x.yaml", "virtual", 1, 0, "", {}, SweepSummary("x", (), bandwidth_curves=curves))
+
+
+def test_settings_are_side_by_side() -> None:
+    lossless = publish(make_curve([9], rtt="100 ms", tcp="stock"), make_curve([3], rtt="100 ms", tcp="tuned"))
+    lossy = publish(make_curve([81, 91, 171], tcp="stock"), make_curve([6, 6, 6], tcp="tuned"))
+    header, _, first, second, _, note = format_utilisation(lossless, lossy).splitlines()
+    assert header == "| RTT | Bandwidth | Ideal link | stock | tuned |"
+    assert first == "| 100 ms | 1 Gbit/s | 90.0% | 50.0% (9.0 s) | 75.0% (3.0 s) |"
+    assert second == "| 100 ms, 0.1% loss | 1 Gbit/s | 90.0% | 9.0% (91 s) | 60.0% (6.0 s) |"
+    assert "3 seeds, which differ by at most 5.0 percentage points" in note
+
+
+def test_times_are_corrected_for_jumbo_frames() -> None:
+    """31.14 s / 1.038 is 30 s, which is 20% less than the real 37.5 s."""
+    table = format_real_machines(publish(make_curve([31.14], (50e6, 200e6, 1e9, 5e9), discipline="fifo")))
+    assert "`qdisc: fifo` | 30.0 (-20%) |" in table
+
+
+@pytest.mark.parametrize(
+    ("steps", "label"), [(1, "allreduce"), (50, "diloco-50"), (250, "diloco-250"), (500, "diloco-500")]
+)
+def test_language_curves_match_the_stored_runs(steps, label) -> None:
+    row = re.search(rf"^\| {steps} .*", (ROOT / "docs/language.md").read_text(), re.MULTILINE)[0]
+    files = sorted((ROOT / "results/language-curves" / label).glob("seed=*/metrics.parquet"))
+    metrics = pd.concat(map(pd.read_parquet, files))
+    means = metrics["loss"].map(math.exp).groupby(metrics["time"]).mean()
+    assert len(files) == 3
+    assert re.findall(r"([\d.]+) \(\d", row) == [f"{means[time]:.2f}" for time in (1000, 2000, 3000)]
