@@ -62,7 +62,8 @@ def _build_bandwidth_table(sweep: SweepSummary) -> Table:
         caption=Text(" ".join([*list_bandwidth_notes(sweep.bandwidth_curves), *_list_caveats(sweep)])),
         caption_justify="left", box=SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False,
     )  # fmt: skip
-    too_wide = sum(1 + max(map(len, cells)) for cells in zip(headings, *rows, strict=True)) > WRAP_WIDTH
+    widths = [max(len(MEASURED), *map(len, cells)) for cells in zip(headings, *rows, strict=True)]
+    too_wide = sum(width + 2 for width in widths) > WRAP_WIDTH  # with padding and separators
     for index, heading in enumerate(headings):
         is_axis = 0 < index < len(headings) - len(UTILISATION_LEVELS)
         justify: Literal["left", "right"] = "left" if is_axis or not index else "right"

@@ -87,13 +87,15 @@ def draw_panels(fig: FigureLike, panels: Panels, columns: int, names: Mapping[st
         legend_axes.legend(handles=handles, loc="center", frameon=False, fontsize=LABEL_SIZE, labelspacing=0.7)
     else:
         paper.add_legend(fig, handles)
+    rates = [point.rate for curves in panels.values() for curve in curves.values() for point in curve.points]
+    subs = (1,) if max(rates) >= 100 * min(rates) else (1, 2, 5)  # a narrow range may contain only one power of ten
     for panel, (title, curves) in zip(grid, panels.items(), strict=True):
         paper.set_title(panel, title)
         _draw_ideal_links(panel, curves, styles)
         for label, curve in curves.items():
             _draw_curve(panel, curve, styles[label])
         panel.set_xscale("log")
-        panel.xaxis.set_major_locator(LogLocator(10))
+        panel.xaxis.set_major_locator(LogLocator(10, subs))
         panel.xaxis.set_minor_locator(NullLocator())
         panel.xaxis.set_major_formatter(FuncFormatter(_format_tick))
         panel.set_ylim(-3, 103)
