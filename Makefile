@@ -14,6 +14,7 @@ PYTEST ?=
 export PYTHON TORCH
 
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
+.PHONY: check-published
 .PHONY: bytecode clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
 # The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
@@ -25,8 +26,9 @@ help:
 	@echo 'make test-all                          also run the exhaustive, real-time, end-to-end and installation tests'
 	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
-	@echo 'make claims [QUICK=1]                  check published claims (hours; minutes with QUICK=1)'
-	@echo 'make atlas                             compare all algorithms on eight networks, for docs/atlas.md (hours)'
+	@echo 'make claims [QUICK=1]                  check published claims (an hour; minutes with QUICK=1)'
+	@echo 'make atlas                             compare all algorithms on six networks, for docs/atlas.md (hours)'
+	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
 	@echo 'make docs                              build the documentation in site/; fails on broken links'
 	@echo 'make check                             check style, types and import layering'
@@ -83,16 +85,15 @@ programs: setup
 	@for file in $(if $(filter file,$(origin EXPERIMENT)),experiments/programs/*.yaml,$(EXPERIMENT)); do \
 		PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/testbed run $$file || exit 1; done
 
-# Takes hours on two cores. QUICK=1 runs only the claims, on the sim engine, in minutes, and writes a separate page.
+# Takes an hour on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
-CLAIM_EXPERIMENTS := $(shell sed -n 's/^ *experiment: *//p' experiments/claims.yaml | sort -u)
+CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim grid grid-virtual))
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif
 ifeq ($(filter-out 0,$(QUICK)),)
 claims: setup
-	@for file in $(CLAIM_EXPERIMENTS); do $(BIN)/testbed run experiments/$$file || exit 1; done
-	@for file in nbsync netmax; do $(BIN)/testbed run experiments/paper/$$file.yaml --engine sim || exit 1; done
+	@$(BIN)/python docs/generate_results.py rerun $(CLAIMS)
 	@$(BIN)/testbed claims
 else
 claims: setup
@@ -102,9 +103,12 @@ endif
 
 # experiments/atlas.csv is the baseline for `testbed atlas --add`.
 atlas: setup
-	@$(BIN)/testbed run experiments/atlas.yaml
-	@$(BIN)/testbed atlas --output docs/atlas.md
+	@$(BIN)/python docs/generate_results.py rerun atlas
 	@cp results/atlas/sweep.csv experiments/atlas.csv
+
+# Fails if a summary in results/published is older than the code or the experiment that it came from.
+check-published: environment
+	@$(BIN)/python docs/generate_results.py check
 
 # Completes any missing runs of the default experiment first.
 notebook: environment

@@ -10,7 +10,7 @@ nav:
   - Writing experiments: [experiments.md, networks.md, failures.md, algorithms.md, baselines.md, data.md, custom.md, sweeps.md, energy.md, programs.md]
   - Running and analysing: [commands.md, python.md, api.md, clusters.md, results.md]
   - Design: [architecture.md, engines.md, fidelity.md]
-  - Studies: [atlas.md, link-speed.md, language.md, claims.md, artefact.md]
+  - Studies: [methodology.md, atlas.md, link-speed.md, language.md, claims.md, artefact.md]
 theme:
   name: material
   language: en

@@ -98,7 +98,9 @@ tune:
   trials: 12
   effective_lr: {min: 0.1, max: 1.5}
   validation: 20%
-  space: {netmax: {period: {min: 0.5, max: 10}}}
+  space:
+    netmax: {period: {min: 0.5, max: 10}}    # the runs are much shorter than its default period
+    demo: {lr: {min: 0.0005, max: 0.02}}     # sign descent
   finalists: 3
   keep: [nbsync, netmax, fedavg, adpsgd, ssgd]
 

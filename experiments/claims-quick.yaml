@@ -1,14 +1,26 @@
-# The first two claims of claims.yaml, tested with the small experiments in quick/. Run with `make claims QUICK=1`.
+# The claims of claims.yaml, tested with the small experiments in quick/. Run with `make claims QUICK=1`.
 
 claims:
   - claim: "NBSync is 1.43 to 2.79 times faster than FedAvg, FedAsync, ESync and SSGD over a WAN with heterogeneous workers"
     source: "Zhou et al., IEEE Transactions on Services Computing 2023, 10.1109/TSC.2023.3304312"
     experiment: quick/nbsync-quick.yaml
     algorithm: nbsync
-    faster_than: {ssgd: [1.43, 2.79], fedavg: [1.43, 2.79], fedasync: [1.43, 2.79], esync: [1.43, 2.79]}
+    faster_than:
+      ssgd: [1.43, 2.79]
+      fedavg: [1.43, 2.79]
+      fedasync: [1.43, 2.79]
+      esync: [1.43, 2.79]
+      fedavg-published: [1.43, 2.79]
+      fedasync-published: [1.43, 2.79]
 
   - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link is slow at a time"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
     experiment: quick/netmax-quick.yaml
     algorithm: netmax
-    faster_than: {prague: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9]}
+    faster_than:
+      prague: [3.7, 3.7]
+      allreduce: [3.4, 3.4]
+      adpsgd: [1.9, 1.9]
+      prague-published: [3.7, 3.7]
+      adpsgd-published: [1.9, 1.9]
+      adpsgd_pull: [1.9, 1.9]

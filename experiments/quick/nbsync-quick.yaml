@@ -1,4 +1,4 @@
-# Quick version of ../paper/nbsync.yaml (1 to 2 min): one cell, fewer seeds and learning rates, and the sim engine.
+# Quick version of ../protocol/nbsync-grid.yaml: one configuration, with too few trials and seeds for a verdict.
 #
 #   testbed run experiments/quick/nbsync-quick.yaml
 
@@ -6,31 +6,30 @@ network:
   preset: star
   workers: 8
   links: {bandwidth: 155 Mbit/s, rtt: 30 ms}
+  lan: {bandwidth: 10 Gbit/s, delay: 50 us}    # also the server's port
+  tcp: {slow_start_after_idle: false}
 
 workload:
-  data: fashion-mnist
-  model: mlp
-  batch_size: 32
-  lr: 0.1
-  payload: resnet18       # 44.7 MB: one way takes 2.3 s
-  scale: 1/70
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
+   scale: 1/200}
 
-compute:
-  step: 200 ms
-  slowdown: [1, 1, 1, 2, 2, 3, 4, 5]
-  jitter: {lognormal: 0.1}
+compute: {step: 200 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 algorithms:
   - nbsync
   - ssgd
-  - fedavg: {local_steps: 10}
-  - fedasync: {local_steps: 10}
+  - fedavg
+  - fedasync
   - esync: {query: pipelined}
+  # Published settings, with one local epoch per round; only the learning rate and momentum are tuned.
+  - {use: fedavg, label: fedavg-published, local_steps: 23}
+  - {use: fedasync, label: fedasync-published, local_steps: 23, alpha: 0.8, proximal: 0.1}
+  - local: {lr: 0.1, sgd_momentum: 0.5}
 
-tune: {lr: [0.1, 0.2], seeds: [1001]}
+tune: {trials: 4, effective_lr: {min: 0.1, max: 1.5}, validation: 20%, target: 84%}
 
 seeds: 1..3
 
-horizon: {time: 300 s, evaluate_every: 2 s, target: 80 %, until_target: true}
+horizon: {time: 40 min, samples: 600000, evaluate_every: 3 s, target: 81.5%, sustain: 3, until_target: true}
 
 engine: sim

@@ -1,4 +1,4 @@
-# Quick version of ../paper/netmax.yaml (1 to 2 min): one cell, fewer seeds and learning rates, and the sim engine.
+# Quick version of ../protocol/netmax-grid.yaml: one configuration, with too few trials and seeds for a verdict.
 #
 #   testbed run experiments/quick/netmax-quick.yaml
 
@@ -6,31 +6,35 @@ network:
   preset: mesh
   workers: 8
   link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
-  events:
-    - {every: 1 min, slowdown: [2, 100]}
+  events: [{every: 15 s, slowdown: [2, 100]}]
 
 workload:
-  data: fashion-mnist
-  model: softmax
-  batch_size: 32
-  lr: 0.02
-  payload: resnet18
-  scale: 1/1000
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
+   scale: 1/200}
 
-compute:
-  step: 200 ms
-  jitter: {lognormal: 0.1}
+compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 algorithms:
-  - netmax: {period: 10}
+  - netmax
   - prague
-  - allreduce: {chunks: 1}
-  - adpsgd: {graph: exponential}
+  - allreduce
+  - adpsgd
+  # Published settings; only the learning rate and momentum are tuned.
+  - {use: prague, label: prague-published, size: 3, lag: 4}
+  - {use: adpsgd, label: adpsgd-published, graph: ring, ahead: 1}
+  - adpsgd_pull    # a variant in which every worker waits for its exchange
+  - local: {lr: 0.1, sgd_momentum: 0.5}
 
-tune: {lr: [0.05, 0.1], seeds: [1001]}
+tune:
+  trials: 4
+  effective_lr: {min: 0.1, max: 1.5}
+  validation: 20%
+  target: 84%
+  space: {netmax: {period: {min: 2, max: 30}}}
 
 seeds: 1..3
 
-horizon: {time: 4 min, evaluate_every: 5 s, target: 80 %, until_target: true}
+# Runs continue after the consensus model reaches the target, so that the workers' own models can reach it too.
+horizon: {time: 15 min, samples: 480000, evaluate_every: 1.5 s, target: 81.5%, sustain: 3, score: consensus}
 
 engine: sim

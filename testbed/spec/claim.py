@@ -51,7 +51,7 @@ class Claim(_BaseClaim):
     where: Annotated[
         dict[str, str], BeforeValidator(_to_labels), Field(default_factory=dict, examples=["{workers: 8}"])
     ]
-    """Matrix cell that the claim refers to; empty if the experiment has no matrix."""
+    """Axis values to which the claim applies. It applies to every value of the other axes."""
     algorithm: Annotated[str, Field(examples=["netmax"])]
     faster_than: Annotated[dict[str, Factors], Field(min_length=1, examples=["{adpsgd: [1.9, 1.9]}"])]
     """Minimum and maximum claimed speedup over each baseline."""
@@ -59,7 +59,7 @@ class Claim(_BaseClaim):
     def matches(self, cell: Mapping[str, str]) -> bool:
         """Return whether `where` selects the matrix cell with these axis labels, accepting key aliases."""
         labels = [(axis if axis in cell else canonicalise(axis), label) for axis, label in self.where.items()]
-        return sorted(labels) == sorted(cell.items())
+        return set(labels) <= cell.items()
 
 
 def _parse_score(score: Any) -> Any:

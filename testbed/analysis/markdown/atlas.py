@@ -30,11 +30,18 @@ LEGEND = (
     "throughput (samples per second) and on the number of samples needed. The last column gives both, relative to the "
     "fastest, for the first algorithm that is significantly slower."
 )
+PROFILE_LEGEND = (
+    "A performance profile gives the fraction of configurations in which an algorithm is within a factor of the "
+    "fastest. The score is the normalised area under it. An algorithm that was eliminated in a configuration counts as "
+    "missing the target there, so its score is a lower bound."
+)
 MAX_RUNNERS_UP = 4
 """Maximum number of algorithms listed after the fastest."""
 
 
-def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, limits: str = "") -> Iterator[str]:
+def render_atlas(
+    sweep: SweepSummary, suite: Sweep, figure: str, command: str, limits: str = "", profile: str = ""
+) -> Iterator[str]:
     """Yield the sections of the page, with one results table per value of the first axis.
 
     Args:
@@ -43,6 +50,7 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
         figure: Path of the overview figure, relative to the page.
         command: Command that reproduces the results.
         limits: Markdown describing the limitations of this suite.
+        profile: Path of the figure with the performance profiles, if there is one.
     """
     axis, *others = sweep.axes
     values = sweep.axes[axis]
@@ -59,6 +67,8 @@ def render_atlas(sweep: SweepSummary, suite: Sweep, figure: str, command: str, l
     yield f"![Fastest algorithm by network]({figure})\n\n{legend}"
     if sweep.winners_only:
         yield _format_leaderboard(sweep, axis, [choice.label for choice in suite.first.algorithms])
+    if profile:
+        yield f"## Performance profile\n\n{fill(PROFILE_LEGEND, WIDTH)}\n\n![Performance profile]({profile})\n"
     yield f"## Results\n\n{fill(LEGEND, WIDTH)}\n"
     for value in values if others else [""]:
         if others:
@@ -73,7 +83,9 @@ def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     num_seeds = max(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
     setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(num_seeds, 'seed')}"
     text = f"{count} algorithms ran on {setup} in each configuration."
-    finalists = "All" if tune is None or tune.finalists is None else f"The {tune.finalists} fastest"
+    finalists = (
+        "All" if tune is None or tune.finalists is None else join_names([f"The {tune.finalists} fastest", *tune.keep])
+    )
     if tune is not None and tune.trials is not None:
         text = f"{count} algorithms were tuned with {tune.trials} trials each in each configuration."
         text += f" {finalists} then ran on {setup}."

@@ -135,7 +135,8 @@ def _format_speedups(finding: ClaimResult) -> str:
     return f"{to_target} ({per_epoch})" if finding.epoch else to_target
 
 
-def _format_claimed(finding: ClaimResult) -> str:
+def format_claimed(finding: ClaimResult) -> str:
+    """Format the claimed speedup, such as "1.9x" or "1.43 to 2.79x"."""
     low, high = finding.claimed
     return f"{low:g}x" if low == high else f"{low:g} to {high:g}x"
 
@@ -147,7 +148,7 @@ def render_claim(claim: Claim, findings: Sequence[ClaimResult], summary: Summary
     yield f"## {claim.claim}\n\n{claim.source}.{setting}\n"
     times = {row.algorithm: format_seconds(row.time.value, row.limit) for row in summary.algorithms}
     rows = [
-        [row.baseline, _format_claimed(row), format_speedup(row.speedup), times[row.baseline], row.verdict]
+        [row.baseline, format_claimed(row), format_speedup(row.speedup), times[row.baseline], row.verdict]
         for row in findings
     ]
     heading = f"{claim.algorithm} vs"
@@ -197,7 +198,7 @@ def render_experiments(studies: Sequence[StudySummary], tabulated: Collection[st
         sum(study.num_runs + study.num_trials for study in studies),
         math.fsum(study.hours for study in studies),
     )
-    yield f"## Experiments\n\n{runs:,} runs, including learning rate trials, in {hours:.1f} CPU hours.\n"
+    yield f"## Experiments\n\n{runs:,} runs, including tuning trials, in {hours:.1f} CPU hours.\n"
     for study in studies:
         yield f"### {study.sweep.name}\n"
         if study.sweep.name not in tabulated:

@@ -71,8 +71,8 @@ def read_reference_times(path: Path, configs: Iterable[AxisValues]) -> Reference
 def _is_significant(estimate: Estimate, other: Estimate, resolution: float) -> bool:
     """Return whether two times differ significantly.
 
-    `sweep.csv` keeps only the median and the range. They are treated as three unpaired runs, which is exact for the
-    atlas's three seeds, conservative for more, and optimistic for fewer.
+    `sweep.csv` keeps only the median and the range. They are treated as three unpaired runs, which is exact for three
+    seeds, conservative for more, and optimistic for fewer.
     """
     values, others = astuple(estimate), astuple(other)
     latest = [max(filter(math.isfinite, times), default=0.0) for times in (values, others)]

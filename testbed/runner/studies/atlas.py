@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.errors import UserError
+from testbed.errors import UserError, convert_write_errors
 from testbed.runner.comparison import compare
 from testbed.runner.experiment import Options, run_experiment
 from testbed.runner.loading import format_run_command, read_document, read_experiment
@@ -72,6 +72,8 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     Raises:
         UserError: If runs are missing.
     """
+    from testbed.analysis.figures.comparison import save_figure
+    from testbed.analysis.figures.performance_profile import plot_performance_profile
     from testbed.analysis.markdown.atlas import TITLE, render_atlas
     from testbed.spec.parsing.encoding import read_text
 
@@ -79,8 +81,11 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     sweep, figure_file = require_finished(display_path, suite, results, engine)
     comparison = compare(sweep, results)
     assert comparison is not None
-    figure = f"{page.stem}/winners.png"
+    figure, profile = f"{page.stem}/winners.png", f"{page.stem}/profile.png"
+    with convert_write_errors():
+        profile_file, _ = save_figure(plot_performance_profile(comparison.sweep), figure_file.parent, "profile")
     command = format_run_command(display_path, engine, Path("results"))  # the page always shows the default directory
     limits = file.with_suffix(".limits.md")
-    sections = render_atlas(comparison.sweep, suite, figure, command, read_text(limits) if limits.is_file() else "")
-    write_markdown(page, TITLE, sections, {figure: figure_file}, "choose another --output")
+    limitations = read_text(limits) if limits.is_file() else ""
+    sections = render_atlas(comparison.sweep, suite, figure, command, limitations, profile)
+    write_markdown(page, TITLE, sections, {figure: figure_file, profile: profile_file}, "choose another --output")

@@ -17,7 +17,6 @@ from testbed.spec.parsing.diagnostics import format_unknown
 if TYPE_CHECKING:
     from testbed.analysis.markdown.claims import ClaimResult, StudySummary
     from testbed.analysis.measures.summary import Summary
-    from testbed.analysis.measures.sweep import SweepSummary
     from testbed.spec.claim import Claim, QualityClaim
     from testbed.spec.experiment import Experiment
     from testbed.spec.sweep import Sweep
@@ -38,6 +37,7 @@ class ClaimsResult:
 def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> ClaimsResult:
     """Evaluate a claims file and write a Markdown page of the same name to the results directory."""
     from testbed.analysis.markdown import claims as markdown
+    from testbed.analysis.markdown.claim_grid import combine_verdicts, evaluate_grid, render_grid_claim
     from testbed.spec.claim import read_claims
 
     claims, name = read_claims(file), file.stem
@@ -56,12 +56,19 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
     verdicts, parts = [], [f"{markdown.VERDICT_RULE}\n", *(f"Warning: {line}.\n" for line in warnings)]
     outcomes: list[tuple[Claim, list[ClaimResult]]] = []
     for claim in claims.claims:
-        summary = _get_summary(claim, studies[claim.experiment].sweep)
-        _require_finalists((claim.algorithm, *claim.faster_than), summary, claim.experiment, file)
-        findings = markdown.evaluate_claim(claim, summary)
-        outcomes.append((claim, findings))
-        parts += markdown.render_claim(claim, findings, summary)
-        verdicts.append(f"{claim.claim}: {', '.join(f'{item.baseline} {item.verdict}' for item in findings)}")
+        configs = studies[claim.experiment].sweep.configs
+        grid = {", ".join(values.values()): summary for values, summary in configs if claim.matches(values)}
+        for summary in grid.values():
+            _require_finalists((claim.algorithm, *claim.faster_than), summary, claim.experiment, file)
+        findings = evaluate_grid(claim, grid.values())
+        if len(grid) > 1:
+            parts += render_grid_claim(claim, grid)
+            labels = [f"{label} {combine_verdicts(item.verdict for item in row)}" for label, row in findings.items()]
+        else:
+            outcomes.append((claim, [row[0] for row in findings.values()]))
+            parts += markdown.render_claim(*outcomes[-1], *grid.values())
+            labels = [f"{label} {row[0].verdict}" for label, row in findings.items()]
+        verdicts.append(f"{claim.claim}: {', '.join(labels)}")
     for score_claim in claims.endings:
         summary = studies[score_claim.experiment].sweep.configs[0][1]
         _require_finalists(score_claim.final, summary, score_claim.experiment, file)
@@ -86,13 +93,14 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
 
 def _check_speedup_claim(claim: Claim, sweep: Sweep, file: Path) -> None:
     """Check that the experiment has the configuration and the algorithms that a claim refers to."""
-    match = next((config for config in sweep.configs if claim.matches(config.values)), None)
-    if match is None:
+    matches = [config for config in sweep.configs if claim.matches(config.values)]
+    if not matches:
         example = dict(sweep.configs[0].values)
         raise UserError(f"{file}: {claim.experiment} has no combination {claim.where}; set `where` to e.g. {example}")
     if claim.algorithm in claim.faster_than:
         raise UserError(f"{file}: {claim.algorithm} cannot be faster than itself; correct `faster_than`")
-    _require_labels((claim.algorithm, *claim.faster_than), match.experiment, claim.experiment, file)
+    for match in matches:
+        _require_labels((claim.algorithm, *claim.faster_than), match.experiment, claim.experiment, file)
 
 
 def _check_score_claim(claim: QualityClaim, sweep: Sweep, file: Path) -> None:
@@ -122,10 +130,6 @@ def _require_finalists(required: Iterable[str], summary: Summary, name: str, fil
     for label in required:
         if label not in [item.algorithm for item in summary.algorithms]:
             raise UserError(f"{file}: {label} was eliminated during tuning in {name}; remove tune.finalists")
-
-
-def _get_summary(claim: Claim, sweep: SweepSummary) -> Summary:
-    return next(summary for values, summary in sweep.configs if claim.matches(values))
 
 
 def _pair_with_simulated(

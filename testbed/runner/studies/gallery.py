@@ -42,7 +42,7 @@ def write_gallery(files: Sequence[Path], results: Path, page: Path, engine: str 
         if figure in figures:
             raise UserError(f"{file}: another file has the same name; rename one of them")
         figures[figure] = study.figure
-        sections[file.stem] = render_gallery_section(study, file.stem, _read_description(file), figure)
+        sections[file.stem] = render_gallery_section(study, file.stem, read_description(file), figure)
     write_markdown(page, TITLE, [INTRODUCTION, *sections.values()], figures, "choose another --output")
 
 
@@ -66,7 +66,7 @@ def _load_study(file: Path, results: Path, engine: str | None) -> StudySummary:
         return summarise_study(shorten_path(file), simulated, results, SIM_ENGINE, [])
 
 
-def _read_description(file: Path) -> str:
+def read_description(file: Path) -> str:
     """Return the first paragraph of a file's leading comment, skipping a line with only the file name."""
     lines = file.read_text(encoding="utf-8-sig").splitlines()
     comment = takewhile(lambda line: line.startswith("# "), lines[1:] if lines[:1] == [f"# {file.name}"] else lines)

@@ -2,12 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
 from textwrap import fill
 
+from testbed.analysis.markdown.claim_grid import format_grid
 from testbed.analysis.markdown.gallery import WIDTH
-from testbed.analysis.text.formatting import format_count
+from testbed.analysis.markdown.rankings import format_profile_table, format_time_table
+from testbed.analysis.measures.summary import Summary
+from testbed.analysis.measures.sweep import find_leaders
+from testbed.analysis.text.formatting import format_count, format_markdown_table
+from testbed.analysis.text.headline import format_megabytes, format_seconds, format_time_to_target
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.paths import EXPERIMENTS, PROJECT
+from testbed.runner.studies.gallery import read_description
 from testbed.runner.studies.published import Publication
+from testbed.spec.claim import read_claims
+from testbed.spec.horizon import CONSENSUS
+
+
+def _wrap(text: str) -> str:
+    return fill(text, WIDTH, break_on_hyphens=False, break_long_words=False)
+
+
+def _get_columns(publication: Publication, suffix: str = "") -> dict[str, Summary]:
+    """Name the configurations by their axis values. With a `suffix`, this includes axes that have only one value."""
+    axes = [axis for axis, values in publication.sweep.axes.items() if len(values) > 1 or suffix]
+    return {", ".join(values[axis] for axis in axes) + suffix: summary for values, summary in publication.sweep.configs}
+
+
+def _get_confirmations(publications: tuple[Publication, ...]) -> dict[str, Summary]:
+    return {
+        name: summary for item in publications for name, summary in _get_columns(item, f", `{item.engine}`").items()
+    }
 
 
 def format_caption(*publications: Publication) -> str:
@@ -16,7 +44,124 @@ def format_caption(*publications: Publication) -> str:
     for item in publications:
         trials = f" after {format_count(item.num_trials, 'trial')}" if item.num_trials else ""
         parts.append(f"`{item.command}`: {format_count(item.num_runs, 'run')} on `{item.engine}`{trials}.")
-    return fill(f"*{' '.join(parts)}*", WIDTH, break_on_hyphens=False, break_long_words=False)
+    return _wrap(f"*{' '.join(parts)}*")
 
 
-TABLES: dict[str, Callable[..., str]] = {"caption": format_caption}
+def format_headline(publication: Publication) -> str:
+    """State which algorithm is fastest, with the caveats of the experiment."""
+    return _wrap(format_sweep_headline(publication.sweep) + "".join(f" {line}." for line in publication.sweep.caveats))
+
+
+def format_gallery_entry(publication: Publication) -> str:
+    """Format the question, result, figure and command of an experiment."""
+    file, kind = Path(publication.file), "time to target" if publication.sweep.axes else "accuracy over time"
+    figure = f"![{file.stem}: {kind}]({Path(publication.figure).relative_to('docs')})"
+    question = _wrap(f"*{read_description(PROJECT / file)}*")
+    return "\n\n".join([question, format_headline(publication), figure, format_caption(publication)])
+
+
+def format_results(publication: Publication) -> str:
+    """Format the time, traffic and utilisation of each algorithm in an experiment without a matrix."""
+    ((_, summary),), rows = publication.sweep.configs, []
+    for result in summary.algorithms:
+        consensus = format_seconds(result.scores[CONSENSUS].time, result.limit) if result.scores else ""
+        utilisation = f"{result.phase_fractions['compute']:.0%}" if result.phase_fractions else ""
+        name = summary.display_names.get(result.algorithm, result.algorithm)
+        rows.append(
+            [name, format_time_to_target(result), consensus, format_megabytes(result.bytes_to_target), utilisation]
+        )
+    header = ["Algorithm", f"Time to {summary.goal}", "By the consensus model", "MB to target", "Compute utilisation"]
+    return format_markdown_table(header, rows)
+
+
+def format_times(publication: Publication, *confirmations: Publication) -> str:
+    """Format the seconds to target in each configuration."""
+    return format_time_table(_get_columns(publication) | _get_confirmations(confirmations))
+
+
+def format_times_by_task(publication: Publication) -> str:
+    """Format the seconds to target with a table for each value of the last axis."""
+    *others, last = publication.sweep.axes
+    sections = []
+    for value in publication.sweep.axes[last]:
+        configs = [(values, summary) for values, summary in publication.sweep.configs if values[last] == value]
+        columns = {", ".join(values[axis] for axis in others): summary for values, summary in configs}
+        sections.append(f"**{value}**, seconds to {configs[0][1].goal}:\n\n{format_time_table(columns)}")
+    return "\n".join(sections)
+
+
+def format_leaders(publication: Publication) -> str:
+    """Format the fastest algorithm of each configuration, its tuned settings and the algorithms that tie with it."""
+    rows = []
+    for values, summary in publication.sweep.configs:
+        cells = ["none reaches the target", "", "", ""]
+        if leaders := find_leaders(summary):
+            first, *tied = leaders
+            settings = publication.selections[summary.experiment][first.algorithm].settings
+            effort = f"{first.time.value / first.epoch.value:.0f}" if first.epoch else ""
+            name = f"{first.algorithm} ({', '.join(f'{key} {value}' for key, value in settings.items())})"
+            cells = [name, format_time_to_target(first), effort, ", ".join(item.algorithm for item in tied) or "none"]
+        rows.append([*values.values(), *cells])
+    axes = [axis.capitalize() for axis in publication.sweep.axes]
+    return format_markdown_table([*axes, "Shortest median", "Time to target", "Epochs", "Tied with"], rows)
+
+
+def format_speedups(publication: Publication, *confirmations: Publication, per_epoch: bool = False) -> str:
+    """Format the speedups and verdicts of the claim in `experiments/claims.yaml` that refers to an experiment."""
+    claims = read_claims(EXPERIMENTS / "claims.yaml").claims
+    (claim,) = (claim for claim in claims if EXPERIMENTS / claim.experiment == PROJECT / publication.file)
+    return format_grid(claim, _get_columns(publication), _get_confirmations(confirmations), per_epoch)
+
+
+def format_targets(centralised: Publication, control: Publication) -> str:
+    """Format the accuracies from which the targets are derived, and the best accuracies of the control."""
+    rows = []
+    for (values, summary), (_, alone) in zip(centralised.sweep.configs, control.sweep.configs, strict=True):
+        (result,), (local,) = summary.algorithms, alone.algorithms
+        assert result.final and result.epoch
+        validation = centralised.selections[summary.experiment][result.algorithm].score
+        scores = result.final.value, validation, *(outcome.final for outcome in local.scores.values())
+        cells = [f"{score:.1%}" for score in scores]
+        rows.append([*values.values(), *cells[:2], f"{result.time.value / result.epoch.value:.1f}", *cells[2:]])
+    header = ["Task", "Centralised, test", "Validation", "Epochs to target", "Control, consensus", "Control, workers"]
+    return format_markdown_table(header, rows) + f"\n{format_caption(centralised, control)}"
+
+
+def format_scaling(*publications: Publication) -> str:
+    """Format the error of scaled epoch times. Each emulated experiment is followed by its simulated counterpart."""
+    rows = []
+    for emulated, simulated in zip(publications[::2], publications[1::2], strict=True):
+        times, simulated_times = dict(_iter_epoch_times(emulated)), dict(_iter_epoch_times(simulated))
+        for setting in dict.fromkeys(setting for setting, _, _ in times):
+            scaled = [key for key in times if key[0] == setting and key[1] != "1"]
+            errors = [
+                ", ".join(f"{key[2]} {source[key] / times[setting, '1', key[2]] - 1:+.0%}" for key in scaled)
+                for source in (times, simulated_times)
+            ]
+            rows.append([", ".join(filter(None, [emulated.sweep.name, setting])), *errors])
+    return format_markdown_table(["Experiment", "Scaled, `virtual`", "Scaled, `sim`"], rows)
+
+
+def _iter_epoch_times(publication: Publication) -> Iterator[tuple[tuple[str, str, str], float]]:
+    """Yield the seconds per epoch by the other axis values, the scale and the algorithm."""
+    for values, summary in publication.sweep.configs:
+        setting = ", ".join(value for axis, value in values.items() if axis != "scale")
+        for result in sorted(summary.algorithms, key=lambda result: result.algorithm):
+            assert result.epoch
+            yield (setting, values["scale"], result.algorithm), result.epoch.value
+
+
+TABLES: Mapping[str, Callable[..., str]] = {
+    "caption": format_caption,
+    "epoch-speedups": partial(format_speedups, per_epoch=True),
+    "gallery": format_gallery_entry,
+    "headline": format_headline,
+    "leaders": format_leaders,
+    "profile": lambda publication: format_profile_table(publication.sweep),
+    "results": format_results,
+    "scaling": format_scaling,
+    "speedups": format_speedups,
+    "targets": format_targets,
+    "times": format_times,
+    "times-by-task": format_times_by_task,
+}

@@ -174,7 +174,9 @@ def plan_searches(
     rates = {EFFECTIVE_LR: tune.effective_lr} if tune.effective_lr else {LR: tune.lr or default_rates}
     searches = {}
     for config, schema in algorithms:
-        space: dict[str, Any] = {} if config.lr else dict(rates)
+        overrides = dict(tune.space.get(config.label, {}))
+        own_rates = {LR: _check_rates(overrides.pop(LR), config)} if LR in overrides else rates
+        space: dict[str, Any] = {} if config.lr else dict(own_rates)
         declared = {key: values for key, values in schema.search_space.items() if key not in config.hyper}
         try:
             space |= _check_space(declared, config, schema, ())
@@ -182,7 +184,7 @@ def plan_searches(
             details = error.errors()[0]
             problem = f"search_space of {config.file or config.name} is invalid at {details['loc'][0]}"
             raise field_error(f"{problem}: {details['msg']}", "trials") from None
-        space |= _check_space(tune.space.get(config.label, {}), config, schema, ("space", config.label))
+        space |= _check_space(overrides, config, schema, ("space", config.label))
         space |= {MOMENTUM: momenta} if momenta and config.sgd_momentum is None else {}
         points = tuple(islice(_iter_valid_points(space, config, schema), tune.trials))
         if not points:
@@ -190,6 +192,17 @@ def plan_searches(
             raise field_error(f"{problem}; set the conflicting hyperparameters in its entry.", "trials")
         searches[config.label] = Search(space, points)
     return searches
+
+
+def _check_rates(values: Any, config: AlgorithmConfig) -> Range | tuple[float, ...]:
+    """Validate the learning rates that `space` sets for one algorithm."""
+    if config.lr:
+        raise field_error(f"is also set in the entry of {config.label}; remove one.", "space", config.label, LR)
+    rates = (values.low, values.high) if isinstance(values, Range) else values
+    if not all(type(rate) in (int, float) and 0 < rate <= MAX_LR for rate in rates):
+        raise field_error(f"expected learning rates above 0 and up to {MAX_LR:g}.", "space", config.label, LR)
+    floats = tuple(map(float, rates))
+    return Range(floats[0], floats[1], values.log) if isinstance(values, Range) else floats
 
 
 def _check_space(space: SearchSpace, config: AlgorithmConfig, schema: AlgorithmSchema, loc: KeyPath) -> SearchSpace:

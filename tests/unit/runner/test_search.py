@@ -8,6 +8,8 @@ import pandas as pd
 import pytest
 
 from testbed.record import load_results
+from testbed.runner.loading import read_experiment
+from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.cli import run_without_report
 
 pytestmark = pytest.mark.exhaustive
@@ -63,3 +65,48 @@ def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(
     assert len(finished) == 6 and all(path.stat().st_mtime_ns == time for path, time in finished.items())
     assert len(trials) == 15 and spec.algorithm.hyper == {"delay": 2.0}
     assert "close to a bound of its range" in result.stderr and "delayed delay (1)" in result.stderr
+
+
+def test_kept_algorithms_are_tuned_first_and_limit_the_others(tmp_path):
+    algorithms = (
+        "[{use: ./delayed.py, label: fast}, {use: ./delayed.py, label: slow}, {use: ./delayed.py, label: kept}]"
+    )
+    tune = """tune:
+  trials: 2
+  effective_lr: [0.4]
+  momentum: [0.5]
+  target: 50%
+  finalists: 1
+  keep: [kept]
+  space: {fast: {delay: [3, 20]}, slow: {delay: [15, 20]}, kept: {delay: [9, 20], lr: [0.3]}}
+"""
+    text = EXPERIMENT.replace("[./delayed.py]", algorithms).replace(
+        "tune: {trials: 6, lr: [0.2], momentum: [0.5]}", tune
+    )
+    (tmp_path / "x.yaml").write_text(text)
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    result = run_without_report(tmp_path, "x.yaml")
+    assert result.returncode == 0, result.stderr
+    trials = pd.read_csv(tmp_path / "results" / "x" / "trials.csv")
+    assert trials["time_limit"].tolist() == [11, 11, 11, 11, 40, 40]  # the kept algorithm's 9 s and two evaluations
+    specs = load_results(tmp_path / "results", "x").specs
+    assert {label: spec.workload.lr for (label, _), spec in specs.items()} == {"fast": 0.2, "kept": 0.3}
+    (trial,) = load_results(tmp_path / "results", trials["directory"][0].rpartition("/")[0]).specs.values()
+    assert (trial.horizon.target, specs["fast", 1].horizon.target) == (0.5, 0.6)
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ("keep: [delayed]", "tune.keep: has no effect without a limit"),
+        ("keep: [delayd], finalists: 1", 'did you mean "delayed"'),
+        ("target: {loss: 0.5}", "tune.target: must use the metric of horizon.target, which is accuracy"),
+        ("effective_lr: [0.1]", 'tune.effective_lr: cannot be combined with "lr"'),
+        ("space: {delayed: {lr: [fast]}}", "tune.space.delayed.lr: expected learning rates above 0"),
+    ],
+)
+def test_rejects_invalid_search(settings, message, tmp_path):
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", f"trials: 6, {settings}"))
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    with pytest.raises(SpecError, match=message):
+        read_experiment(tmp_path / "x.yaml")

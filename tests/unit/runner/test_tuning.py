@@ -115,17 +115,13 @@ def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
 
 
 def test_quick_claims_match_full_claims() -> None:
-    """The quick file omits only the claims about long training."""
     quick = CLAIMS.with_name("claims-quick.yaml")
-    long = ("paper/netmax-epochs.yaml", "paper/netmax-lengths.yaml")
-    full_claims = [claim for claim in read_claims(CLAIMS).claims if claim.experiment not in long]
-    for full, short in zip(full_claims, read_claims(quick).claims, strict=True):
+    for full, short in zip(read_claims(CLAIMS).claims, read_claims(quick).claims, strict=True):
         excluded = {"experiment", "where", "why"}
         assert short.model_dump(exclude=excluded) == full.model_dump(exclude=excluded)
         parts = read_experiment(CLAIMS.parent / full.experiment, None).configs
-        expected = next(part.experiment for part in parts if full.matches(part.values))
         actual = read_experiment(quick.parent / short.experiment, None).first
-        assert actual.network.network.links == expected.network.network.links
+        expected = next(part.experiment for part in parts if part.experiment.network.network == actual.network.network)
         for section in ("workload", "compute", "algorithms", "horizon"):
             assert getattr(actual, section) == getattr(expected, section), section
 
@@ -173,7 +169,7 @@ def test_verdict_without_interval_requires_disjoint_ranges() -> None:
 def test_overview_lists_all_speedups() -> None:
     """Claims with the same baselines share a table, and reproduced speedups are bold."""
     claims = read_claims(CLAIMS).claims
-    (first, baselines), second = (claims[0], list(claims[0].faster_than.items())), claims[1]
+    (first, baselines), second = (claims[0], list(claims[0].faster_than.items())[:4]), claims[1]
     fast, slow = Speedup(2.0, interval=(1.8, 2.2)), Speedup(0.5, interval=(0.4, 0.6))
     findings = [ClaimResult(label, claimed, fast, epoch=slow) for label, claimed in baselines]
     other = [ClaimResult("prague", (3.7, 3.7), Speedup(1.5, ">"))]
@@ -188,8 +184,9 @@ def test_claims_refer_to_existing_combinations() -> None:
     claims = read_claims(CLAIMS)
     sweeps = {name: read_experiment(CLAIMS.parent / name, None) for name in claims.experiments}
     for claim in claims.claims:
-        part = next(part for part in sweeps[claim.experiment].configs if claim.matches(part.values))
-        assert {claim.algorithm, *claim.faster_than} <= {choice.label for choice in part.experiment.algorithms}
+        for part in sweeps[claim.experiment].configs:
+            assert claim.matches(part.values)
+            assert {claim.algorithm, *claim.faster_than} <= {choice.label for choice in part.experiment.algorithms}
 
 
 def test_trials_stop_at_target_and_are_shared_by_engines(finished: Path) -> None:

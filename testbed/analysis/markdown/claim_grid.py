@@ -1,0 +1,62 @@
+"""Verdicts on a claim over several configurations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from testbed.analysis.markdown.claims import ClaimResult, evaluate_claim, format_claimed
+from testbed.analysis.measures.summary import Summary
+from testbed.analysis.text.formatting import format_markdown_table
+from testbed.analysis.text.headline import format_speedup
+from testbed.spec.claim import Claim
+
+REPRODUCED, PARTLY, NOT_REPRODUCED = "reproduced", "partly reproduced", "not reproduced"
+GRID_RULE = """Over several configurations, a claim is reproduced if it is reproduced in all of them, not reproduced if
+no speedup is significant, and otherwise partly reproduced. Brackets give 95% confidence intervals."""
+
+
+def combine_verdicts(verdicts: Iterable[str]) -> str:
+    """Return the verdict over a grid, with the number of configurations that support it unless all agree."""
+    verdicts = list(verdicts)
+    if set(verdicts) in ({REPRODUCED}, {NOT_REPRODUCED}):
+        return verdicts[0]
+    num_faster = len(verdicts) - verdicts.count(NOT_REPRODUCED)
+    return f"{PARTLY} (faster in {num_faster} of {len(verdicts)}, as claimed in {verdicts.count(REPRODUCED)})"
+
+
+def evaluate_grid(claim: Claim, summaries: Iterable[Summary]) -> dict[str, Sequence[ClaimResult]]:
+    """Return the result in each configuration, by baseline."""
+    findings = zip(*(evaluate_claim(claim, summary) for summary in summaries), strict=True)
+    return dict(zip(claim.faster_than, findings, strict=True))
+
+
+def format_grid(
+    claim: Claim, grid: Mapping[str, Summary], confirmations: Mapping[str, Summary] = {}, per_epoch: bool = False
+) -> str:
+    """Format the speedups with a row per baseline and a column per configuration.
+
+    Args:
+        claim: The claim.
+        grid: The configurations that decide the verdict, by column name.
+        confirmations: Further columns, which do not count towards the verdict.
+        per_epoch: Whether to compare the time per epoch instead of the time to target.
+    """
+    rows = []
+    for baseline, findings in evaluate_grid(claim, [*grid.values(), *confirmations.values()]).items():
+        pairs = [(item.epoch, item.epoch_verdict) if per_epoch else (item.speedup, item.verdict) for item in findings]
+        cells = [
+            ("**{}**" if verdict == REPRODUCED else "{}").format(format_speedup(ratio)) for ratio, verdict in pairs
+        ]
+        overall = combine_verdicts(verdict for _, verdict in pairs[: len(grid)])
+        rows.append([baseline, format_claimed(findings[0]), *cells[: len(grid)], overall, *cells[len(grid) :]])
+    return format_markdown_table([f"{claim.algorithm} vs", "Claimed", *grid, "Verdict", *confirmations], rows)
+
+
+def render_grid_claim(claim: Claim, grid: Mapping[str, Summary]) -> Iterator[str]:
+    """Yield the section on a claim that applies to several configurations."""
+    yield f"## {claim.claim}\n\n{claim.source}.\n\n{GRID_RULE}\n\nSpeedup in time to target:\n"
+    yield format_grid(claim, grid)
+    if all(result.epoch for summary in grid.values() for result in summary.ranked):
+        yield f"Speedup in time per epoch:\n\n{format_grid(claim, grid, per_epoch=True)}"
+    if claim.explanation:
+        yield f"{claim.explanation.strip()}\n"

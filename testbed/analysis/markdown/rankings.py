@@ -1,0 +1,57 @@
+"""Tables that compare algorithms across configurations: times to target, ties and performance profiles."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+from testbed.analysis.measures.performance_profile import MAX_RATIO, compute_profiles
+from testbed.analysis.measures.summary import AlgorithmSummary, Summary
+from testbed.analysis.measures.sweep import SweepSummary, find_leaders, group_by_leader
+from testbed.analysis.text.formatting import format_markdown_table
+from testbed.analysis.text.headline import format_number
+
+PROFILE_RATIOS = (1.25, 2.0, MAX_RATIO)
+
+
+def format_time_table(columns: Mapping[str, Summary]) -> str:
+    """Format the median seconds to target with a row per algorithm, with the fastest and its ties in bold.
+
+    A decentralised algorithm's time under the other score follows in parentheses. A cell is empty if the algorithm did
+    not run in that configuration.
+    """
+    cells: dict[str, dict[str, str]] = {}
+    for name, summary in columns.items():
+        leaders = find_leaders(summary)
+        for result in summary.algorithms:
+            time = _format_time(result.time.value, result)
+            others = [
+                _format_time(item.time, result) for score, item in result.scores.items() if score != summary.score
+            ]
+            text = f"**{time}**" if result in leaders and math.isfinite(result.time.value) else time
+            cells.setdefault(result.algorithm, {})[name] = "".join([text, *(f" ({other})" for other in others)])
+    controls = {result.algorithm for summary in columns.values() for result in summary.algorithms if result.is_control}
+    labels = sorted(cells, key=lambda label: (label in controls, -len(cells[label]), label))
+    rows = [[label, *(cells[label].get(name, "") for name in columns)] for label in labels]
+    return format_markdown_table(["Algorithm", *columns], rows)
+
+
+def _format_time(time: float, result: AlgorithmSummary) -> str:
+    if math.isfinite(time):
+        return format_number(time)
+    return "stalls" if 2 * len(result.incidents.stalls) > result.num_seeds else f"> {format_number(result.limit)}"
+
+
+def format_profile_table(sweep: SweepSummary) -> str:
+    """Format the number of configurations in which each algorithm is close to the fastest, and its score."""
+    leads, count = group_by_leader(sweep), len(sweep.configs)
+    rows = [
+        [
+            label, str(profile.num_run), str(len(leads.get(label, ()))),
+            *(str(round(count * profile.get_fraction(ratio))) for ratio in PROFILE_RATIOS),
+            f"{'≥ ' * (profile.num_run < count)}{profile.score:.2f}",
+        ]
+        for label, profile in compute_profiles(sweep).items()
+    ]  # fmt: skip
+    within = (f"Within {ratio:g}x" for ratio in PROFILE_RATIOS)
+    return format_markdown_table(["Algorithm", f"Ran in (of {count})", "Fastest or tied", *within, "Score"], rows)
