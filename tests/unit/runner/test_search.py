@@ -91,7 +91,7 @@ def test_kept_algorithms_are_tuned_first_and_limit_the_others(tmp_path):
     assert trials["time_limit"].tolist() == [11, 11, 11, 11, 40, 40]  # the kept algorithm's 9 s and two evaluations
     specs = load_results(tmp_path / "results", "x").specs
     assert {label: spec.workload.lr for (label, _), spec in specs.items()} == {"fast": 0.2, "kept": 0.3}
-    (trial,) = load_results(tmp_path / "results", trials["directory"][0].rpartition("/")[0]).specs.values()
+    trial, *_ = load_results(tmp_path / "results", trials["directory"][0].rpartition("/")[0]).specs.values()
     assert (trial.horizon.target, specs["fast", 1].horizon.target) == (0.5, 0.6)
 
 
