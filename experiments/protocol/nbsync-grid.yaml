@@ -10,7 +10,7 @@ network:
   preset: star
   workers: 8
   links: {bandwidth: 155 Mbit/s, rtt: 30 ms}
-  lan: {bandwidth: 10 Gbit/s, delay: 50 us}    # also the server's port
+  lan: {bandwidth: 10 Gbit/s, delay: 50 us, queue: 50 ms}    # every host, including the server
   tcp: {slow_start_after_idle: false}
 
 workload:

@@ -7,7 +7,7 @@ network:
   preset: star
   workers: 8
   links: {bandwidth: 155 Mbit/s, rtt: 30 ms}
-  lan: {bandwidth: 10 Gbit/s, delay: 50 us}
+  lan: {bandwidth: 10 Gbit/s, delay: 50 us, queue: 50 ms}
   tcp: {slow_start_after_idle: false}
 
 workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.05, payload: resnet18, scale: 1}
@@ -23,4 +23,4 @@ algorithms: [nbsync, ssgd]
 
 fidelity: {flows: 1}
 
-horizon: {time: 10 min, rounds: 12, evaluate_every: 1 min, target: 99%}
+horizon: {time: 10 min, rounds: 8, evaluate_every: 1 min, target: 99%}
