@@ -49,7 +49,7 @@ algorithms:
   - acco
   - adpsgd
   - adpsgd_pull
-  - allreduce: {quorum: 2}
+  - allreduce: {quorum: 2, chunks: 1}
   - asgd
   - async_diloco
   - clustered_fl: {quorum: 2}

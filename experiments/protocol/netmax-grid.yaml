@@ -19,12 +19,12 @@ workload:
 compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 matrix:
-  network.workers: [4, 8, 16]
+  network.workers: [4, 8]
 
 algorithms:
   - netmax
   - prague
-  - allreduce
+  - allreduce: {chunks: 1}    # more chunks hide latency, which is 1 ms here
   - adpsgd
   # Published settings; only the learning rate and momentum are tuned.
   - {use: prague, label: prague-published, size: 3, lag: 4}

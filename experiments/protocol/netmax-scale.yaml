@@ -16,7 +16,7 @@ compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 matrix:
   workload.scale: [1, 1/200]
 
-algorithms: [{netmax: {period: 6}}, prague, allreduce, adpsgd]
+algorithms: [{netmax: {period: 6}}, prague, {allreduce: {chunks: 1}}, adpsgd]
 
 fidelity: {flows: 1}
 

@@ -17,7 +17,7 @@ compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 algorithms:
   - netmax
   - prague
-  - allreduce
+  - allreduce: {chunks: 1}    # more chunks hide latency, which is 1 ms here
   - adpsgd
   # Published settings; only the learning rate and momentum are tuned.
   - {use: prague, label: prague-published, size: 3, lag: 4}

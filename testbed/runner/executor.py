@@ -138,8 +138,12 @@ def execute_batch(
 
 
 def _add_stalls(work: WorkItems, on_progress: ProgressCallback) -> ProgressCallback:
-    """Wrap a progress callback so that the last update of a stalled run describes the stall."""
-    with_failures = {(run.title, run.seed): (run, run_dir) for run, run_dir in work if run.failures}
+    """Wrap a progress callback so that the last update of a stalled run describes the stall.
+
+    Tuning trials are skipped, because the check can take as long as a trial.
+    """
+    reported = [(run, run_dir) for run, run_dir in work if not run.workload.validation]
+    with_failures = {(run.title, run.seed): (run, run_dir) for run, run_dir in reported if run.failures}
 
     def wrapper(progress: Progress) -> None:
         if progress.state == "done" and (item := with_failures.get((progress.label, progress.seed))):
