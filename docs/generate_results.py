@@ -7,7 +7,8 @@
 
 A table is the text between the lines `<!-- table: KIND NAME... -->` and `<!-- end -->`. NAME is that of a summary,
 which is named after its results directory. KIND is a key of `TABLES`, whose function receives the summaries and returns
-Markdown. A table that uses an out-of-date summary says so.
+Markdown. A table that uses an out-of-date summary says so. Numbers in the surrounding text are not checked, and
+generate_figures.py draws the figures that combine several summaries.
 """
 
 from __future__ import annotations

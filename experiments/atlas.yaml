@@ -1,13 +1,13 @@
 # Which algorithm reaches its target first on which network?
 #
-#   make atlas                     takes hours on two cores; resumes if interrupted
+#   make atlas                     takes an hour on two cores; resumes if interrupted
 #   testbed atlas --add my_idea    takes minutes; ranks my_idea.py against the others
 #
-# Six networks and two tasks, under the protocol in docs/methodology.md. Messages have the size of the trained model.
+# Six networks, under the protocol in docs/methodology.md. Messages have the size of the trained model.
 
 network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 
-workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}}
+workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1, partition: {dirichlet: 0.3}}
 
 compute:
   step: 50 ms
@@ -22,9 +22,8 @@ matrix:
       compute.slowdown: [1, 1, 1, 1, 2, 2, 3, 4]
     slow WAN:
       network: {preset: star, workers: 8, links: {bandwidth: 2 Mbit/s, rtt: 60 ms}, lan: {bandwidth: 8 Mbit/s}}
-      compute.slowdown: 1
-    ten regions: {network: aws10, compute.slowdown: 1}
-    residential links: {network: homes, compute.slowdown: 1}
+    ten regions: {network: aws10}
+    residential links: {network: homes}
     moving slow link:
       network:
         preset: mesh
@@ -32,17 +31,11 @@ matrix:
         link: {bandwidth: 10 Mbit/s, rtt: 10 ms}
         lan: {bandwidth: 40 Mbit/s}
         events: [{every: 1 s, slowdown: [2, 100]}]
-      compute.slowdown: 1
     churn:
       network: {preset: star, workers: 8, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}, lan: {bandwidth: 80 Mbit/s}}
-      compute.slowdown: 1
       failures: {workers: {mttf: 8 s, mttr: 1 s}}
   task:
-    fashion: {tune.target: 84%}
-    digits:
-      workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1, partition: {dirichlet: 0.3}}
-      tune.target: 95%
-      horizon: {time: 30 s, evaluate_every: 0.1 s, target: 95%, sustain: 3, score: workers, until_target: true}
+    digits: {workload.data: digits}
 
 # A quorum lets a round end without the workers that have crashed. It has no effect on the other networks.
 algorithms:
@@ -106,4 +99,4 @@ tune:
 
 seeds: 1..5
 
-horizon: {time: 60 s, evaluate_every: 0.25 s, target: 81.5%, sustain: 3, score: workers, until_target: true}
+horizon: {time: 30 s, evaluate_every: 0.1 s, target: 95%, sustain: 3, score: workers, until_target: true}

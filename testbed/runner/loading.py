@@ -31,8 +31,8 @@ def read_experiment(file: Path, engine: str | None = None, only: Sequence[str] =
     """
     from testbed.spec.parsing.yaml_loader import read_yaml
 
-    arguments = (str(file), "--engine", str(engine)) if engine else (str(file),)
-    arguments += tuple(word for selection in only for word in ("--only", selection))
+    options = [("--engine", str(engine))] * bool(engine) + [("--only", selection) for selection in only]
+    arguments = (str(file), *(word for option in options for word in option))
     return _select_configs(replace(read_document(read_yaml(file), file, engine), arguments=arguments), only)
 
 

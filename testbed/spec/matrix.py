@@ -102,7 +102,8 @@ def _parse_axis(document: Document, path: str, values: Any) -> list[_AxisValue]:
     if not isinstance(values, (list, dict)) or not values:
         raise _matrix_error(document, (path,), format_expected("a list of values such as [1, 2]", values))
     if isinstance(values, dict):
-        read = _read_group if "." not in path and all(map(_is_group, values.values())) else _read_field
+        has_mappings = "." not in path and all(isinstance(value, dict) for value in values.values())
+        read = _read_group if has_mappings and any(map(_is_group, values.values())) else _read_field
         return [_AxisValue(clean_name(name) or "-", tuple(read(document, path, name))) for name in values]
     for index, value in enumerate(values):
         if value is None or isinstance(value, (dict, list)):

@@ -228,7 +228,7 @@ def _iter_valid_points(
     """Yield the points that the algorithm accepts. Invalid combinations do not count towards the budget."""
     for point in iter_points(space) if space else [{}]:
         if EFFECTIVE_LR in point:
-            lr = point.pop(EFFECTIVE_LR) * (1 - point.get(MOMENTUM, config.sgd_momentum))
+            lr = point.pop(EFFECTIVE_LR) * (1 - point.get(MOMENTUM, config.sgd_momentum or 0.0))
             point = {LR: float(f"{lr:.3g}"), **point}
         try:
             validate_hparams(schema.hparams, apply_point(config, point).hyper)

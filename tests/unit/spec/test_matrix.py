@@ -109,3 +109,9 @@ def test_rejects_invalid_matrix(matrix: str, expected: str) -> None:
         expand_matrix(parse_yaml(f"a: [{{b: 1}}]\nword: aws10\nmatrix: {matrix}", "x.yaml"))
     assert str(excinfo.value).startswith("x.yaml:3: ")
     assert expected in str(excinfo.value)
+
+
+def test_value_of_named_axis_may_set_only_whole_sections() -> None:
+    text = "a: {b: 1}\nc: 1\nmatrix: {variant: {nested: {a.b: 2}, whole: {a: {d: 3}, c: 4}}}"
+    cells = expand_matrix(parse_yaml(text, "x.yaml"))
+    assert [cell.document.value for cell in cells] == [{"a": {"b": 2}, "c": 1}, {"a": {"d": 3}, "c": 4}]
