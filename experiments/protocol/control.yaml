@@ -23,6 +23,6 @@ tune: {trials: 12, effective_lr: {min: 0.1, max: 1.5}, validation: 20%, target: 
 
 seeds: 1..5
 
-horizon: {time: 1 min, evaluate_every: 2 s, target: 81.5%}
+horizon: {time: 1 min, evaluate_every: 2 s, target: 82.5%}
 
 engine: sim

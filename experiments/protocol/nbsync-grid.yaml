@@ -40,6 +40,6 @@ tune: {trials: 12, effective_lr: {min: 0.1, max: 1.5}, validation: 20%, target: 
 
 seeds: 1..5
 
-horizon: {time: 40 min, samples: 600000, evaluate_every: 3 s, target: 81.5%, sustain: 3, until_target: true}
+horizon: {time: 40 min, samples: 600000, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}
 
 engine: sim

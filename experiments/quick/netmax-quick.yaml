@@ -35,6 +35,6 @@ tune:
 seeds: 1..3
 
 # Runs continue after the consensus model reaches the target, so that the workers' own models can reach it too.
-horizon: {time: 15 min, samples: 480000, evaluate_every: 1.5 s, target: 81.5%, sustain: 3, score: consensus}
+horizon: {time: 15 min, samples: 480000, evaluate_every: 1.5 s, target: 82.5%, sustain: 3, score: consensus}
 
 engine: sim

@@ -135,7 +135,7 @@ def format_scaling(*publications: Publication) -> str:
         for setting in dict.fromkeys(setting for setting, _, _ in times):
             scaled = [key for key in times if key[0] == setting and key[1] != "1"]
             errors = [
-                ", ".join(f"{key[2]} {source[key] / times[setting, '1', key[2]] - 1:+.0%}" for key in scaled)
+                ", ".join(f"{key[2]} {source[key] / times[setting, '1', key[2]] - 1:+z.0%}" for key in scaled)
                 for source in (times, simulated_times)
             ]
             rows.append([", ".join(filter(None, [emulated.sweep.name, setting])), *errors])
