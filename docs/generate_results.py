@@ -22,7 +22,6 @@ from functools import cache
 from pathlib import Path
 from textwrap import fill
 
-from testbed.analysis.figures.performance_profile import plot_performance_profile
 from testbed.analysis.markdown.gallery import WIDTH
 from testbed.errors import UserError
 from testbed.runner.studies import link_speed_tables, published, published_tables
@@ -67,8 +66,6 @@ def save(file: str, results: Path, engine: str | None, only: Sequence[str], figu
     summary = published.publish(ROOT, str(Path(file).resolve().relative_to(ROOT)), results, engine, only, figure)
     published.write_publication(SUMMARIES / f"{summary.sweep.name}.json", summary)
     load.cache_clear()
-    if summary.sweep.winners_only and figure:
-        plot_performance_profile(summary.sweep).savefig(ROOT / Path(figure).with_name("profile.png"), dpi=200)
 
 
 def rerun(name: str, results: Path) -> None:

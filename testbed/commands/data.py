@@ -21,13 +21,13 @@ def list_datasets() -> None:
     """List the built-in datasets."""
     from testbed.workload.datasets.registry import DATASETS
 
-    print(f"{'name':<18}{'kind':<9}{'size':<13}{'classes':>7}{'samples':>10}{'groups':>9}")
+    print(f"{'name':<21}{'kind':<9}{'size':<13}{'classes':>7}{'samples':>10}{'groups':>9}")
     for name, info in DATASETS.items():
         classes, groups = (f"{count:,}" if count else "" for count in (info.classes, info.num_groups))
-        line = f"{name:<18}{info.kind:<9}{_format_shape(info):<13}{classes:>7}{info.num_samples:>10,}{groups:>9}"
+        line = f"{name:<21}{info.kind:<9}{_format_shape(info):<13}{classes:>7}{info.num_samples:>10,}{groups:>9}"
         print(f"{line.rstrip()}\n  {info.description}")
-    for info in DATASETS.values():
-        if missing := info.check():
+    for missing in dict.fromkeys(info.check() for info in DATASETS.values()):
+        if missing:
             print(f"\n{missing}")
 
 

@@ -7,6 +7,7 @@ from math import isfinite
 from textwrap import fill
 
 from testbed.analysis.markdown.gallery import WIDTH
+from testbed.analysis.markdown.rankings import format_profile_table
 from testbed.analysis.measures.confidence_intervals import describe_interval
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.sweep import SweepSummary, find_leaders, group_by_leader
@@ -69,6 +70,8 @@ def render_atlas(
         yield _format_leaderboard(sweep, axis, [choice.label for choice in suite.first.algorithms])
     if profile:
         yield f"## Performance profile\n\n{fill(PROFILE_LEGEND, WIDTH)}\n\n![Performance profile]({profile})\n"
+    if profile and sweep.winners_only:
+        yield format_profile_table(sweep)
     yield f"## Results\n\n{fill(LEGEND, WIDTH)}\n"
     for value in values if others else [""]:
         if others:

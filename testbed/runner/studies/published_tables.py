@@ -9,9 +9,8 @@ from textwrap import fill
 
 from testbed.analysis.markdown.claim_grid import format_grid
 from testbed.analysis.markdown.gallery import WIDTH
-from testbed.analysis.markdown.rankings import format_profile_table, format_time_table
+from testbed.analysis.markdown.rankings import format_time_table
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import find_leaders
 from testbed.analysis.text.formatting import format_count, format_markdown_table
 from testbed.analysis.text.headline import format_megabytes, format_seconds, format_time_to_target
 from testbed.analysis.text.sweep import format_sweep_headline
@@ -29,6 +28,7 @@ def _wrap(text: str) -> str:
 def _get_columns(publication: Publication, suffix: str = "") -> dict[str, Summary]:
     """Name the configurations by their axis values. With a `suffix`, this includes axes that have only one value."""
     axes = [axis for axis, values in publication.sweep.axes.items() if len(values) > 1 or suffix]
+    axes = axes or list(publication.sweep.axes)
     return {", ".join(values[axis] for axis in axes) + suffix: summary for values, summary in publication.sweep.configs}
 
 
@@ -77,33 +77,6 @@ def format_results(publication: Publication) -> str:
 def format_times(publication: Publication, *confirmations: Publication) -> str:
     """Format the seconds to target in each configuration."""
     return format_time_table(_get_columns(publication) | _get_confirmations(confirmations))
-
-
-def format_times_by_task(publication: Publication) -> str:
-    """Format the seconds to target with a table for each value of the last axis."""
-    *others, last = publication.sweep.axes
-    sections = []
-    for value in publication.sweep.axes[last]:
-        configs = [(values, summary) for values, summary in publication.sweep.configs if values[last] == value]
-        columns = {", ".join(values[axis] for axis in others): summary for values, summary in configs}
-        sections.append(f"**{value}**, seconds to {configs[0][1].goal}:\n\n{format_time_table(columns)}")
-    return "\n".join(sections)
-
-
-def format_leaders(publication: Publication) -> str:
-    """Format the fastest algorithm of each configuration, its tuned settings and the algorithms that tie with it."""
-    rows = []
-    for values, summary in publication.sweep.configs:
-        cells = ["none reaches the target", "", "", ""]
-        if leaders := find_leaders(summary):
-            first, *tied = leaders
-            settings = publication.selections[summary.experiment][first.algorithm].settings
-            effort = f"{first.time.value / first.epoch.value:.0f}" if first.epoch else ""
-            name = f"{first.algorithm} ({', '.join(f'{key} {value}' for key, value in settings.items())})"
-            cells = [name, format_time_to_target(first), effort, ", ".join(item.algorithm for item in tied) or "none"]
-        rows.append([*values.values(), *cells])
-    axes = [axis.capitalize() for axis in publication.sweep.axes]
-    return format_markdown_table([*axes, "Shortest median", "Time to target", "Epochs", "Tied with"], rows)
 
 
 def format_speedups(publication: Publication, *confirmations: Publication, per_epoch: bool = False) -> str:
@@ -156,12 +129,9 @@ TABLES: Mapping[str, Callable[..., str]] = {
     "epoch-speedups": partial(format_speedups, per_epoch=True),
     "gallery": format_gallery_entry,
     "headline": format_headline,
-    "leaders": format_leaders,
-    "profile": lambda publication: format_profile_table(publication.sweep),
     "results": format_results,
     "scaling": format_scaling,
     "speedups": format_speedups,
     "targets": format_targets,
     "times": format_times,
-    "times-by-task": format_times_by_task,
 }

@@ -33,13 +33,13 @@ DATASETS: dict[str, DatasetInfo] = {
         Modality.IMAGE, (1, 28, 28), 10, 60_000, load_fashion_mnist, check_fashion_mnist, min_class_size=6_000,
         description="clothing images, Xiao et al. 2017",
     ),
-    "fashion-mnist-small": DatasetInfo(
-        Modality.IMAGE, (1, 14, 14), 10, 12_000, load_small_fashion_mnist, check_fashion_mnist, min_class_size=1_122,
-        description="a fifth of fashion-mnist at half the resolution",
-    ),
     "mnist": DatasetInfo(
         Modality.IMAGE, (1, 28, 28), 10, 60_000, load_mnist, MNIST.check, min_class_size=5_421,
         description="handwritten digits, LeCun et al. 1998",
+    ),
+    "fashion-mnist-small": DatasetInfo(
+        Modality.IMAGE, (1, 14, 14), 10, 12_000, load_small_fashion_mnist, check_fashion_mnist, min_class_size=1_122,
+        description="a fifth of fashion-mnist at half the resolution",
     ),
     "digits": DatasetInfo(
         Modality.IMAGE, (1, 8, 8), 10, 1_438, load_uci_digits, min_class_size=127, description="handwritten digits, UCI"

@@ -100,6 +100,7 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
     assert "safest" not in page.lower() and "* Only digits were tried." in page.partition("## Limitations")[2]
     assert "* **short:** digits (iid), softmax, batch 16, to 70%" in page
     assert (suite / "atlas" / "winners.png").read_bytes().startswith(b"\x89PNG")
+    assert "](atlas/profile.png)" in page and (suite / "atlas" / "profile.png").read_bytes().startswith(b"\x89PNG")
 
 
 def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:

@@ -1,0 +1,103 @@
+# Which algorithm reaches its target first on which network?
+#
+#   testbed run experiments/protocol/atlas-grid.yaml --only "network=slow WAN"    15 CPU minutes for each network
+#
+# Six networks, under the protocol in docs/methodology.md. Messages have the size of the trained model.
+
+name: atlas
+
+network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
+
+workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1, partition: {dirichlet: 0.3}}
+
+compute:
+  step: 50 ms
+  jitter: {lognormal: 0.1}
+  compression: {quantisation: 500 MB/s, top_k: 300 MB/s, low_rank: 1 GB/s, dct: 200 MB/s}
+  aggregation: 5 GB/s
+
+matrix:
+  network:
+    LAN with stragglers:
+      network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}, lan: {bandwidth: 1 Gbit/s}}
+      compute.slowdown: [1, 1, 1, 1, 2, 2, 3, 4]
+    slow WAN:
+      network: {preset: star, workers: 8, links: {bandwidth: 2 Mbit/s, rtt: 60 ms}, lan: {bandwidth: 8 Mbit/s}}
+    ten regions: {network: aws10}
+    residential links: {network: homes}
+    moving slow link:
+      network:
+        preset: mesh
+        workers: 8
+        link: {bandwidth: 10 Mbit/s, rtt: 10 ms}
+        lan: {bandwidth: 40 Mbit/s}
+        events: [{every: 1 s, slowdown: [2, 100]}]
+    churn:
+      network: {preset: star, workers: 8, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}, lan: {bandwidth: 80 Mbit/s}}
+      failures: {workers: {mttf: 8 s, mttr: 1 s}}
+  task:
+    digits: {workload.data: digits}
+
+# A quorum lets a round end without the workers that have crashed. It has no effect on the other networks.
+algorithms:
+  - acco
+  - adpsgd
+  - adpsgd_pull
+  - allreduce: {quorum: 2, chunks: 1}
+  - asgd
+  - async_diloco
+  - clustered_fl: {quorum: 2}
+  - colearning
+  - decoupled_diloco
+  - demo
+  - dga
+  - dgc
+  - diloco: {quorum: 2}
+  - divshare
+  - dpsgd
+  - dse_sgd
+  - esync
+  - fair_asgd
+  - fedasync
+  - fedavg: {quorum: 2}
+  - fedbuff
+  - fedprox: {quorum: 2}
+  - groups_in_turn
+  - gssp
+  - halos
+  - hermes
+  - hips
+  - hop
+  - lb_bsp
+  - nbsync: {quorum: 2}
+  - netmax
+  - noloco
+  - overlap_fedavg: {quorum: 2}
+  - overlap_local_sgd
+  - planned_gossip
+  - powersgd
+  - prague
+  - rmfl: {quorum: 2}
+  - scaffold: {quorum: 2}
+  - sgp
+  - sharded_ssgd
+  - slim_dp
+  - sparseloco
+  - ssgd: {quorum: 2}
+  - ssp
+  - streaming_diloco
+  - local: {lr: 0.1, sgd_momentum: 0.5}    # control.yaml tunes the control
+
+tune:
+  trials: 12
+  effective_lr: {min: 0.1, max: 1.5}
+  validation: 20%
+  space:
+    netmax: {period: {min: 0.5, max: 10}}    # the runs are much shorter than its default period
+    demo: {lr: {min: 0.0005, max: 0.02}}     # sign descent
+  finalists: 3
+  keep: [nbsync, netmax, fedavg, adpsgd, ssgd]
+
+seeds: 1..5
+
+horizon: {time: 30 s, evaluate_every: 0.1 s, target: 95%, sustain: 3, score: workers, until_target: true}
