@@ -1,7 +1,6 @@
 # Is NetMax 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link at a time is slow?
 #
 #   testbed run experiments/protocol/netmax-grid.yaml
-#   testbed run experiments/protocol/netmax-grid.yaml --engine virtual --only workers=8
 #
 # The claim is from the abstract of Zhou et al., ICDE 2021, arXiv 2009.05766. The network is a reconstruction. Runs last
 # minutes instead of hours, so the slow link moves every 15 s, and the policy period is searched around that.

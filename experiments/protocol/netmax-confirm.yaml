@@ -1,0 +1,45 @@
+# Does emulation confirm netmax-grid.yaml with 8 workers? These runs stop at the target, which saves most of their cost.
+#
+#   testbed run experiments/protocol/netmax-confirm.yaml --engine virtual
+
+name: netmax-grid    # shares the grid's tuning trials
+
+network:
+  preset: mesh
+  workers: 8
+  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
+  events: [{every: 15 s, slowdown: [2, 100]}]
+
+workload:
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
+   scale: 1/200}
+
+compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
+
+matrix:
+  network.workers: [8]
+
+algorithms:
+  - netmax
+  - prague
+  - allreduce: {chunks: 1}    # more chunks hide latency, which is 1 ms here
+  - adpsgd
+  # Published settings; only the learning rate and momentum are tuned.
+  - {use: prague, label: prague-published, size: 3, lag: 4}
+  - {use: adpsgd, label: adpsgd-published, graph: ring, ahead: 1}
+  - adpsgd_pull    # a variant in which every worker waits for its exchange
+  - local: {lr: 0.1, sgd_momentum: 0.5}
+
+tune:
+  trials: 12
+  effective_lr: {min: 0.1, max: 1.5}
+  validation: 20%
+  target: 84%
+  space: {netmax: {period: {min: 2, max: 30}}}
+
+seeds: 1..5
+
+horizon: {time: 15 min, samples: 480000, evaluate_every: 1.5 s, target: 82.5%, sustain: 3, score: consensus,
+  until_target: true}
+
+engine: sim
