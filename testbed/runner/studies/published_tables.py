@@ -10,9 +10,10 @@ from textwrap import fill
 from testbed.analysis.markdown.claim_grid import format_grid
 from testbed.analysis.markdown.gallery import WIDTH
 from testbed.analysis.markdown.rankings import format_time_table
-from testbed.analysis.measures.summary import Summary
+from testbed.analysis.measures.summary import Summary, compute_speedup
+from testbed.analysis.measures.sweep import find_leaders
 from testbed.analysis.text.formatting import format_count, format_markdown_table
-from testbed.analysis.text.headline import format_megabytes, format_seconds, format_time_to_target
+from testbed.analysis.text.headline import format_megabytes, format_seconds, format_speedup, format_time_to_target
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.paths import EXPERIMENTS, PROJECT
 from testbed.runner.studies.gallery import read_description
@@ -79,6 +80,20 @@ def format_times(publication: Publication, *confirmations: Publication) -> str:
     return format_time_table(_get_columns(publication) | _get_confirmations(confirmations))
 
 
+def format_leads(*publications: Publication) -> str:
+    """Format the speedup of the fastest algorithm over each other one, for experiments without a matrix."""
+    rows = []
+    for publication in publications:
+        ((_, summary),) = publication.sweep.configs
+        first, *others = summary.ranked
+        for other in others:
+            cells = [f"{item.algorithm}, {format_seconds(item.time.value, item.limit)}" for item in (first, other)]
+            outcome = "tie" if other in find_leaders(summary) else "significant"
+            rows.append([*cells, format_speedup(compute_speedup(first, other)), outcome])
+    table = format_markdown_table(["Shortest median", "Baseline", "Speedup", "Outcome"], rows)
+    return f"{table}\n{format_caption(*publications)}"
+
+
 def format_speedups(publication: Publication, *confirmations: Publication, per_epoch: bool = False) -> str:
     """Format the speedups and verdicts of the claim in `experiments/claims.yaml` that refers to an experiment."""
     claims = read_claims(EXPERIMENTS / "claims.yaml").claims
@@ -129,6 +144,7 @@ TABLES: Mapping[str, Callable[..., str]] = {
     "epoch-speedups": partial(format_speedups, per_epoch=True),
     "gallery": format_gallery_entry,
     "headline": format_headline,
+    "leads": format_leads,
     "results": format_results,
     "scaling": format_scaling,
     "speedups": format_speedups,
