@@ -59,7 +59,7 @@ class Claim(_BaseClaim):
     def matches(self, cell: Mapping[str, str]) -> bool:
         """Return whether `where` selects the matrix cell with these axis labels, accepting key aliases."""
         labels = [(axis if axis in cell else canonicalise(axis), label) for axis, label in self.where.items()]
-        return set(labels) <= cell.items()
+        return len(set(labels)) == len(labels) and set(labels) <= cell.items()
 
 
 def _parse_score(score: Any) -> Any:
