@@ -63,7 +63,9 @@ def iter_changed_pages() -> Iterator[tuple[Path, str]]:
 
 
 def save(file: str, results: Path, engine: str | None, only: Sequence[str], figure: str) -> None:
-    summary = published.publish(ROOT, str(Path(file).resolve().relative_to(ROOT)), results, engine, only, figure)
+    if not (path := Path(file).resolve()).is_relative_to(ROOT):
+        raise UserError(f"{file} is outside the repository; move it to experiments/")
+    summary = published.publish(ROOT, str(path.relative_to(ROOT)), results, engine, only, figure)
     published.write_publication(SUMMARIES / f"{summary.sweep.name}.json", summary)
     load.cache_clear()
 
