@@ -3,60 +3,69 @@
 #   make atlas                     takes hours on two cores; resumes if interrupted
 #   testbed atlas --add my_idea    takes minutes; ranks my_idea.py against the others
 #
-# Eight networks and three training tasks. The payload is the size of ResNet-18 (44.7 MB), or 2 MB on residential links.
-# All hyperparameters except the learning rate are defaults. The five fastest algorithms in tuning advance to emulation.
+# Six networks and two tasks, under the protocol in docs/methodology.md. Messages have the size of the trained model.
 
-network: {preset: star, workers: 8, links: {bandwidth: 10 Gbit/s, rtt: 1 ms}}
+network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 
-workload: {data: fashion-mnist, model: softmax, batch_size: 32, lr: 0.05, payload: resnet18, scale: 1/150}
+workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1, partition: {dirichlet: 0.3}}
 
-compute: {step: 200 ms, jitter: {lognormal: 0.1}}
+compute:
+  step: 50 ms
+  jitter: {lognormal: 0.1}
+  compression: {quantisation: 500 MB/s, top_k: 300 MB/s, low_rank: 1 GB/s, dct: 200 MB/s}
+  aggregation: 5 GB/s
 
 matrix:
   network:
-    equal LAN: {network.links.bandwidth: 10 Gbit/s}
-    unequal workers: {"compute.slowdown": [1, 1, 1, 2, 2, 3, 4, 5]}
-    slow WAN: {network.links: {bandwidth: 155 Mbit/s, rtt: 60 ms}}
-    slow WAN, unequal workers:
-      network.links: {bandwidth: 155 Mbit/s, rtt: 60 ms}
-      compute.slowdown: [1, 1, 1, 2, 2, 3, 4, 5]
-    a moving slow link:
-      tune.seeds: [1001, 1002, 1003]    # each seed slows down different links
+    LAN with stragglers:
+      network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}, lan: {bandwidth: 1 Gbit/s}}
+      compute.slowdown: [1, 1, 1, 1, 2, 2, 3, 4]
+    slow WAN:
+      network: {preset: star, workers: 8, links: {bandwidth: 2 Mbit/s, rtt: 60 ms}, lan: {bandwidth: 8 Mbit/s}}
+    ten regions: {network: aws10}
+    residential links: {network: homes}
+    moving slow link:
       network:
         preset: mesh
         workers: 8
-        link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
-        events: [{every: 1 min, slowdown: [2, 100]}]
-    ten regions: {network: aws10, "workload.scale": 1/150}
-    home lines: {network: homes, "workload.payload": 2 MB, "workload.scale": 1/8}
-    racks: {network: netmax-racks, "tune.seeds": [1001, 1002, 1003]}
-  training:
-    convex: {workload.model: softmax, horizon.target: 82 %}
-    convolutional: {workload.model: lenet, workload.batch_size: 16, horizon.target: 70 %, horizon.evaluate_every: 3 s}
-    unlike data: {workload.model: mlp, workload.partition: {dirichlet: 0.3}, horizon.target: 80 %}
+        link: {bandwidth: 10 Mbit/s, rtt: 10 ms}
+        lan: {bandwidth: 40 Mbit/s}
+        events: [{every: 1 s, slowdown: [2, 100]}]
+    churn:
+      network: {preset: star, workers: 8, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}, lan: {bandwidth: 80 Mbit/s}}
+      failures: {workers: {mttf: 8 s, mttr: 1 s}}
+  task:
+    digits: {workload.data: digits}
+    fashion-softmax:
+      workload: {data: fashion-mnist-small, model: softmax, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.3}}
+      horizon.time: 45 s
+      horizon.target: 80%
+      tune.target: 82%
 
+# A quorum lets a round end without the workers that have crashed. It has no effect on the other networks.
 algorithms:
   - acco
   - adpsgd
   - adpsgd_pull
-  - allreduce
+  - allreduce: {quorum: 2, chunks: 1}
   - asgd
   - async_diloco
+  - clustered_fl: {quorum: 2}
   - colearning
   - decoupled_diloco
   - demo
   - dga
   - dgc
-  - diloco
+  - diloco: {quorum: 2}
   - divshare
   - dpsgd
   - dse_sgd
   - esync
   - fair_asgd
   - fedasync
-  - fedavg
+  - fedavg: {quorum: 2}
   - fedbuff
-  - fedprox
+  - fedprox: {quorum: 2}
   - groups_in_turn
   - gssp
   - halos
@@ -64,24 +73,36 @@ algorithms:
   - hips
   - hop
   - lb_bsp
-  - nbsync
-  - netmax: {period: 10}
+  - nbsync: {quorum: 2}
+  - netmax
   - noloco
-  - overlap_fedavg
+  - overlap_fedavg: {quorum: 2}
   - overlap_local_sgd
+  - planned_gossip
   - powersgd
   - prague
-  - scaffold
+  - rmfl: {quorum: 2}
+  - scaffold: {quorum: 2}
   - sgp
   - sharded_ssgd
   - slim_dp
   - sparseloco
-  - ssgd
+  - ssgd: {quorum: 2}
   - ssp
   - streaming_diloco
+  - local: {lr: 0.1, sgd_momentum: 0.5}    # protocol/control.yaml tunes the control
 
-tune: {lr: [0.05, 0.2, 0.5], seeds: [1001], validation: 5 %, finalists: 5}
+tune:
+  trials: 12
+  effective_lr: {min: 0.1, max: 1.5}
+  validation: 20%
+  space:
+    "*": {local_steps: {min: 2, max: 32}}    # the targets take about 100 steps
+    netmax: {period: {min: 0.5, max: 10}}    # the runs are much shorter than its default period
+    demo: {lr: {min: 0.0005, max: 0.02}}     # sign descent
+  finalists: 5
+  keep: [nbsync, netmax, fedavg, adpsgd, ssgd]
 
-seeds: 1..3
+seeds: 1..5
 
-horizon: {time: 15 min, samples: 300000, evaluate_every: 2 s, target: 80 %, until_target: true}
+horizon: {time: 30 s, evaluate_every: 75 ms, target: 95%, sustain: 3, score: workers, until_target: true}

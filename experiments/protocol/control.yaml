@@ -16,6 +16,10 @@ matrix:
       workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1, partition: {dirichlet: 0.3}}
       horizon.samples: 71900
       horizon.target: 95%
+    fashion-softmax:
+      workload: {data: fashion-mnist-small, model: softmax, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.3}}
+      horizon.samples: 600000
+      horizon.target: 80%
 
 algorithms: [local]
 

@@ -26,6 +26,8 @@ LR, MOMENTUM = "lr", "sgd_momentum"
 """Keys of an algorithm entry that override the workload."""
 EFFECTIVE_LR = "effective_lr"
 """Key of a search space that stands for lr / (1 - momentum)."""
+ALL_ALGORITHMS = "*"
+"""Key of `tune.space` whose values apply to every algorithm that searches the hyperparameter."""
 LR_FACTOR = 10
 """Factor by which the default range of learning rates extends below and above the workload's."""
 MOMENTA = {"sgd": (0.0, 0.5, 0.9), "nesterov": (0.5, 0.9)}
@@ -110,7 +112,10 @@ class TuneSection(Section):
         dict[str, dict[str, Annotated[Any, PlainValidator(_parse_values)]]],
         Field(default_factory=dict, examples=["{fedavg: {local_steps: {min: 1, max: 100}}}"]),
     ]
-    """Hyperparameters to search in addition to, or instead of, those that an algorithm declares, by label."""
+    """Hyperparameters to search in addition to, or instead of, those that an algorithm declares, by label.
+
+    The values under "*" replace the declared ones in every algorithm that searches the hyperparameter.
+    """
 
     @model_validator(mode="after")
     def _check_keep(self) -> Self:
@@ -162,8 +167,14 @@ def plan_searches(
     """
     labels = [config.label for config, _ in algorithms]
     for label in tune.space:
-        if label not in labels:
+        if label not in (*labels, ALL_ALGORITHMS):
             raise field_error(format_unknown(label, "the label of an algorithm", labels), "space", label)
+    shared = tune.space.get(ALL_ALGORITHMS, {})
+    searched = sorted({key for config, schema in algorithms for key in _get_declared_space(config, schema)})
+    for key in shared:
+        if key not in searched:
+            problem = format_unknown(key, "a hyperparameter in the search space of an algorithm", searched)
+            raise field_error(problem, "space", ALL_ALGORITHMS, key)
     for key in ("momentum", EFFECTIVE_LR):
         if getattr(tune, key) and workload.optimiser not in MOMENTA:
             raise field_error(f"does not apply to {workload.optimiser}; remove it.", key)
@@ -177,13 +188,15 @@ def plan_searches(
         overrides = dict(tune.space.get(config.label, {}))
         own_rates = {LR: _check_rates(overrides.pop(LR), config)} if LR in overrides else rates
         space: dict[str, Any] = {} if config.lr else dict(own_rates)
-        declared = {key: values for key, values in schema.search_space.items() if key not in config.hyper}
+        declared = _get_declared_space(config, schema)
         try:
             space |= _check_space(declared, config, schema, ())
         except ValidationError as error:
             details = error.errors()[0]
             problem = f"search_space of {config.file or config.name} is invalid at {details['loc'][0]}"
             raise field_error(f"{problem}: {details['msg']}", "trials") from None
+        inherited = {key: values for key, values in shared.items() if key in declared and key not in overrides}
+        space |= _check_space(inherited, config, schema, ("space", ALL_ALGORITHMS))
         space |= _check_space(overrides, config, schema, ("space", config.label))
         space |= {MOMENTUM: momenta} if momenta and config.sgd_momentum is None else {}
         points = tuple(islice(_iter_valid_points(space, config, schema), tune.trials))
@@ -192,6 +205,11 @@ def plan_searches(
             raise field_error(f"{problem}; set the conflicting hyperparameters in its entry.", "trials")
         searches[config.label] = Search(space, points)
     return searches
+
+
+def _get_declared_space(config: AlgorithmConfig, schema: AlgorithmSchema) -> SearchSpace:
+    """Return an algorithm's own search space without the hyperparameters that its entry fixes."""
+    return {key: values for key, values in schema.search_space.items() if key not in config.hyper}
 
 
 def _check_rates(values: Any, config: AlgorithmConfig) -> Range | tuple[float, ...]:
