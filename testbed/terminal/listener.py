@@ -19,9 +19,12 @@ from testbed.terminal.progress import LiveView
 
 def create_view(batch: Batch, console: Console) -> LiveView:
     """Create the progress display for a batch of runs."""
-    horizon, first = max(run.horizon.time for run in batch.runs), batch.runs[0]
+    horizons, first = {run.title: run.horizon.time for run in batch.runs}, batch.runs[0]
     metric, real_time = METRICS[first.horizon.metric], ENGINES[first.engine].real_time
-    return LiveView(horizon, len(batch.runs), console, metric=metric, real_time=real_time, eta=batch.seconds_left)
+    return LiveView(
+        first.horizon.time, len(batch.runs), console,
+        metric=metric, real_time=real_time, eta=batch.seconds_left, horizons=horizons,
+    )  # fmt: skip
 
 
 def build_result_table(comparison: Comparison) -> Table:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from threading import Lock
 
 from rich.box import SIMPLE_HEAD
@@ -96,6 +96,7 @@ class LiveView:
         metric: Metric of the displayed score.
         real_time: Whether runs execute in real time instead of virtual time.
         eta: Function that estimates the remaining wall-clock seconds.
+        horizons: Durations by run label, if they differ from `horizon`.
     """
 
     def __init__(
@@ -108,7 +109,9 @@ class LiveView:
         *,
         real_time: bool = False,
         eta: Callable[[], float | None] = lambda: None,
+        horizons: Mapping[str, float] | None = None,
     ) -> None:
+        self._horizons = horizons or {}
         self._horizon, self._metric, self._time_heading = horizon, metric, "time" if real_time else "virtual time"
         self._total, self._estimate_remaining = total, eta
         self._console = console or Console()
@@ -138,7 +141,7 @@ class LiveView:
             if self._console.is_terminal:
                 return  # redrawn by Rich's refresh thread
             if previous is None or previous.state != progress.state:
-                line = format_progress(progress, self._horizon, self._metric)
+                line = format_progress(progress, self._get_horizon(progress), self._metric)
                 if progress.state in FINAL_STATES:
                     self._console.out(line, highlight=False)
                 else:
@@ -165,10 +168,13 @@ class LiveView:
             state = Text(status, style=COLOURS.get(status, "yellow"), no_wrap=True, overflow="ellipsis")
             if detail and status not in ("failed", "stopped"):
                 state.append(f" {_join_lines(detail)}", style="dim")
-            elapsed, score = format_elapsed(run, self._horizon), format_latest_score(run, self._metric)
+            elapsed, score = format_elapsed(run, self._get_horizon(run)), format_latest_score(run, self._metric)
             sent_mb, wall_time = format_traffic(run), f"{run.machine_seconds:.1f} s"
             table.add_row(Text(run.label), str(run.seed), state, elapsed, score, sent_mb, wall_time, format_speed(run))
         return table
+
+    def _get_horizon(self, progress: Progress) -> float:
+        return self._horizons.get(progress.label, self._horizon)
 
     def _format_status(self, runs: list[Progress], num_shown: int) -> list[str]:
         """Return a summary such as "5 of 12 runs done, 1 failed, 3 not shown", followed by the latest failures."""

@@ -80,7 +80,8 @@ class CommandStatus:
         footer += self._render_activity(console.width, free_lines)
         metric = METRICS[self.reports[0].metric]
         viewport = Console(force_terminal=True, width=console.width, height=max(1, height - len(footer) - 1))
-        view = LiveView(self.reports[0].horizon, self.command.num_runs, viewport, metric=metric)
+        horizons = {report.progress.label: report.horizon for report in self.reports}
+        view = LiveView(self.reports[0].horizon, self.command.num_runs, viewport, metric=metric, horizons=horizons)
         for run in self.progress:
             view.update(run)
         table = view.render()

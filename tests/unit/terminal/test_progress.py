@@ -126,3 +126,11 @@ def test_stalled_run_is_not_shown_as_done() -> None:
     line, summary = capture_lines([30.0], replace(RUN, state="done", stall="at 12 s waiting for w3"))
     assert line.startswith("fedavg seed 1: stalled, ") and line.endswith(" - at 12 s waiting for w3")
     assert summary == "1 of 2 runs done (1 stalled)"
+
+
+def test_percentage_refers_to_the_horizon_of_each_run() -> None:
+    stream = StringIO()
+    view = LiveView(120.0, 2, console=Console(file=stream), horizons={"short": 48.0})
+    for label in ("short", "long"):
+        view.update(replace(RUN, label=label, state="done"))
+    assert [line.split(", ")[1] for line in stream.getvalue().splitlines()] == ["24.0 s (50%)", "24.0 s (20%)"]
