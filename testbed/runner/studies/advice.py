@@ -15,6 +15,7 @@ import logging
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -23,6 +24,7 @@ from testbed.errors import UserError
 from testbed.runner.comparison import ExperimentComparison
 from testbed.runner.experiment import run_experiment
 from testbed.runner.loading import read_document, require_single
+from testbed.runner.studies.subsets import build_subset
 from testbed.runner.tuning_trials import HORIZON_FRACTIONS
 from testbed.spec.catalogue import is_path
 from testbed.spec.engines import ENGINES
@@ -182,11 +184,8 @@ def advise(
 
         If `fraction` is given, the horizon is shortened by that factor.
         """
-        if "space" in settings.get("tune", {}):  # it may name algorithms that are not in this stage
-            labels = [entry["label"] for entry in algorithms]
-            space = {label: values for label, values in settings["tune"]["space"].items() if label in labels}
-            settings = {**settings, "tune": {**settings["tune"], "space": space}}
-        sweep = _build_sweep({**settings, "algorithms": algorithms}, f"{name}-{stage}", base_dir)
+        build = partial(_build_sweep, name=f"{name}-{stage}", base_dir=base_dir)
+        sweep = build_subset({**settings, "algorithms": algorithms}, build)
         sweep = replace(sweep, tuning_dir=f"{name}-steps")  # the last stage reuses the trials
         sweep = sweep if fraction is None else _shorten_horizon(sweep, fraction)
         sweep = replace(sweep, estimate_scaling=ENGINES[sweep.first.engine].emulated)

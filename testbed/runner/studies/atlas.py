@@ -10,6 +10,7 @@ from testbed.runner.comparison import compare
 from testbed.runner.experiment import Options, run_experiment
 from testbed.runner.loading import format_run_command, read_document, read_experiment
 from testbed.runner.studies.common import require_finished, shorten_path, write_markdown
+from testbed.runner.studies.subsets import build_subset
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import SpecError
 
@@ -45,11 +46,11 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     name = f"{derive_name(file)}-{derive_name(Path(algorithm))}"
     entry = str(Path(algorithm).resolve()) if is_path(algorithm) else algorithm  # relative to the CWD, not the suite
     sections = {key: section for key, section in read_yaml(file).value.items() if key != "programs"}
-    if tune := sections.get("tune"):  # these keys name the suite's algorithms
-        space = {label: values for label, values in tune.get("space", {}).items() if label == algorithm}
-        sections["tune"] = {**tune, "keep": [], "space": space}
+    if tune := sections.get("tune"):
+        sections["tune"] = {**tune, "keep": []}
+    sections |= {"name": name, "algorithms": [entry]}
     try:
-        sweep = read_document(Document(name, {**sections, "name": name, "algorithms": [entry]}), file)
+        sweep = build_subset(sections, lambda content: read_document(Document(name, dict(content)), file))
     except SpecError as error:  # the other sections are already validated
         raise UserError("\n".join(f"--add: {item.message}" for item in error.diagnostics)) from None
     comparison = run_experiment(sweep, results, options, listener).comparison

@@ -58,6 +58,15 @@ def test_entry_fixes_settings_and_the_file_extends_the_space(tmp_path):
     assert [point["server_lr"] for point in searches["nbsync"].points] == [1.5, 1.25, 1.75, 1.38]
 
 
+def test_shared_range_applies_to_the_algorithms_that_search_it(tmp_path):
+    algorithms = "[fedavg, diloco, {fedprox: {local_steps: 50}}, ssgd]"
+    tune = '{trials: 7, space: {"*": {local_steps: {min: 2, max: 8}}, diloco: {local_steps: [100]}}}'
+    searches = read_searches(tmp_path, algorithms, tune)
+    assert searches["fedavg"].space["local_steps"] == Range(2, 8, log=False)
+    assert searches["diloco"].space["local_steps"] == (100,)
+    assert "local_steps" not in {*searches["fedprox"].space, *searches["ssgd"].space}
+
+
 def test_invalid_combinations_do_not_use_the_budget(tmp_path):
     tune = "{trials: 8, space: {diloco: {eager: [true, false], quorum: [null, 2]}}}"
     points = read_searches(tmp_path, "[diloco]", tune)["diloco"].points
@@ -74,6 +83,8 @@ def test_invalid_combinations_do_not_use_the_budget(tmp_path):
         ("{trials: 4, space: {fedavg: {local_step: [1]}}}", "tune.space.fedavg.local_step: "),
         ("{trials: 4, space: {fedavg: {fraction: {min: 0.5, max: 2}}}}", "tune.space.fedavg.fraction: "),
         ("{trials: 4, space: {fedavg: {fraction: 0.5}}}", "expected a list of values, or a range"),
+        ('{trials: 4, space: {"*": {local_step: [1]}}}', 'did you mean "local_steps"?'),
+        ('{trials: 4, space: {"*": {local_steps: [-1]}}}', "local_steps: "),
         ("{trials: 4, space: {fedavg: {quorum: [1]}}}", "is also set in the entry of fedavg"),
     ],
 )
