@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from importlib.machinery import PathFinder
+from functools import lru_cache
 from pathlib import Path
 
 from testbed.paths import ALGORITHMS, IMPORT_ROOT
@@ -99,8 +100,13 @@ def read_with_imports(file: Path) -> dict[str, bytes]:
     return sources
 
 
-def find_imports(source: bytes) -> Iterator[str]:
-    """Yield the modules that source code imports, by absolute name; `from a import b` may also mean `a.b`."""
+@lru_cache(maxsize=256)  # a search checks the same sources for each of its trials
+def find_imports(source: bytes) -> tuple[str, ...]:
+    """Return the modules that source code imports, by absolute name; `from a import b` may also mean `a.b`."""
+    return tuple(_iter_imports(source))
+
+
+def _iter_imports(source: bytes) -> Iterator[str]:
     try:
         tree = ast.parse(source)
     except (SyntaxError, ValueError, RecursionError, MemoryError):
