@@ -37,10 +37,10 @@ matrix:
   task:
     digits: {workload.data: digits}
     fashion-softmax:
-      workload: {data: fashion-mnist-small, model: softmax, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.3}}
-      horizon.time: 45 s
+      workload: {data: fashion-mnist-small, model: softmax, batch_size: 128, lr: 0.1, partition: {dirichlet: 0.3}}
+      horizon.evaluate_every: 125 ms
       horizon.target: 80%
-      tune.target: 82%
+      tune.validation: 10%
 
 # A quorum lets a round end without the workers that have crashed. It has no effect on the other networks.
 algorithms:

@@ -17,9 +17,10 @@ matrix:
       horizon.samples: 71900
       horizon.target: 95%
     fashion-softmax:
-      workload: {data: fashion-mnist-small, model: softmax, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.3}}
+      workload: {data: fashion-mnist-small, model: softmax, batch_size: 128, lr: 0.1, partition: {dirichlet: 0.3}}
       horizon.samples: 600000
       horizon.target: 80%
+      tune.validation: 10%
 
 algorithms: [local]
 

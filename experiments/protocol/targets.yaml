@@ -12,7 +12,7 @@ matrix:
   task:
     fashion: {horizon.samples: 72000}
     digits: {workload.data: digits, workload.batch_size: 64, horizon.samples: 8628, horizon.target: 95%}
-    fashion-softmax: {workload.model: softmax, horizon.samples: 72000, horizon.target: 80%}
+    fashion-softmax: {workload.model: softmax, horizon.samples: 72000, horizon.target: 80%, tune.validation: 10%}
 
 algorithms: [{use: ssgd, label: centralised}]
 

@@ -9,8 +9,8 @@ import ast
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
-from importlib.machinery import PathFinder
 from functools import lru_cache
+from importlib.machinery import PathFinder
 from pathlib import Path
 
 from testbed.paths import ALGORITHMS, IMPORT_ROOT
