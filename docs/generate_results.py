@@ -24,12 +24,13 @@ from textwrap import fill
 
 from testbed.analysis.markdown.gallery import WIDTH
 from testbed.errors import UserError
-from testbed.runner.studies import link_speed_tables, published, published_tables
+from testbed.runner.studies import atlas_tables, link_speed_tables, published, published_tables
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARIES = ROOT / "results" / "published"
 TABLES: dict[str, Callable[..., str]] = {
     **published_tables.TABLES,
+    **atlas_tables.TABLES,
     **link_speed_tables.TABLES,
 }
 BLOCK = re.compile(r"^(<!-- table: (\S+) ([^\n]+) -->\n).*?^<!-- end -->$", re.MULTILINE | re.DOTALL)

@@ -1,9 +1,8 @@
-# Does the atlas's convex task need communication? The control `local` trains on it without sending anything.
+# Does a convex task with IID data need communication? The control `local` trains on it without sending anything.
 #
 #   testbed run experiments/paper/atlas-control.yaml
 #
-# Its times depend on neither the links nor the engine, so two sets of workers cover all networks with eight workers. The
-# learning rate is the middle one of the atlas's three, and the horizon exceeds the time of its slowest winner.
+# It reaches the target, which is why the atlas uses non-IID data. Its times depend on neither the links nor the engine.
 
 network: {preset: star, workers: 8, links: {bandwidth: 10 Gbit/s, rtt: 1 ms}}
 

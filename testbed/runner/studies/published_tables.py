@@ -12,7 +12,7 @@ from testbed.analysis.markdown.gallery import WIDTH
 from testbed.analysis.markdown.rankings import format_time_table
 from testbed.analysis.measures.summary import Summary, compute_speedup
 from testbed.analysis.measures.sweep import find_leaders
-from testbed.analysis.text.formatting import format_count, format_markdown_table
+from testbed.analysis.text.formatting import capitalise, format_count, format_markdown_table
 from testbed.analysis.text.headline import format_megabytes, format_seconds, format_speedup, format_time_to_target
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.paths import EXPERIMENTS, PROJECT
@@ -81,16 +81,16 @@ def format_times(publication: Publication, *confirmations: Publication) -> str:
 
 
 def format_leads(*publications: Publication) -> str:
-    """Format the speedup of the fastest algorithm over each other one, for experiments without a matrix."""
+    """Format the speedup of the fastest algorithm over each other one. The summaries must have the same axes."""
     rows = []
-    for publication in publications:
-        ((_, summary),) = publication.sweep.configs
+    for values, summary in (config for publication in publications for config in publication.sweep.configs):
         first, *others = summary.ranked
         for other in others:
             cells = [f"{item.algorithm}, {format_seconds(item.time.value, item.limit)}" for item in (first, other)]
             outcome = "tie" if other in find_leaders(summary) else "significant"
-            rows.append([*cells, format_speedup(compute_speedup(first, other)), outcome])
-    table = format_markdown_table(["Shortest median", "Baseline", "Speedup", "Outcome"], rows)
+            rows.append([*values.values(), *cells, format_speedup(compute_speedup(first, other)), outcome])
+    axes = map(capitalise, publications[0].sweep.axes)
+    table = format_markdown_table([*axes, "Shortest median", "Baseline", "Speedup", "Outcome"], rows)
     return f"{table}\n{format_caption(*publications)}"
 
 

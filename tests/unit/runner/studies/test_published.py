@@ -15,7 +15,8 @@ from testbed.errors import UserError
 from testbed.paths import PROJECT
 from testbed.record import revisions
 from testbed.runner.loading import read_experiment
-from testbed.runner.studies.published import list_changes, publish, read_publication, write_publication
+from testbed.runner.studies.atlas_tables import format_leaders, format_times_by_task
+from testbed.runner.studies.published import Publication, list_changes, publish, read_publication, write_publication
 from testbed.spec.claim import Claim
 from testbed.spec.metric import ACCURACY
 from tests.support.cli import run_cli
@@ -45,7 +46,8 @@ def make_summary(**times):
         if label == "gossip":
             scores = {"consensus": ScoreOutcome(time, 0.9), "workers": ScoreOutcome(INF, 0.8)}
         reached = 5 * (time < INF)
-        results.append(AlgorithmSummary(label, 5, reached, estimate, by_seed, *[None] * 8, limit=100.0, scores=scores))
+        options = {"limit": 100.0, "censored_at": 100.0, "scores": scores}
+        results.append(AlgorithmSummary(label, 5, reached, estimate, by_seed, *[None] * 8, **options))
     return Summary("x", ACCURACY, 0.8, 100.0, 0.01, "", tuple(results), (), (), 5 * len(times))
 
 
@@ -73,6 +75,21 @@ def test_time_table_marks_ties_and_shows_both_scores():
         "| gossip | 25 (> 100) |  |",
         "| last |  | > 100 |",
     ]
+
+
+def test_atlas_tables_name_ties_and_separate_the_tasks():
+    cells = {("near", "one"): GRID["near"], ("near", "two"): make_summary(last=INF), ("far", "one"): GRID["far"]}
+    configs = tuple(({"network": network, "task": task}, summary) for (network, task), summary in cells.items())
+    atlas = Publication("x.yaml", "sim", 35, 0, "", {}, SweepSummary("x", configs))
+    assert [row[2:-2].split(" | ") for row in format_leaders(atlas).splitlines()[2:]] == [
+        ["near", "one", "a", "10.0 s (9.8 to 10.2)", "", "bb"],
+        ["near", "two", "none reaches the target", "", "", ""],
+        ["far", "one", "bb", "20.0 s (19.6 to 20.4)", "", "none"],
+    ]
+    headers = [line for line in format_times_by_task(atlas).splitlines() if line.startswith(("#", "| Algorithm"))]
+    assert headers == [
+        "### `one`, seconds to 80%", "| Algorithm | near | far |", "### `two`, seconds to 80%", "| Algorithm | near |",
+    ]  # fmt: skip
 
 
 def test_verdict_covers_the_grid_but_not_the_confirmation():
