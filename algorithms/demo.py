@@ -25,11 +25,22 @@ import numpy as np
 from annotated_types import Ge, Le
 from scipy.fft import dctn, idctn
 
-from testbed.api import Algorithm, Node, Range, Tensor, Vector, count_sparse_bytes, sparse_mean, sparse_vector, top_k
+from testbed.api import (
+    Algorithm,
+    Node,
+    Range,
+    Tensor,
+    UpdateRuleOptions,
+    Vector,
+    count_sparse_bytes,
+    sparse_mean,
+    sparse_vector,
+    top_k,
+)
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(UpdateRuleOptions):
     """Hyperparameters of DeMo."""
 
     decay: Annotated[float, Ge(0), Le(1)] = 0.999

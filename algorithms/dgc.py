@@ -26,11 +26,11 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, Range, count_sparse_bytes, sparse_mean, sparse_vector, top_k
+from testbed.api import Algorithm, Node, Range, UpdateRuleOptions, count_sparse_bytes, sparse_mean, sparse_vector, top_k
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(UpdateRuleOptions):
     """Hyperparameters of DGC."""
 
     share: Annotated[float, Gt(0), Le(1)] = 0.01

@@ -29,11 +29,11 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, GraphKind, Node, Task, Vector, build_graph, mixing_weights
+from testbed.api import Algorithm, GraphKind, Node, Task, UpdateRuleOptions, Vector, build_graph, mixing_weights
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(UpdateRuleOptions):
     """Hyperparameters of D-PSGD."""
 
     momentum: Literal["workload", "local", "heavy-ball", "quasi-global", "decentlam", "tracking"] = "workload"
@@ -52,6 +52,9 @@ class Hyper:
     def __post_init__(self) -> None:
         if self.momentum != "local" and (self.local_steps > 1 or self.nesterov):
             raise ValueError("local_steps and nesterov need momentum: local")
+
+    def replaces_optimiser(self) -> bool:
+        return self.momentum != "workload"
 
 
 class DPSGD(Algorithm[Hyper]):

@@ -25,11 +25,11 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, GraphKind, Node, Range, Vector, build_graph, mixing_weights
+from testbed.api import Algorithm, GraphKind, Node, Range, UpdateRuleOptions, Vector, build_graph, mixing_weights
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(UpdateRuleOptions):
     """Hyperparameters of DSE-SGD."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 7
@@ -42,6 +42,9 @@ class Hyper:
     """Batch size of the first gradient in a DSE-MVR round; defaults to the local dataset size."""
     graph: GraphKind = "ring"
     """Communication graph, as for `dpsgd`."""
+
+    def replaces_optimiser(self) -> bool:
+        return self.variance_reduction
 
 
 class DSESGD(Algorithm[Hyper]):

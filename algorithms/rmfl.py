@@ -32,12 +32,13 @@ from testbed.api import (
     Node,
     Range,
     SelectionOptions,
+    UpdateRuleOptions,
     select_clients,
 )
 
 
 @dataclass(frozen=True)
-class Hyper(EncryptionOptions, AttackOptions, AggregationOptions, SelectionOptions):
+class Hyper(EncryptionOptions, AttackOptions, AggregationOptions, SelectionOptions, UpdateRuleOptions):
     """Hyperparameters of RMFL."""
 
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10

@@ -35,6 +35,7 @@ from testbed.api.selection import SelectionOptions, select_clients
 from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
+from testbed.api.update_rule import UpdateRuleOptions
 from testbed.api.vectors import apportion, build_fragments, count_fragment_values, split_evenly, weighted_mean
 
 # isort: split
@@ -90,6 +91,7 @@ __all__ = [
     "Task",
     "Tensor",
     "TestbedError",
+    "UpdateRuleOptions",
     "UpdateTransform",
     "Vector",
     "WorkerMomentumOptions",

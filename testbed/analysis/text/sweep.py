@@ -49,7 +49,8 @@ def _describe_wins(sweep: SweepSummary) -> str:
     if sweep.winners_only and (leaders := group_by_leader(sweep)):
         counts = [(label, len(configs)) for label, configs in leaders.items()][:MAX_NAMED]
         rank = "first or ties for first"
-        suffix = f". {wins.total() or 'None'} {'has' if wins.total() < 2 else 'have'} a clear winner"
+        suffix = ", among others" * (len(leaders) > MAX_NAMED)
+        suffix += f". {wins.total() or 'None'} {'has' if wins.total() < 2 else 'have'} a clear winner"
     elif wins:
         counts, rank = wins.most_common(), "first"
         suffix = f"; {undecided} {'is' if undecided == 1 else 'are'} undecided" if undecided else ""
