@@ -16,8 +16,8 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from testbed.record.run_dir import RunDir
 from testbed.runner.finished_runs import load_complete_results
+from testbed.runner.trial_cache import get_trial_result
 from testbed.runner.tuning_trials import (
     DIVERGED_RESULT,
     TRIALS_DIR,
@@ -39,8 +39,6 @@ FIRST_BATCH = 2
 """Number of configurations per algorithm that run with the full horizon."""
 CONFIRMATION_FACTOR = 1.25
 """Allowance for the evaluations that must sustain the target, since a round may outlast `evaluate_every`."""
-
-_results_cache: dict[tuple[object, ...], TrialResult] = {}
 
 
 @dataclass(frozen=True)
@@ -101,7 +99,7 @@ def read_search(
             return replace(state, pending=pending)
         for config in group:
             trials = state.trials[config.label]
-            trials[batch] = [replace(trial, result=_load_result(trial, results)) for trial in trials[batch]]
+            trials[batch] = [replace(trial, result=_load_result(trial, results, read_only)) for trial in trials[batch]]
     return state
 
 
@@ -147,13 +145,13 @@ def _build_trial(
     return Trial(point, trial, tuple(expand_trial(trial)))
 
 
-def _load_result(trial: Trial, results: Path) -> TrialResult:
-    """Return the result of a finished trial. The search is read after every batch, so results are cached."""
+def _load_result(trial: Trial, results: Path, read_only: bool) -> TrialResult:
+    """Return the result of a finished trial."""
     if any(has_diverged(run, results) for run in trial.runs):
         return DIVERGED_RESULT
-    run_dirs = [RunDir.for_run(results, run) for run in trial.runs]
-    key = tuple((run_dir.path.resolve(), run_dir.table_path("metrics").stat().st_mtime_ns) for run_dir in run_dirs)
-    if key not in _results_cache:
+
+    def compute() -> TrialResult:
         records = load_complete_results(trial.experiment, results, [])
-        _results_cache[key] = compute_outcomes(records, trial.runs[0].horizon)[trial.algorithm.label]
-    return _results_cache[key]
+        return compute_outcomes(records, trial.runs[0].horizon)[trial.algorithm.label]
+
+    return get_trial_result(trial.runs, results, compute, read_only)

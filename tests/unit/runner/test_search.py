@@ -67,6 +67,22 @@ def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(
     assert "close to a bound of its range" in result.stderr and "delayed delay (1)" in result.stderr
 
 
+def test_stored_trial_results_are_checked_against_their_runs(tmp_path):
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
+
+    def run():
+        assert run_without_report(tmp_path, "x.yaml").returncode == 0
+        return pd.read_csv(tmp_path / "results/x/trials.csv")
+
+    slow, fast = (tmp_path / "results" / name / "result.json" for name in run()["directory"])
+    slow.write_text(slow.read_text().replace('"time": 9', '"time": 8'))
+    fast.write_text("{")
+    assert run()["time"].tolist() == [8, 5]
+    (slow.parent / "seed=1001/metrics.parquet").touch()
+    assert run()["time"].tolist() == [9, 5]
+
+
 def test_kept_algorithms_are_tuned_first_and_limit_the_others(tmp_path):
     algorithms = (
         "[{use: ./delayed.py, label: fast}, {use: ./delayed.py, label: slow}, {use: ./delayed.py, label: kept}]"
