@@ -1,7 +1,7 @@
-"""Draw the figures of link-speed.md and language.md.
+"""Draw the figures of link-speed.md and language.md, and the performance profile of atlas.md.
 
-The first comes from the summaries in results/published. The second comes from the first table of its page, because
-those runs are not stored.
+They come from the summaries in results/published, except for that of language.md. It comes from the first table of its
+page, because those runs are not stored.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from matplotlib.ticker import FuncFormatter, NullLocator
 
 from testbed.analysis.figures.link_speed import draw_panels
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, add_panels
+from testbed.analysis.figures.performance_profile import plot_performance_profile
 from testbed.analysis.figures.styles import COLOURS
 from testbed.runner.studies.link_speed_tables import group_by_path
 from testbed.runner.studies.published import read_publication
@@ -54,5 +55,7 @@ def plot_language() -> Figure:
 
 
 if __name__ == "__main__":
+    atlas = read_publication(SUMMARIES / "atlas.json")
+    plot_performance_profile(atlas.sweep).savefig(DOCS / "atlas" / "profile.png", dpi=DPI)
     plot_link_speed().savefig(DOCS / "link-speed" / "link-speed.png", dpi=DPI)
     plot_language().savefig(DOCS / "language" / "language.png", dpi=DPI)
