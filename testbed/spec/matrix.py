@@ -103,7 +103,9 @@ def _parse_axis(document: Document, path: str, values: Any) -> list[_AxisValue]:
         raise _matrix_error(document, (path,), format_expected("a list of values such as [1, 2]", values))
     if isinstance(values, dict):
         has_mappings = "." not in path and all(isinstance(value, dict) for value in values.values())
-        read = _read_group if has_mappings and any(map(_is_group, values.values())) else _read_field
+        # A section has no key of its own name, so "network: {slow: {network: ...}}" is a named axis too.
+        is_named = has_mappings and any(_is_group(value) or path in value for value in values.values())
+        read = _read_group if is_named else _read_field
         return [_AxisValue(clean_name(name) or "-", tuple(read(document, path, name))) for name in values]
     for index, value in enumerate(values):
         if value is None or isinstance(value, (dict, list)):

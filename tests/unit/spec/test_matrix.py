@@ -115,3 +115,8 @@ def test_value_of_named_axis_may_set_only_whole_sections() -> None:
     text = "a: {b: 1}\nc: 1\nmatrix: {variant: {nested: {a.b: 2}, whole: {a: {d: 3}, c: 4}}}"
     cells = expand_matrix(parse_yaml(text, "x.yaml"))
     assert [cell.document.value for cell in cells] == [{"a": {"b": 2}, "c": 1}, {"a": {"d": 3}, "c": 4}]
+
+
+def test_named_axis_may_have_the_name_of_the_section_that_it_sets() -> None:
+    (cell,) = expand_matrix(parse_yaml("a: {b: 1}\nc: 1\nmatrix: {a: {only: {a: {d: 3}, c: 4}}}", "x.yaml"))
+    assert cell.document.value == {"a": {"d": 3}, "c": 4}
