@@ -76,7 +76,8 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
     from testbed.node.algorithm_loader import build_catalogue
     from testbed.spec.expand import list_container_warnings, list_nat_warnings
     from testbed.spec.ineffective_settings import iter_failure_warnings, iter_sim_warnings
-    from testbed.spec.sections.algorithm_options import list_option_warnings
+    from testbed.spec.sections.algorithm_options import list_option_warnings, list_search_warnings
+    from testbed.spec.sections.tuning import MOMENTUM
     from testbed.workload.checks import list_workload_warnings
 
     warnings = [
@@ -91,6 +92,10 @@ def warn_about_ignored_settings(sweep: Sweep) -> None:
     first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
     warnings += [text for run in first_runs.values() for text in list_workload_warnings(run)]
     warnings += list_option_warnings(sweep.runs, build_catalogue())
+    labels = {label for label, search in sweep.first.searches.items() if MOMENTUM in search.space}
+    warnings += list_search_warnings(
+        [item for item in sweep.first.algorithms if item.label in labels], build_catalogue()
+    )
     for warning in dict.fromkeys(warnings):
         logging.getLogger(__name__).warning(warning)
 

@@ -67,7 +67,7 @@ def render_atlas(
     legend = "Darker cells mean a larger lead. White cells have no clear winner.\n" * sweep.winners_only
     yield f"![Fastest algorithm by network]({figure})\n\n{legend}"
     if sweep.winners_only:
-        yield _format_leaderboard(sweep, axis, [choice.label for choice in suite.first.algorithms])
+        yield _format_leaderboard(sweep, axis, [item.label for item in suite.first.algorithms if not item.is_control])
     if profile:
         yield f"## Performance profile\n\n{fill(PROFILE_LEGEND, WIDTH)}\n\n![Performance profile]({profile})\n"
     if profile and sweep.winners_only:
@@ -82,7 +82,7 @@ def render_atlas(
 
 def _describe_method(sweep: SweepSummary, experiment: Experiment) -> str:
     """Describe the experimental method."""
-    count, tune = len(experiment.algorithms), experiment.tune
+    count, tune = len(experiment.algorithms) - len(experiment.controls), experiment.tune
     num_seeds = max(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
     setup = f"{'a simulated' if sweep.sim_caveat else 'an emulated'} network with {format_count(num_seeds, 'seed')}"
     text = f"{count} algorithms ran on {setup} in each configuration."

@@ -6,7 +6,7 @@ import pytest
 
 from testbed.api import Range
 from testbed.node.algorithm_loader import list_algorithm_names
-from testbed.runner.loading import read_experiment
+from testbed.runner.loading import read_experiment, warn_about_ignored_settings
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.search_space import find_near_bound, iter_points
 
@@ -99,3 +99,9 @@ def test_momentum_is_not_searched_for_adam(tmp_path):
     assert list(read_searches(tmp_path, "[ssgd]", "{trials: 2}", text)["ssgd"].space) == ["lr"]
     with pytest.raises(SpecError, match="sgd_momentum does not apply to adam"):
         read_searches(tmp_path, "[{ssgd: {sgd_momentum: 0.9}}]", "{trials: 2}", text)
+
+
+def test_warns_if_the_searched_momentum_is_ignored(tmp_path, caplog):
+    read_searches(tmp_path, "[ssgd, dgc, dpsgd, {demo: {sgd_momentum: 0}}]", "{trials: 2}")
+    warn_about_ignored_settings(read_experiment(tmp_path / "x.yaml"))
+    assert [text.partition(", which")[0] for text in caplog.messages] == ["dgc: tune searches the workload's momentum"]
