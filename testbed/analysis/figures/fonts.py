@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache, wraps
@@ -84,6 +85,15 @@ def elide(text: str, size: float, width: float, bold: bool = False) -> str:
         length = max(2, min(length - 1, int(length / excess)))
         short = f"{text[: length - length // 3]}\N{HORIZONTAL ELLIPSIS}{text[len(text) - length // 3 :]}"
     return sanitise_text(short)
+
+
+def wrap_text(text: str, size: float, width: float) -> list[str]:
+    """Break text into sanitised lines that fit in `width` points, without omitting any of it."""
+    length, lines = len(text), [text]
+    while length > 1 and (excess := max(measure_text(line, size) for line in lines) / width) > 1:
+        length = max(1, min(length - 1, int(length / excess)))
+        lines = textwrap.wrap(text, length, break_on_hyphens=False)
+    return [sanitise_text(line) for line in lines]
 
 
 def shorten_site(site: str) -> str:

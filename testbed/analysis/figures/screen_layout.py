@@ -1,4 +1,4 @@
-"""Layout of screen figures: a one-line title, the panels and a one-line footnote. The setup is in the caption."""
+"""Layout of screen figures: a one-line title, the panels and a short footnote. The setup is in the caption."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import SubFigure
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures.fonts import elide, measure_text, sanitise_text
+from testbed.analysis.figures.fonts import measure_text, sanitise_text, wrap_text
 from testbed.analysis.figures.paper_layout import PaperFigure
 from testbed.analysis.figures.styles import BLACK, GREY, RED
 from testbed.analysis.text.caption import format_footnote, format_paper_caption
@@ -56,7 +56,8 @@ def create_screen_figure(
     if scale < MIN_TITLE_SCALE:
         scale, heading = MIN_TITLE_SCALE, textwrap.wrap(heading[0], int(room / 72 * BOLD_CPI / large / MIN_TITLE_SCALE))
     footnote, has_error = format_footnote(comparison, key, int(room / 72 * REGULAR_CPI / small))
-    top_height, bottom_height = 0.08 + 1.4 * large * len(heading) / 72, 0.06 + 1.5 * small / 72
+    lines = wrap_text(footnote, small, room)
+    top_height, bottom_height = 0.08 + 1.4 * large * len(heading) / 72, 0.06 + 1.5 * small * len(lines) / 72
     figure = PaperFigure(figsize=(width, top_height + height + bottom_height), facecolor="white", layout="constrained")
     figure.caption = format_paper_caption(comparison, title, notes)
     engine: Any = figure.get_layout_engine()
@@ -67,5 +68,5 @@ def create_screen_figure(
     top, body, footer = parts
     x, colour = 0.1 / width, RED if has_error else GREY
     top.text(x, 1 - 0.08 / top_height, "\n".join(heading), size=scale * large, weight="bold", color=BLACK, va="top")
-    footer.text(x, 0.06 / bottom_height, elide(footnote, small, room), size=small, color=colour, va="bottom")
+    footer.text(x, 0.06 / bottom_height, "\n".join(lines), size=small, color=colour, va="bottom")
     return body

@@ -40,6 +40,8 @@ ENGINE_CAPTIONS = {
     "sim": "virtual time: simulated network",
     "live": "wall-clock time: emulated network, Linux TCP",
 }
+MAX_FOOTNOTE_CHARS = 400
+"""Length of the longest warning that a footnote quotes."""
 MAX_WARNINGS = 12
 """Maximum number of errors and warnings in a figure, a caption or the dashboard."""
 MAX_PAIRED_SITES = 100
@@ -390,9 +392,10 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
 
 
 def format_footnote(comparison: Comparison, key: str, width: int) -> tuple[str, bool]:
-    """Return a footnote of about `width` characters at most, and whether it reports an error.
+    """Return a footnote for lines of about `width` characters, and whether it reports an error.
 
-    It has the most severe problem, then as much of `key` and the task as fits, and a count of the other problems.
+    It has the most severe problem in full, a count of the others, and as much of `key` and the task as fits on the last
+    line. A problem that is longer than `MAX_FOOTNOTE_CHARS` is only counted.
     """
     configs = comparison.configs if isinstance(comparison, SweepSetup) else [comparison]
     runs = [run for item in configs for run in item.results.specs.values()]
@@ -403,13 +406,12 @@ def format_footnote(comparison: Comparison, key: str, width: int) -> tuple[str, 
     task = ", ".join(text for texts in (tasks, splits) if len(texts) == 1 for text in texts)
     seeds = format_count(comparison.results.done["seed"].nunique(), "seed")
     seeds = f"Simulated, {seeds}" if any(ENGINES[run.engine].simulated for run in runs) else seeds
-    first = [problem.text for problem in problems[:1]]
-    rest = [f"{format_count(len(problems) - 1, 'more warning')} in the caption"] if problems[1:] else []
-    if first and len(first[0]) > (room := width - len(seeds) - len("".join(rest)) - 6):
-        first = [textwrap.shorten(first[0], room, placeholder=" ..")]  # the full stop completes the ellipsis
+    first = [problem.text for problem in problems[:1] if len(problem.text) <= MAX_FOOTNOTE_CHARS]
+    num_others = len(problems) - len(first)
+    rest = [f"{format_count(num_others, 'more warning' if first else 'warning')} in the caption"] if num_others else []
     options = [(key, f"{seeds}, {task}" if task else seeds), (key, seeds), (seeds,)]
     texts = [" ".join(f"{part}." for part in (*first, *rest, *option) if part) for option in options]
-    text = next((text for text in texts if len(text) <= width), texts[-1])
+    text = min(texts, key=lambda text: len(textwrap.wrap(text, width)))
     return text, bool(problems) and problems[0].severity == "error"
 
 

@@ -15,6 +15,7 @@ from matplotlib.text import Annotation
 from testbed.analysis.comparison import Comparison, summarise
 from testbed.analysis.exports import export
 from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comparison, spread_labels
+from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import RED
 from testbed.analysis.measures.bottleneck import Bottleneck, Cause
 from testbed.analysis.text.caption import (
@@ -29,6 +30,7 @@ from testbed.analysis.text.workload import format_learning_rates
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Site
 from testbed.record import load_results
+from testbed.record.caveat import Caveat
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
 from testbed.terminal.comparison_table import build_comparison_table
@@ -228,3 +230,17 @@ def test_time_axis_is_logarithmic_if_the_leader_is_early(tmp_path: Path) -> None
     FakeRun("a", 1, [(1.0, 0.1), (4.0, 0.9)]).write(tmp_path)
     curves = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes[1]
     assert curves.get_xscale() == "log" and curves.get_xlim() == (1.0, 120.0)
+
+
+@pytest.mark.parametrize(("repeats", "width"), [(3, 7.0), (9, 7.0), (4, 3.4), (200, 7.0)])
+def test_footnote_never_cuts_a_warning(repeats: int, width: float, tmp_path: Path) -> None:
+    write_demo_results(tmp_path)
+    text = "Something happened" + ", WITH WIDE WORDS" * repeats
+    comparison = Comparison(load_results(tmp_path, "demo"), caveats=[Caveat("data", "warning", text)])
+    figure = create_screen_figure(comparison, "Title", 1.0, width=width, key="Dots: seeds").figure
+    figure.draw_without_rendering()
+    (footnote,) = figure.subfigs[2].texts
+    shown = " ".join(footnote.get_text().split())
+    assert shown.startswith("1 warning in the caption." if repeats == 200 else f"{text}.") and "3 seeds" in shown
+    box, footer = footnote.get_window_extent(), figure.subfigs[2].bbox
+    assert box.x1 <= footer.x1 and box.y1 <= footer.y1 and text in figure.caption
