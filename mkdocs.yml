@@ -6,11 +6,13 @@ site_dir: site
 use_directory_urls: false # allows browsing over file://
 nav:
   - Overview: index.md
-  - Getting started: [installing.md, tutorial.md, default-experiment.md, gallery.md, troubleshooting.md]
-  - Writing experiments: [experiments.md, networks.md, failures.md, algorithms.md, baselines.md, stages.md, data.md, custom.md, sweeps.md, energy.md, programs.md]
-  - Running and analysing: [commands.md, python.md, api.md, clusters.md, results.md]
-  - Design: [architecture.md, engines.md, fidelity.md, packet-model.md]
-  - Studies: [methodology.md, atlas.md, link-speed.md, language.md, claims.md, artefact.md]
+  - installing.md
+  - Guides: [compare-algorithms.md, bring-a-model.md, tutorial.md, run-a-program.md]
+  - "Reference: experiments": [experiments.md, networks.md, failures.md, data.md, custom.md, sweeps.md, energy.md, programs.md]
+  - "Reference: algorithms": [algorithms.md, baselines.md, stages.md, node.md]
+  - "Reference: running": [commands.md, python.md, api.md, clusters.md, results.md, troubleshooting.md]
+  - "Reference: design": [architecture.md, engines.md, packet-model.md, fidelity.md]
+  - Studies: [default-experiment.md, gallery.md, claims.md, atlas.md, transfer.md, link-speed.md, methodology.md, artefact.md]
 theme:
   name: material
   language: en

@@ -1,4 +1,4 @@
-"""Trace the guest's TCP as a black box, in the measurements that `docs/packet-model.md` cites.
+"""Trace the guest's TCP as a black box, in the measurements that the packet model's `core/README.md` cites.
 
     python benchmarks/tcp_behaviour.py NAME [--output results/tcp-behaviour]
 

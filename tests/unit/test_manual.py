@@ -161,7 +161,7 @@ def test_every_table_and_column_is_documented() -> None:
 
 
 def test_node_api_is_documented() -> None:
-    words = set(re.findall(r"\w+", extract_code("algorithms.md")))
+    words = set(re.findall(r"\w+", extract_code("node.md")))
     assert {name for name in {*vars(Node), *Node.__annotations__} if not name.startswith("_")} <= words
 
 

@@ -1,4 +1,4 @@
-/* The TCP endpoints. They implement `docs/packet-model.md`, whose sections the comments cite in quotes.
+/* The TCP endpoints. They implement `README.md`, whose sections the comments cite in quotes.
  *
  * Segments are numbered in the order of their first transmission, and packets and ACKs refer to these numbers. Only the
  * buffers and the receive window count bytes.
