@@ -22,5 +22,4 @@ claims:
       allreduce: [3.4, 3.4]
       adpsgd: [1.9, 1.9]
       prague-published: [3.7, 3.7]
-      adpsgd-published: [1.9, 1.9]
       adpsgd_pull: [1.9, 1.9]

@@ -34,12 +34,19 @@ algorithms:
   # Published settings, with one local epoch per round; only the learning rate and momentum are tuned.
   - {use: fedavg, label: fedavg-published, local_steps: 23}
   - {use: fedasync, label: fedasync-published, local_steps: 23, alpha: 0.8, proximal: 0.1}
+  - {use: nbsync, label: nbsync-extended}    # this project's variant
   - local: {lr: 0.1, sgd_momentum: 0.5}
 
-tune: {trials: 12, effective_lr: {min: 0.1, max: 1.5}, validation: 20%, target: 84%, extensions: true}
+tune:
+  trials: 12
+  effective_lr: {min: 0.1, max: 1.5}
+  validation: 20%
+  target: 84%
+  space: {nbsync-extended: {server_lr: {min: 0.25, max: 2}, n_max: [0, 20, 100]}}
 
 seeds: 1..5
 
-horizon: {time: 40 min, samples: 600000, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}
+# NBSync never waits, so a limit on samples would stop it before the others.
+horizon: {time: 30 min, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}
 
 engine: sim

@@ -19,24 +19,27 @@ compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 matrix:
   network.workers: [8]
 
+# The gossip methods share the complete graph.
 algorithms:
   - netmax
   - prague
   - allreduce: {chunks: 1}    # more chunks hide latency, which is 1 ms here
-  - adpsgd
-  # Published settings; only the learning rate and momentum are tuned.
-  - {use: prague, label: prague-published, size: 3, lag: 4}
-  - {use: adpsgd, label: adpsgd-published, graph: ring, ahead: 1}
-  - adpsgd_pull    # a variant in which every worker waits for its exchange
+  - adpsgd: {graph: complete}
+  - {use: prague, label: prague-published, size: 3, lag: 4}    # only the learning rate and momentum are tuned
+  - adpsgd_pull    # a variant of AD-PSGD that averages only the puller's model
+  - {use: netmax, label: constant-weight, period: 0}    # a control: uniform peer selection and no monitor
+  - {use: netmax, label: netmax-extended, unequal_rates: true}    # this project's variant
   - local: {lr: 0.1, sgd_momentum: 0.5}
 
 tune:
   trials: 12
   effective_lr: {min: 0.1, max: 1.5}
   validation: 20%
-  extensions: true
   target: 84%
-  space: {netmax: {period: {min: 2, max: 30}}}
+  space:
+    netmax: {period: {min: 2, max: 30}}
+    netmax-extended: {period: {min: 2, max: 30}}
+    constant-weight: {initial_weight: {min: 0.05, max: 0.5}}
 
 seeds: 1..5
 
