@@ -11,6 +11,8 @@ from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
 
 MAX_CACHE_BYTES = 100_000_000
 """Maximum size of the preprocessed test inputs that are cached between evaluations."""
+MAX_TRAIN_CACHE_BYTES = 20_000_000
+"""Maximum size of the preprocessed training inputs that are cached. A short run reads only part of a larger dataset."""
 SAMPLE_SIZE = 2
 
 
@@ -25,6 +27,7 @@ class BatchReader:
             data = Dataset(inputs, labels, inputs, labels)
         self._info, self._data, self.num_test_samples = info, data, len(data.test_labels)
         self._read_evaluation = data.read_validation if workload.validation else data.read
+        self._train_cache: Array | None = None
         self._test_cache: Array | None = None
         self.normalisation: tuple[float, Array, Array] | None = None
         """Scale, mean and standard deviation in (x / scale - mean) / std, or None if inputs are unchanged."""
@@ -61,7 +64,12 @@ class BatchReader:
         data = self._data
         if data.read is not None:
             return data.read(data.train_inputs[indices])
-        return self._preprocess(data.train_inputs[indices]), self._encode(data.train_labels[indices])
+        labels = self._encode(data.train_labels[indices])
+        if 4 * data.train_inputs.size > MAX_TRAIN_CACHE_BYTES:
+            return self._preprocess(data.train_inputs[indices]), labels
+        if self._train_cache is None:
+            self._train_cache = self._preprocess(data.train_inputs)
+        return self._train_cache.take(indices, axis=0), labels
 
     def read_sample(self) -> tuple[Any, Any]:
         """Return a small training batch."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -144,7 +145,7 @@ class Objective:
         if flipped:
             batch = flip_labels(*batch, self._info, workload.ignore_index)
         gradient, loss = self._net.compute_gradient(model, *batch)
-        if not np.isfinite(loss):
+        if not math.isfinite(loss):
             raise NonFiniteError(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
         if raw:
             return gradient, loss

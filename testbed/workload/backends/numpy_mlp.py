@@ -46,17 +46,18 @@ class NumpyMLP:
         self._tensors = get_mlp_layout(model, data)
         self.initial: Vector = init_parameters(pairwise(_get_layer_sizes(model, data)), seed)
         self._gradient = np.empty_like(self.initial)
+        self._gradient_layers = self._unflatten(self._gradient)
 
     def _unflatten(self, vector: Vector) -> list[tuple[Matrix, Matrix]]:
         """Return (weight, bias) views of the vector for each layer."""
         views = [vector[tensor.start : tensor.stop].reshape(tensor.shape) for tensor in self._tensors]
         return list(zip(views[::2], views[1::2], strict=True))
 
-    def _forward(self, model: Vector, inputs: Array) -> list[Matrix]:
+    def _forward(self, layers: list[tuple[Matrix, Matrix]], inputs: Array) -> list[Matrix]:
         """Return the input of each layer, followed by the logits."""
         x: Matrix = inputs.reshape(len(inputs), -1)
         activations = [x]
-        for weight, bias in self._unflatten(model):
+        for weight, bias in layers:
             if len(activations) > 1:
                 np.maximum(x, 0, out=x)
             x = x @ weight.T
@@ -66,19 +67,19 @@ class NumpyMLP:
 
     @np.errstate(over="ignore", invalid="ignore")  # divergence is detected from the loss
     def compute_gradient(self, model: Vector, inputs: Array, labels: Array) -> tuple[Vector, float]:
-        *activations, logits = self._forward(model, inputs)
+        layers = self._unflatten(model)
+        *activations, logits = self._forward(layers, inputs)
         loss, grad_output = self._compute_loss(logits, labels)
         grad_output /= np.float32(len(labels))
-        layers, grads = self._unflatten(model), self._unflatten(self._gradient)
         ones = np.ones(len(labels), np.float32)
         for index in reversed(range(len(layers))):
-            grad_weight, grad_bias = grads[index]
+            grad_weight, grad_bias = self._gradient_layers[index]
             np.dot(grad_output.T, activations[index], out=grad_weight)
             np.dot(ones, grad_output, out=grad_bias)
             if index:
                 grad_output = grad_output @ layers[index][0]
                 grad_output *= activations[index] > 0
-        return self._gradient, float(loss.mean())
+        return self._gradient, float(np.add.reduce(loss) / np.float32(len(labels)))
 
     def _compute_loss(self, logits: Matrix, labels: Array) -> tuple[Matrix, Matrix]:
         """Return per-sample losses (cross-entropy or half the squared error) and their gradient."""
@@ -120,7 +121,7 @@ class NumpyMLP:
 def cross_entropy(logits: Matrix, labels: Array) -> tuple[Matrix, Matrix]:
     """Return the per-sample cross-entropy and its gradient with respect to the batch-first logits."""
     rows = np.arange(len(labels))
-    logits = logits - logits.max(axis=1, keepdims=True)
+    logits = logits - np.asfortranarray(logits).max(axis=1, keepdims=True)  # reducing short rows is slow
     target_logits = logits[rows, labels]
     probs = np.exp(logits, out=logits)
     total = probs.sum(axis=1, keepdims=True)
