@@ -19,6 +19,12 @@ RUNNABLE_PAGES = [
 ]
 
 
+def test_guides_are_run() -> None:
+    guides = (ROOT / "docs" / "index.md").read_text().split("## Guides\n")[1].split("\n## ")[0]
+    pages = set(re.findall(r"\(([\w-]+\.md)\)", guides))
+    assert len(pages) == 4 and pages <= {page.name for page in RUNNABLE_PAGES}
+
+
 @pytest.mark.parametrize("page", RUNNABLE_PAGES, ids=lambda page: page.name)
 def test_page_examples_run(page: Path, tmp_path: Path) -> None:
     """Block quotes on the page must appear in the output of its commands."""
