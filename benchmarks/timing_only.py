@@ -1,11 +1,11 @@
 """Check timing-only mode against real tensors, against measurements of NCCL, and at 7B parameters.
 
-    python benchmarks/timing_only.py real [--workers N] [--method ddp|hsdp|diloco] [--layers N] [--bandwidth RATE]
+    python benchmarks/timing_only.py real [ROW ...]
     python benchmarks/timing_only.py nccl
     python benchmarks/timing_only.py 7b [--runs N]
 
-`real` trains the example's transformer for ten steps in both modes. It has 11.6M parameters with one layer, and 3.2M
-more with each further one. The exit code is 1 if a result is out of tolerance.
+`real` trains each row's model for ten steps in both modes. It has no row for FSDP2, because gloo's reduce-scatter sends
+twice as much as NCCL's. The exit code is 1 if a result is out of tolerance.
 """
 
 from __future__ import annotations
@@ -26,9 +26,22 @@ from real_networks import DATA, NCCL_STREAMS, make_shaped_cluster
 from testbed.engines.preflight import require_kernel
 from testbed.engines.programs.prepare import prepare_programs
 from testbed.engines.programs.supervisor import OutputLine, ProgramResult, run_programs
+from testbed.engines.virtual.guest import GUEST_ENV
 from testbed.runner.programs import read_programs
 
 TRANSFORMER = Path(__file__).resolve().parents[1] / "experiments" / "timing" / "transformer.py"
+MODEL_PARALLEL = Path(__file__).resolve().parent / "frameworks" / "model_parallel.py"
+SMALL = "--steps 10 --vocabulary 8192 --batch-size 1 --length 8"
+"""A tiny batch keeps real arithmetic cheap. Each row's throughput makes it take a substantial part of the step."""
+ROWS = {
+    "ddp-8": (8, "5 GFLOP/s", TRANSFORMER, f"ddp --width 512 --layers 1 {SMALL}"),
+    "ddp-2": (2, "10 GFLOP/s", TRANSFORMER, f"ddp --width 1024 --layers 6 {SMALL} --vocabulary 11776"),
+    "diloco-4": (4, "10 GFLOP/s", TRANSFORMER, f"diloco --inner-steps 5 --width 768 --layers 2 {SMALL}"),
+    "pipeline-4": (4, "100 GFLOP/s", MODEL_PARALLEL, "pipeline"),
+    "tensor-2": (2, "100 GFLOP/s", MODEL_PARALLEL, "tensor"),
+}
+"""Workers, their throughput, and the script with its arguments."""
+KEEP_MEMORY = {name: value for name, value in GUEST_ENV.items() if name.startswith("MALLOC_")}
 ALL_REDUCE = """
 import sys, time, torch, torch.distributed as dist
 dist.init_process_group("gloo")
@@ -50,15 +63,15 @@ print("peak", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024)
 
 
 def execute(
-    network: dict[str, Any], flops: str, source: str, arguments: str = "", timing_only: bool = True
+    network: dict[str, Any], flops: str, source: str, arguments: str = "", timing_only: bool = True, **settings: Any
 ) -> tuple[ProgramResult, str]:
     """Run a script on every worker of a star network, and return the outcome and the output."""
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "train.py").write_text(source)
-        program = {"run": f"{sys.executable} train.py {arguments}", "timing_only": timing_only}
+        program = {"run": f"{sys.executable} train.py {arguments}", "timing_only": timing_only, **settings}
         file = Path(directory, "experiment.yaml")
         sections = {"network": {"preset": "star", **network}, "compute": {"flops": flops}, "programs": [program]}
-        file.write_text(json.dumps(sections))
+        file.write_text(json.dumps(sections | {"fidelity": {"memory": "8 GB"}}))
         run, (entry,) = read_programs(file)
         run, lines = replace(run, algorithm=entry), list[OutputLine]()
         programs = prepare_programs(entry.programs, run, directory)
@@ -77,17 +90,20 @@ def compare(name: str, value: float, reference: float, tolerance: float) -> bool
 
 def check_real(args: argparse.Namespace) -> bool:
     """Compare the bytes, the compute time and the step time with those of a run on real tensors."""
-    network = {"workers": args.workers, "links": {"bandwidth": args.bandwidth, "rtt": args.rtt}}
-    sizes = f"--width 512 --vocabulary 8192 --layers {args.layers} --batch-size 1 --length 32 --dtype float32"
-    rows = []
-    for timing_only in (True, False):
-        outcome, output = execute(network, "10 GFLOP/s", WITH_MEMORY, f"{args.method} --steps 10 {sizes}", timing_only)
-        hosts, seconds = outcome.usage.values(), float(re.findall(r"steps in ([\d.]+)", output)[0])
-        rows.append(
-            [sum(host.sent_bytes or 0 for host in hosts) / 1e6, sum(host.seconds for host in hosts), seconds / 10]
-        )
-    print(f"{args.method}, {args.workers} workers, {re.findall(r'[0-9,]+ parameters', output)[0]}")
-    return all([*map(compare, ("MB sent", "seconds charged", "seconds per step"), *rows, (0.02, 0.02, 0.1))])
+    results = []
+    for name in args.rows or ROWS:
+        workers, flops, script, arguments = ROWS[name]
+        network, modes = make_shaped_cluster(workers, args.delay, args.bandwidth), []
+        for timing_only in (True, False):
+            env = {} if timing_only else KEEP_MEMORY
+            outcome, output = execute(network, flops, script.read_text(), arguments, timing_only, env=env)
+            sent = [host.sent_bytes or 0 for host in outcome.usage.values()]
+            charged = sum(host.seconds for host in outcome.usage.values())
+            modes.append([sum(sent) / 1e6, charged, float(re.findall(r"steps in ([\d.]+)", output)[0]) / 10])
+        transfer = 8 * max(sent) / args.bandwidth / 1e6 / 10
+        print(f"{name}, {re.findall(r'[0-9,]+ parameters', output)[0]}; a step's bytes take {transfer:.4f} s")
+        results += map(compare, ("MB sent", "seconds charged", "seconds per step"), *modes, (0.02, 0.02, 0.1))
+    return all(results)
 
 
 def check_nccl(_: argparse.Namespace) -> bool:
@@ -102,11 +118,12 @@ def check_nccl(_: argparse.Namespace) -> bool:
 
 
 def check_7b(args: argparse.Namespace) -> bool:
-    """Measure the memory and the CPU time of one DDP step on four workers, and check that it repeats."""
+    """Measure the memory and the CPU time of one DDP step on four workers, and check that it repeats on any date."""
     network, results = {"workers": 4, "links": {"bandwidth": "10 Gbit/s", "rtt": "20 ms"}}, []
-    for _ in range(args.runs):
+    arguments = "ddp --steps 1 --width 4096 --layers 32"
+    for year in range(2030, 2030 + args.runs):
         before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-        outcome, output = execute(network, "150 TFLOP/s", WITH_MEMORY, "ddp --steps 1 --width 4096 --layers 32")
+        outcome, output = execute(network, "150 TFLOP/s", WITH_MEMORY, arguments, date=f"{year}-01-01")
         cpu = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
         sent = sum(host.sent_bytes or 0 for host in outcome.usage.values()) / 1e9
         peak = max(map(int, re.findall(r"peak (\d+)", output))) / 1e9
@@ -123,13 +140,13 @@ def main() -> None:
     checks = {"real": check_real, "nccl": check_nccl, "7b": check_7b}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("check", choices=checks)
-    parser.add_argument("--workers", type=int, default=2)
-    parser.add_argument("--method", default="ddp")
-    parser.add_argument("--layers", type=int, default=1)
-    parser.add_argument("--bandwidth", default="100 Mbit/s")
-    parser.add_argument("--rtt", default="2 ms")
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"for real; default: all of {', '.join(ROWS)}")
+    parser.add_argument("--bandwidth", type=float, default=1000, help="for real, in Mbit/s")
+    parser.add_argument("--delay", type=float, default=0.1, help="for real, one way in ms")
     parser.add_argument("--runs", type=int, default=2)
     args = parser.parse_args()
+    if unknown := set(args.rows) - set(ROWS):
+        parser.error(f"unknown row {min(unknown)}; expected one of {', '.join(ROWS)}")
     sys.exit(not checks[args.check](args))
 
 

@@ -14,6 +14,6 @@ network:
   tcp: {slow_start_after_idle: false}
 compute: {flops: 150 TFLOP/s}
 programs:
-  ddp: {run: torchrun transformer.py ddp --steps 2, timing_only: true}
-  hsdp: {run: torchrun transformer.py hsdp --steps 2, timing_only: true}
-  diloco: {run: torchrun transformer.py diloco --steps 20 --inner-steps 20, timing_only: true}
+  ddp: {run: python transformer.py ddp --steps 2, timing_only: true}
+  hsdp: {run: python transformer.py hsdp --steps 2, timing_only: true}
+  diloco: {run: python transformer.py diloco --steps 20 --inner-steps 20, timing_only: true}

@@ -51,6 +51,8 @@ def execute(
     from testbed.engines.programs.supervisor import run_programs
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_programs
+    from testbed.spec.experiment import validate_timing_only
+    from testbed.spec.parsing.yaml_loader import read_yaml
     from testbed.spec.run import ProgramSpec
     from testbed.terminal.image_progress import unpack_image
     from testbed.terminal.program_output import create_printer, format_details, format_outcome
@@ -71,6 +73,8 @@ def execute(
     options = {"cuda_as_cpu": cuda_as_cpu, "timing_only": timing_only, "date": date and _parse_date(date)}
     overrides: dict[str, Any] = {name: value for name, value in options.items() if value}
     selected = replace(selected, programs=tuple(replace(spec, **overrides) for spec in selected.programs))
+    if timing_only:
+        validate_timing_only(read_yaml(file), [selected])
     run = replace(run, algorithm=selected, engine="virtual")
     programs = prepare_programs(selected.programs, run, cwd, env or (), source)
     names = [process.name for program in programs for process in program.processes]

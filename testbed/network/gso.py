@@ -16,17 +16,18 @@ MAX_QUEUE_FRACTION = 2 / 3
 """Largest part of a queue that a GSO packet above the default size may fill."""
 
 
-def get_gso_max_segs(network: Network, changes: Sequence[Change], tcp: Tcp | None = None) -> int:
+def get_gso_max_segs(network: Network, changes: Sequence[Change], tcp: Tcp | None = None, bulk: bool = False) -> int:
     """Return the maximum number of segments per GSO packet.
 
     Random loss must hit segments individually. Linux's size is needed with a shallow queue, which its bursts overflow
-    sooner, and with stock socket buffers, which hold more data in large packets.
+    sooner, and with stock socket buffers, which hold more data in large packets. `bulk` requests it for
+    runs that send many gigabytes, since the CPU time is per packet.
     """
     if has_random_loss(network, changes):
         return 1
     framing, links = network.framing, _list_links(network, changes)
     default, largest = (min(count, count * MSS // framing.mss) for count in (DEFAULT_SEGMENTS, LINUX_SEGMENTS))
-    if not (tcp and tcp.send_buffer) and not any(get_queue_fraction(link) < 1 for link in links):
+    if not (bulk or (tcp and tcp.send_buffer) or any(get_queue_fraction(link) < 1 for link in links)):
         return default
     queues = [channel.queue for link in links for channel in link.ports.values()]
     queues += [channel.queue for channel in _list_lan_channels(network)]

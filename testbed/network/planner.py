@@ -41,15 +41,17 @@ _IFB_OFFSET = 100_000_000
 """Difference between the index of an ifb device and that of its interface."""
 
 
-def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = ()) -> Plan:
+def plan_network(network: Network, tcp: Tcp, changes: Sequence[Change] = (), bulk: bool = False) -> Plan:
     """Return the deterministic initial plan of `network`, with socket buffers sized for all `changes`.
+
+    `bulk` selects larger GSO packets; see `get_gso_max_segs`.
 
     Raises:
         ValueError: If the network is disconnected, has parallel links or exceeds the address space.
     """
     _validate(network)
     uses_sdn = network.forwarding == "sdn"
-    layout, gso_max_segs = _Layout(network), get_gso_max_segs(network, changes, tcp)
+    layout, gso_max_segs = _Layout(network), get_gso_max_segs(network, changes, tcp, bulk)
     return Plan(
         routers=tuple(layout.routers.values()),
         hosts=tuple(layout.hosts.values()),

@@ -59,6 +59,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("compute.failures.lr_schedule", "the members of an all-reduce group agree on the learning rate"),
     ("workload.weight_decay.custom", "parameters that the forward pass does not use are not decayed"),
     ("engine.programs", "metrics behind a log prefix are recorded, and HOME and TMPDIR have one path on all hosts"),
+    ("engine.programs.timing_only", "hosts send GSO packets of up to 64 kB, and a ring forwards without a thread"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -74,6 +75,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "engine.sim.flows": lambda run: ENGINES[run.engine].simulated and not run.simulates_packets,
     "engine.programs": lambda run: run.algorithm.programs,
     "engine.programs.failures": lambda run: run.algorithm.programs and run.failures,
+    "engine.programs.timing_only": lambda run: run.algorithm.is_timing_only,
     "engine.virtual.large_payload": lambda run: (
         run.engine == "virtual" and len(run.network.workers) * (run.workload.payload or 0) * run.workload.scale > 128e6
     ),

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -419,17 +419,24 @@ def parse_experiment(document: Document, path: Path, catalogue: Catalogue, netwo
     if programs_only and "compute" not in _require_mapping(document):
         changes["compute"] = None
     if any(entry.is_timing_only for entry in experiment.programs):
-        check = partial(_check_timing_only, changes["algorithms"], _require_mapping(document).get("horizon", {}))
-        validate_document(document, lambda: TypeAdapter(Annotated[Any, PlainValidator(check)]).validate_python(None))
+        validate_timing_only(document, changes["algorithms"])
         changes["horizon"] = experiment.horizon.model_copy(update={"target": (STEP_TIME.name, 0.0)})
     return experiment.model_copy(update=changes) if experiment.programs else experiment
 
 
-def _check_timing_only(entries: Iterable[AlgorithmConfig], horizon: dict[str, Any], _: None) -> None:
-    """Reject a target, and entries that need one, next to timing-only programs."""
+def validate_timing_only(document: Document, entries: Sequence[AlgorithmConfig]) -> None:
+    """Raise SpecError if a file asks for an accuracy or a loss, although `entries` are to be timed only."""
+    check = partial(_check_timing_only, entries, _require_mapping(document).get("horizon", {}))
+    validate_document(document, lambda: TypeAdapter(Annotated[Any, PlainValidator(check)]).validate_python(None))
+
+
+def _check_timing_only(entries: Sequence[AlgorithmConfig], horizon: dict[str, Any], _: None) -> None:
+    """Reject a target, metrics, and entries that need a target, next to timing-only programs."""
     cause = "timing-only programs compute no accuracy or loss"
     if other := next((entry.label for entry in entries if not entry.is_timing_only), None):
         raise_issues([(("programs",), f"{cause}, so {quote(other)} cannot be compared with them; use separate files.")])
+    if reader := next((entry.label for entry in entries if any(item.metrics for item in entry.programs)), None):
+        raise_issues([(("programs",), f'{cause}; remove "metrics" from {quote(reader)}.')])
     keys = [key for key in ("target", "until_target", "sustain") if key in horizon]
     raise_issues([(("horizon", key), f"{cause}; remove this key.") for key in keys])
 

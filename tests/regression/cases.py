@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -216,6 +218,13 @@ CASES: dict[str, Case] = {
         "algorithms": None,
         "programs": {"program": [{"run": "sh program.sh", "on": "w1"}]},
         "horizon": {"time": "5 s"},
+    },
+    "virtual.programs.timing_only": {
+        **VIRTUAL,
+        "algorithms": None,
+        "programs": {"run": shlex.join((sys.executable, "timing.py")), "on": "w1", "timing_only": True},
+        "compute": {"step": None, "flops": "10 GFLOP/s"},
+        "horizon": {"time": "5 s", "target": None},
     },
     "virtual.programs.failures": {
         **VIRTUAL,

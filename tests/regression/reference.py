@@ -11,6 +11,7 @@ from typing import Any
 
 from testbed.engines.preflight import require_engines, require_workload
 from testbed.errors import UserError
+from testbed.record.host_usage import TIMING_NOTES
 from testbed.record.revisions import PARSER, get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import MEAN, read_rows
@@ -26,6 +27,8 @@ SENSITIVE_LOSSES = ("dgc", "demo", "slim_dp", "sparseloco", "bits", "resnet", "m
 """Name substrings of cases that amplify rounding errors through top-k, signs, quantisation, depth or a solver."""
 SENSITIVE_SIZES = ("hermes", "netmax")
 """Name substrings of cases that send floats as text, so that message sizes depend on rounding."""
+STEP = TIMING_NOTES["seconds"], TIMING_NOTES["compute"]
+"""The notes of a timing-only run that stand in for its phases."""
 
 Output = dict[str, list[float]]
 
@@ -72,6 +75,8 @@ def summarise(run: RunSpec, run_dir: RunDir) -> Output:
         arrivals[row["target"]] += row["arrived"] or 0.0
     for row in spans:
         phases[row["phase"]] += row["end"] - row["start"]
+    if run.algorithm.is_timing_only:
+        phases |= {row["name"]: row["value"] for row in read_rows(run_dir.table_path("notes")) if row["name"] in STEP}
     return {
         "messages": [len(messages)],
         "bytes": [sent[node] for node in sorted(sent)],

@@ -44,12 +44,13 @@ def observed(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> tuple[di
         ("pipeline", 2 * ACTIVATIONS, 10),
         ("all_to_all", ACTIVATIONS, 0),
         ("broadcast", 2 * ACTIVATIONS, 0),
+        ("all_reduce", 10_000_000, 0),
         ("inference", 0, 2),
     ],
 )
 def test_traffic_and_compute(observed: tuple[dict[str, Any], str], name: str, payload: int, products: float) -> None:
     sent, seconds = observed[0][name]
-    assert payload <= sent <= 1.12 * payload + 5000  # with headers, acknowledgements and retransmissions
+    assert 0 <= sent - payload < 1000  # gloo's barrier and small collectives
     assert seconds == pytest.approx(products * PRODUCT)
 
 
@@ -57,6 +58,7 @@ def test_values(observed: tuple[dict[str, Any], str]) -> None:
     report = observed[0]
     assert report["small"] == 1 + 2 and all(report["finite"]) and report["masked"] == [300, 512]
     assert report["memory"] < 1e9  # one tensor alone has 10 GB
+    assert report["slice"] == [0.5, 0.5] and report["addresses"] == 500
     assert "do not model recv_any_source" in report["refusal"]
 
 

@@ -43,7 +43,7 @@ class RunProcess(ABC):
 
     def plan_network(self, run: RunSpec) -> Plan:
         """Return the run's network plan for this kernel."""
-        return plan_network(run.network, run.tcp, run.changes)
+        return plan_network(run.network, run.tcp, run.changes, bulk=run.algorithm.is_timing_only)
 
     def prepare(self, run: RunSpec, plan: Plan) -> bool:
         """Start a process that must exit before `start` is called, if the run needs one. Return whether it does."""

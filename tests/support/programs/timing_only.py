@@ -4,8 +4,10 @@ import json
 import math
 import os
 import resource
+import socket
+import struct
 import threading
-from pathlib import Path
+from contextlib import suppress
 
 import torch
 import torch.distributed as dist
@@ -20,13 +22,27 @@ rank, report = dist.get_rank(), {}
 WIDTH, BATCH = 512, 256
 
 
+def count_sent_bytes():
+    """Return the kernel's count of TCP payload. An interface's would add headers, ACKs and retransmissions."""
+    total = 0
+    for fd in os.listdir("/proc/self/fd"):
+        with suppress(OSError):  # not a TCP socket
+            sock = socket.socket(fileno=int(fd))
+            try:
+                info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 216)
+            finally:
+                sock.detach()
+            sent, retransmitted = struct.unpack_from("QQ", info, 200)  # tcpi_bytes_sent, tcpi_bytes_retrans
+            total += sent - retransmitted
+    return total
+
+
 def measure(name, function):
-    """Record the bytes that this host sends and the seconds that it is charged."""
+    """Record the payload that this process sends and the seconds that it is charged."""
 
     def read():
         dist.barrier()
-        files = Path("/sys/class/net").glob("*eth*/statistics/tx_bytes")
-        return sum(int(file.read_text()) for file in files), get_device().total
+        return count_sent_bytes(), get_device().total
 
     before = read()
     function()
@@ -68,6 +84,7 @@ measure("tensor", lambda: train(parallel))
 measure("pipeline", run_pipeline)
 measure("all_to_all", lambda: dist.all_to_all_single(torch.empty_like(batch), batch))
 measure("broadcast", lambda: dist.broadcast(batch, 0))
+measure("all_reduce", lambda: dist.all_reduce(torch.empty(2_500_000)))  # more than one slice
 measure("inference", infer)
 
 huge = torch.randn(50_000, 50_000)
@@ -87,6 +104,13 @@ scaler.scale(weight.sum()).backward()
 scaler.step(optimiser)
 report["finite"].append(weight in optimiser.state)
 report["masked"] = list(batch[torch.arange(len(batch)) < 300].shape)
+result = batch @ batch.T
+result.untyped_storage().resize_(0)  # as FSDP and activation offloading do
+result.untyped_storage().resize_(result.nbytes)
+result[0] = -math.inf
+report["slice"] = result[0, :2].softmax(0).tolist()
+activations = [huge[:10_000] + 1 for _ in range(500)]  # 1 TB, twice the address space
+report["addresses"] = len({tensor.data_ptr() for tensor in activations})
 try:
     dist.recv(batch)
 except NotImplementedError as error:

@@ -10,6 +10,7 @@ import pytest
 from testbed.engines.programs.timing_logs import compute_step_timing
 from testbed.errors import UserError
 from testbed.runner.programs import read_programs
+from tests.support.cli import run_cli
 
 NETWORK = """
 network:
@@ -46,6 +47,7 @@ def test_mean_step(tmp_path: Path, durations: list[float], sizes: list[int], ste
     [
         ("programs: [{run: a, timing_only: true}]\nhorizon: {time: 1 h, target: 80%}", "horizon.target"),
         ("programs: {a: {run: a, timing_only: true}, b: b}", '"b" cannot be compared'),
+        ("programs: [{run: a, timing_only: true, metrics: '(?P<loss>.*)'}]", 'remove "metrics"'),
         ("programs: [{run: a, metrics: 'loss (.*)'}]", "no named group"),
         ("programs: [{run: a, date: tomorrow}]", "a date such as"),
     ],
@@ -54,3 +56,9 @@ def test_rejects_invalid_settings(tmp_path: Path, text: str, message: str) -> No
     (tmp_path / "a.yaml").write_text(NETWORK + text)
     with pytest.raises(UserError, match=message):
         read_programs(tmp_path / "a.yaml")
+
+
+def test_option_refuses_target(tmp_path: Path) -> None:
+    (tmp_path / "a.yaml").write_text(NETWORK + "horizon: {time: 1 h, target: 80%}")
+    result = run_cli(tmp_path, "exec", "a.yaml", "--timing-only", "--", "true")
+    assert result.returncode == 2 and "a.yaml:5: horizon.target: timing-only programs compute no" in result.stderr

@@ -111,8 +111,18 @@ def _replace_masks(indices: Any) -> list[Any]:
     return result
 
 
+def _is_unwritten(tensor: Tensor) -> bool:
+    """Return whether a tensor is a part of a skipped result, so that its memory may hold anything."""
+    if tensor.layout != torch.strided:
+        return False
+    storage = tensor.untyped_storage()
+    return hasattr(storage, values.MARK) and storage.nbytes() >= LARGE * tensor.element_size()
+
+
 def _substitute(tensor: Tensor) -> Tensor:
-    return fill(torch.empty((), dtype=tensor.dtype)).expand(tensor.shape) if is_skipped(tensor) else tensor
+    if is_skipped(tensor):
+        return fill(torch.empty((), dtype=tensor.dtype)).expand(tensor.shape)
+    return fill(torch.empty_like(tensor)) if _is_unwritten(tensor) else tensor
 
 
 def _skip(op: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -128,7 +138,7 @@ def _skip(op: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             (fill if any(tensor is value for value in kwargs.values()) else mark)(tensor)
         result = tuple(written[: len(returns)]) if len(returns) > 1 else written[0] if returns else None
     elif (meta := _infer(op, args, kwargs)) is not None:
-        result = _map(lambda tensor: fill(_allocate(tensor)), meta)
+        result = _map(values.make_result, meta)
         result = list(result) if isinstance(meta, list) else result
     else:  # also raises the error that invalid arguments would
         result = _call(op, _substitute, args, kwargs)
@@ -184,7 +194,8 @@ def _compute(op: Any, args: tuple[Any, ...], kwargs: dict[str, Any], inputs: lis
     _warn_about_dependence(op, args)
     if any(map(is_skipped, inputs)):
         return _skip(op, args, kwargs)
-    result = op(*args, **kwargs)
+    is_reading_garbage = not op._schema.is_mutable and any(map(_is_unwritten, inputs))
+    result = _call(op, _substitute, args, kwargs) if is_reading_garbage else op(*args, **kwargs)
     _map(mark, (result, _list_written(op, args, kwargs)))
     return 1.0 if name == "_local_scalar_dense" and isinstance(result, float) and not math.isfinite(result) else result
 

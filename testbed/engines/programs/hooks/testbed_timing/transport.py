@@ -16,7 +16,9 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
+from itertools import zip_longest
 from typing import Any, NamedTuple
 
 import torch
@@ -68,15 +70,22 @@ class _Connection:
 
     def _work(self) -> None:
         try:
-            self._socket = self._open()
-            self._socket.settimeout(None)  # Python's timeouts would defeat MSG_WAITALL
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock = self._open()
+            sock.settimeout(None)  # Python's timeouts would defeat MSG_WAITALL
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             for option in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
-                self._socket.setsockopt(socket.SOL_SOCKET, option, struct.pack("ll", math.ceil(self._timeout), 0))
+                sock.setsockopt(socket.SOL_SOCKET, option, struct.pack("ll", math.ceil(self._timeout), 0))
+            self._socket = sock
         except (OSError, RuntimeError) as error:
             self._error = error
         while True:
             self.tasks.get()()
+
+    def try_send(self, size: int) -> int:
+        """Send up to `size` bytes from the calling thread without blocking, and return the number that remain."""
+        with suppress(OSError):  # the connection's own thread waits, or reports the error
+            return size - self._socket.send(ZEROS[:size], socket.MSG_DONTWAIT) if self._socket else size
+        return size
 
     def move(self, size: int, is_sending: bool) -> None:
         """Send or discard `size` bytes. After an error, record it and return at once, so that no wait is endless."""
@@ -84,7 +93,7 @@ class _Connection:
             try:
                 if is_sending:
                     size -= self._socket.send(ZEROS[:size])
-                elif count := self._socket.recv_into(SINK, size, socket.MSG_TRUNC | socket.MSG_WAITALL):
+                elif count := self._socket.recv_into(SINK, min(size, len(SINK)), socket.MSG_TRUNC | socket.MSG_WAITALL):
                     size -= count
                 else:
                     raise ConnectionResetError("the peer closed the connection")
@@ -152,32 +161,48 @@ class Communicator:
                     math.ceil(n / self._streams) for n in (item.received, item.sent, item.initial)
                 )
                 step = min(MAX_SLICE, max(MIN_SLICE, (initial or sent // len(self.ranks)) // SLICES_PER_CHUNK))
-                credits: list[queue.SimpleQueue[int]] = [queue.SimpleQueue() for _ in range(self._streams)]
                 inbound = self._get_link(item.lane, item.source, self._rank) if received else []
                 outbound = self._get_link(item.lane, self._rank, item.target) if sent else []
-                for link, credit in zip(inbound, credits):  # noqa: B905
-                    link.tasks.put(partial(_receive, link, received, sent - initial, step, credit, finish_part))
-                for link, credit in zip(outbound, credits):  # noqa: B905
-                    link.tasks.put(partial(_send, link, sent, initial, credit, finish_part))
+                for source, target in zip_longest(inbound, outbound):
+                    relay = _Relay(target, sent - initial, step) if target else None
+                    if source:
+                        source.tasks.put(partial(_receive, source, received, relay, finish_part))
+                    if relay:
+                        target.tasks.put(partial(relay.send, initial, finish_part))
         finish_part()
 
 
-def _receive(
-    link: _Connection, total: int, forwarded: int, step: int, credit: queue.SimpleQueue[int], done: Callable[[], None]
-) -> None:
-    while total:
-        size = min(total, step if forwarded > 0 else MAX_SLICE)
-        link.move(size, is_sending=False)
-        if forwarded > 0:
-            credit.put(min(size, forwarded))
-        total, forwarded = total - size, forwarded - size
-    done()
+class _Relay:
+    """The outgoing part of a transfer on one connection, `remaining` bytes of which wait for incoming bytes."""
+
+    def __init__(self, link: _Connection, remaining: int, step: int) -> None:
+        self.remaining, self.step, self._link = remaining, step, link
+        self._backlog: queue.SimpleQueue[int] = queue.SimpleQueue()
+        self.forward(0)
+
+    def forward(self, size: int) -> None:
+        """Pass on received bytes. Waking the sending thread costs more than sending, so it gets only the overflow."""
+        size = min(size, self.remaining)
+        if size and (overflow := self._link.try_send(size)):
+            self._backlog.put(overflow)
+        self.remaining -= size
+        if not self.remaining:
+            self._backlog.put(0)
+
+    def send(self, initial: int, done: Callable[[], None]) -> None:
+        """Send the initial bytes, and then the overflow until all bytes have been forwarded."""
+        self._link.move(initial, is_sending=True)
+        while size := self._backlog.get():
+            self._link.move(size, is_sending=True)
+        done()
 
 
-def _send(link: _Connection, total: int, size: int, credit: queue.SimpleQueue[int], done: Callable[[], None]) -> None:
-    link.move(size, is_sending=True)
-    while total := total - size:
-        link.move(size := credit.get(), is_sending=True)
+def _receive(link: _Connection, total: int, relay: _Relay | None, done: Callable[[], None]) -> None:
+    while relay and relay.remaining:
+        link.move(size := min(total, relay.step), is_sending=False)
+        relay.forward(size)
+        total -= size
+    link.move(total, is_sending=False)
     done()
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Callable
-from functools import wraps
+from functools import cache, wraps
+from itertools import count
 from typing import Any
 
 import torch
@@ -20,6 +21,9 @@ from .log import warn
 LARGE = 1 << 16
 """Number of elements from which a tensor is skipped."""
 MARK = "_testbed_placeholder"
+ARENA_SIZE, MAX_OFFSET = 32 << 30, 16 << 20
+"""Bytes of address space that the results of skipped operators share, and the part of it in which they start."""
+_offsets = count(step=64)  # libraries tell tensors apart by their addresses
 
 
 def is_inexact(tensor: Tensor) -> bool:
@@ -52,6 +56,27 @@ def fill(tensor: Tensor) -> Tensor:
     if tensor.numel() < LARGE:
         tensor.fill_(int(is_inexact(tensor)))
     return mark(tensor)
+
+
+@cache
+def _get_arena() -> torch.UntypedStorage:
+    try:
+        return torch.UntypedStorage(ARENA_SIZE)
+    except RuntimeError:  # a container's memory limit
+        return torch.UntypedStorage(0)
+
+
+def make_result(meta: Tensor) -> Tensor:
+    """Return a placeholder with the layout of a meta tensor.
+
+    Large floating-point results overlap in one arena. Allocating each would cost a guest as much CPU time as the rest
+    of the operator, and a large model's activations would exhaust its address space.
+    """
+    size = meta.untyped_storage().nbytes()
+    if meta.numel() < LARGE or not is_inexact(meta) or MAX_OFFSET + size > _get_arena().nbytes():
+        return fill(torch.empty_strided(meta.shape, meta.stride(), dtype=meta.dtype, device="cpu"))
+    storage = _get_arena()[(offset := next(_offsets) % MAX_OFFSET) : offset + size]
+    return mark(torch.empty(0, dtype=meta.dtype, device="cpu").set_(storage, 0, meta.shape, meta.stride()))
 
 
 def list_tensors(values: Any) -> list[Tensor]:
@@ -132,8 +157,20 @@ def _watch_export(name: str) -> None:
     setattr(Tensor, name, export)
 
 
+def _allow_resizing() -> None:
+    """Ignore requests to free and reallocate a result in the arena, which has no memory of its own."""
+    resize = torch.UntypedStorage.resize_
+
+    def resize_(storage: torch.UntypedStorage, size: int) -> Any:
+        is_in_arena = hasattr(storage, MARK) and not storage.resizable()
+        return storage if is_in_arena and size <= storage.nbytes() else resize(storage, size)
+
+    torch.UntypedStorage.resize_ = resize_  # type: ignore[method-assign, assignment]
+
+
 def install() -> None:
     """Watch the ways in which values reach Python."""
+    _allow_resizing()
     for name in ("lt", "le", "gt", "ge", "eq", "ne"):
         setattr(Placeholder, f"__{name}__", _compare(name))
     for name in ("add", "radd", "sub", "rsub", "mul", "rmul", "truediv", "rtruediv", "neg", "abs"):
