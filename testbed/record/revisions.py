@@ -59,7 +59,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("compute.failures.lr_schedule", "the members of an all-reduce group agree on the learning rate"),
     ("workload.weight_decay.custom", "parameters that the forward pass does not use are not decayed"),
     ("engine.programs", "metrics behind a log prefix are recorded, and HOME and TMPDIR have one path on all hosts"),
-    ("engine.programs.timing_only", "hosts send GSO packets of up to 64 kB, and a ring forwards without a thread"),
+    ("engine.programs.timing_only", "GSO packets have up to 64 kB, and steps are timed from the slowest rank's first"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

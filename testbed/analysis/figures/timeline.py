@@ -26,7 +26,7 @@ from testbed.analysis.measures.activity import (
     extract_window,
     select_window,
 )
-from testbed.analysis.measures.recovery import find_timeline_window
+from testbed.analysis.measures.recovery import find_timeline_end, find_timeline_window
 from testbed.analysis.measures.time_intervals import Intervals, compute_bin_coverage
 from testbed.record.results import Results
 
@@ -68,7 +68,7 @@ def timeline(
         return None
     horizon = get_run_spec(run).horizon.time
     if start is None and end is None:
-        start, end = find_timeline_window(run, horizon)
+        start, end = find_timeline_window(run, find_timeline_end(run, horizon))
     start, end = max(0.0, start or 0.0), min(horizon, horizon if end is None else end)
     if start >= end:
         raise ValueError(f"empty timeline window ({start:g} s to {end:g} s); choose a window within 0 to {horizon:g} s")

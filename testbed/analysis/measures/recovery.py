@@ -40,8 +40,19 @@ def build_outage_frame(results: Results) -> pd.DataFrame:
     return pd.DataFrame(rows, columns=[*RUN_KEY, *COLUMNS]).astype(dict.fromkeys(COLUMNS[2:], float))
 
 
+def find_timeline_end(run: Results, horizon: float) -> float:
+    """Return the time at which a single run's timeline ends. Programs may exit long before the horizon."""
+    is_program = any(spec.algorithm.programs for spec in run.specs.values())
+    return min(horizon, float(run.notes["time"].max())) if is_program and len(run.notes) else horizon
+
+
 def find_timeline_window(run: Results, horizon: float) -> tuple[float, float]:
-    """Return a single run's default window: around its stall, else around its first outage, else in its middle."""
+    """Return a single run's default window: around its stall, else around its first outage, else in its middle.
+
+    Timing-only programs take few steps, of many spans each, so all of them are shown.
+    """
+    if any(spec.algorithm.is_timing_only for spec in run.specs.values()):
+        return 0.0, horizon
     if (view := next(iter_runs(run), None)) is None:
         return find_default_window(run.spans, run.messages, horizon)
     stall, first = find_stall(view), view.failures[0]

@@ -16,7 +16,7 @@ from testbed.analysis.figures.paper_layout import shorten_node_names
 from testbed.analysis.figures.run_selection import get_run_spec
 from testbed.analysis.measures.activity import extract_window
 from testbed.analysis.measures.outages import has_failures
-from testbed.analysis.measures.recovery import find_timeline_window
+from testbed.analysis.measures.recovery import find_timeline_end, find_timeline_window
 from testbed.analysis.measures.stragglers import find_blocking_messages
 from testbed.analysis.measures.time_intervals import FloatArray, Intervals, compute_bin_coverage
 from testbed.analysis.report.plotly_helpers import MAX_ROWS
@@ -76,7 +76,7 @@ class Timeline:
 def build_timelines(runs: Mapping[str, Results]) -> dict[str, Timeline]:
     """Build a timeline from one run per algorithm label, skipping runs without recorded spans."""
     runs = {label: run for label, run in runs.items() if len(run.spans)}
-    ends = {label: get_run_spec(run).horizon.time for label, run in runs.items()}
+    ends = {label: find_timeline_end(run, get_run_spec(run).horizon.time) for label, run in runs.items()}
     defaults = {label: find_timeline_window(run, ends[label]) for label, run in runs.items()}
     has_outages = any(has_failures(run) for run in runs.values())
     windows = defaults if has_outages else align_windows(defaults, ends)  # aligning could cut off the recovery

@@ -26,6 +26,8 @@ class _MeanStep(NamedTuple):
     compute: float
     sent: dict[int, float]
     """Bytes by the receiver's rank."""
+    first_end: float | None = None
+    """The end of the first step, if that step is omitted."""
 
 
 def read_logs(directory: Path) -> list[tuple[str, Events]]:
@@ -75,13 +77,26 @@ def _average_steps(events: Events) -> _MeanStep | None:
     first, rest = (
         _count_sent(events, *span).total() for span in (((start or ends[0])[1], ends[0][1]), (ends[0][1], end))
     )
+    first_end = None
     if start is None or (steps > 1 and first >= 0.95 * rest / (steps - 1)):
-        start, steps = ends[0], steps - 1
+        start, steps, first_end = ends[0], steps - 1, ends[0][1]
     if not steps:
         return None
     compute = max(event[2] for event in (last, *later) if event[0] in ("backward", "update") and event[1] <= end)
     sent = {rank: size / steps for rank, size in _count_sent(events, start[1], end).items()}
-    return _MeanStep(steps, (end - start[1]) / steps, (compute - start[2]) / steps, sent)
+    return _MeanStep(steps, (end - start[1]) / steps, (compute - start[2]) / steps, sent, first_end)
+
+
+def _combine_step_times(means: Sequence[_MeanStep]) -> float:
+    """Return the step time of the job, counting from when the last process has finished an omitted first step.
+
+    A rank just before a slow link leaves an all-reduce early. Its own second step includes the rest of the first.
+    """
+    spans = [(mean.first_end, mean.first_end + mean.steps * mean.seconds) for mean in means if mean.first_end]
+    if len(spans) < len(means) or len({mean.steps for mean in means}) > 1:
+        return max(mean.seconds for mean in means)
+    start, end = map(max, zip(*spans, strict=True))
+    return max((end - start) / means[0].steps, *(mean.compute for mean in means))
 
 
 def _find_busiest_port(network: Network, traffic: Mapping[tuple[str, str], float]) -> tuple[str, float, float]:
@@ -110,7 +125,7 @@ def compute_step_timing(logs: Sequence[tuple[str, Events]], network: Network) ->
             if (target := hosts.get(rank, host)) != host:
                 traffic[host, target] = traffic.get((host, target), 0.0) + size
     between = sum(size for (a, b), size in traffic.items() if network.get_site(a).name != network.get_site(b).name)
-    seconds, computes = max(mean.seconds for _, mean in means), [mean.compute for _, mean in means]
+    seconds, computes = _combine_step_times([mean for _, mean in means]), [mean.compute for _, mean in means]
     return StepTiming(
         min(mean.steps for _, mean in means), seconds, max(computes), min(1.0, fmean(computes) / seconds),
         sum(traffic.values()) - between, between, *_find_busiest_port(network, traffic),

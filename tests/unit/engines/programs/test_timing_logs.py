@@ -42,6 +42,14 @@ def test_mean_step(tmp_path: Path, durations: list[float], sizes: list[int], ste
     assert timing.port_seconds == pytest.approx(1514 / 1448)
 
 
+def test_rank_that_leaves_first_step_early(tmp_path: Path) -> None:
+    """The job's steps end after 9 s and 12 s, although the second one takes the first rank 7 s."""
+    (tmp_path / "a.yaml").write_text(NETWORK)
+    logs = [(f"w{rank + 1}", make_log(rank, times, [1, 1])) for rank, times in enumerate(([5, 7], [9, 3], [8, 2]))]
+    timing = compute_step_timing(logs, read_programs(tmp_path / "a.yaml")[0].network)
+    assert timing and timing.seconds == 3
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [
