@@ -16,7 +16,8 @@ arXiv:1905.12948), which uses the previous global update as momentum and needs n
 
 As in the DGC paper, each of the N workers clips its gradient to the workload's `clip` / sqrt(N) before accumulation.
 Top-k is global here but per tensor in the paper, and the GMC paper aggregates on a parameter server. The workload's
-optimiser contributes only weight decay.
+optimiser contributes only weight decay. Under AdamW, the workers of a custom model also exchange which tensors they
+used, as DistributedDataParallel does, since a sparse update does not show it.
 """
 
 from dataclasses import dataclass
@@ -71,10 +72,13 @@ class DGC(Algorithm[Hyper]):
             message = sparse_vector(indices, residual[indices], bits=32)
             residual[indices] = velocity[indices] = 0
             await node.charge_compression("top_k")
-            size = count_sparse_bytes(max(1, round(density * num_params)), num_params, bits=32)
+            used = optimiser.mark_used(gradient)
+            size = count_sparse_bytes(max(1, round(density * num_params)), num_params, bits=32) + used.nbytes
             # Small messages are latency-bound, and a ring would take N - 1 hops instead of one.
-            tag, copies = f"largest {step}", [message] * len(node.workers)
-            mean = sparse_mean(await node.all_to_all(node.workers, tag, copies, payload_bytes=size), len(x))
-            x = optimiser.decay_factor(node.lr) * x - np.float32(node.lr) * mean
+            tag, copies = f"largest {step}", [np.concatenate([used, message])] * len(node.workers)
+            parts = await node.all_to_all(node.workers, tag, copies, payload_bytes=size)
+            mean = sparse_mean([part[len(used) :] for part in parts], len(x))
+            used = np.sum([part[: len(used)] for part in parts], axis=0)
+            x = optimiser.decay_factor(node.lr, used=used) * x - np.float32(node.lr) * mean
             if node.rank == 0:  # replicas are identical
                 node.snapshot(x, step)

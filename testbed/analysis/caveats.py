@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import accumulate, permutations
+from itertools import accumulate, islice, permutations
 from pathlib import Path
 from typing import Protocol
 
@@ -24,7 +25,8 @@ from testbed.analysis.text.headline import format_number, format_seconds
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_payload
 from testbed.api.datatypes import Severity
-from testbed.network.routes import compute_rtt, get_connection_rate
+from testbed.network.model import Network
+from testbed.network.routes import compute_rtt, get_channels, get_connection_rate
 from testbed.record.caveat import NOTE_PREFIX, SEVERITIES, Caveat, decode_caveat, select_caveats
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
@@ -34,6 +36,7 @@ from testbed.record.tables import read_maximum
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
+from testbed.spec.note_names import APPLIED_LR
 from testbed.spec.run import RunSpec
 
 CONTROL_SIZE_RATIO = 1e-4
@@ -46,6 +49,8 @@ MAX_EPSILON = 10
 """Epsilon above which a privacy guarantee is reported as too weak."""
 MAX_LOSS = 0.01
 """Packet loss above which the testbed is slower than real networks; see docs/fidelity.md."""
+MAX_PATHS = 10_000
+"""Number of routes that are checked for loss, which covers all of them on up to 50 sites."""
 MAX_RAISED = 5
 """Maximum number of different caveats shown of those that an algorithm raised."""
 SIMILAR_KINDS = ("excluded", "delivery", "oversized", "graph", "privacy", *INCIDENT_KINDS)
@@ -174,8 +179,7 @@ def check_network(comparison: Checked) -> Iterator[Caveat]:
     results = comparison.results
     if (run := next(iter(results.specs.values()), None)) is None:
         return
-    losses = [channel.loss for link in run.network.links for channel in (link.forward, link.backward)]
-    if any(MAX_LOSS < loss < 1 for loss in losses):
+    if _has_lossy_path(run.network) or _has_lossy_changes(results):
         text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 58% below the one real measurement available"
         yield Caveat("loss", "warning", text, action="treat the times as upper bounds")
     if results.changes.empty or not any(event.kind == "wandering" for event in run.events):
@@ -190,18 +194,14 @@ def check_network(comparison: Checked) -> Iterator[Caveat]:
 
 
 def check_replicas(comparison: Checked) -> Iterator[Caveat]:
-    """Find custom algorithms whose all-reduce replicas may use different scheduled learning rates after a failure."""
-    results = comparison.results
-    custom = {
-        label
-        for (label, _), run in results.specs.items()
-        if run.algorithm.file and run.failures and run.workload.get_lrs(1, 0, 1)
-    }
-    if custom and (labels := sorted(custom & set(results.messages["algorithm"][find_ring_pieces(results.messages)]))):
-        text = f"After a failure, the replicas of {_name(comparison, *labels)} differ unless they agree on the rate"
-        yield Caveat(
-            "replicas", "warning", text, tuple(labels), "use Group or node.hold_lr with a learning rate schedule"
-        )
+    """Find replicas that applied the same gradient to the same model at different scheduled learning rates."""
+    notes = comparison.results.notes
+    updates = notes[notes["name"] == APPLIED_LR].groupby(["algorithm", "seed", "peer"], observed=True)
+    counts = updates[["node", "value"]].nunique()
+    if labels := tuple(counts[(counts > 1).all(axis=1)].index.unique("algorithm")):
+        text = f"The replicas of {_name(comparison, *labels)} drifted apart, as they used different learning rates"
+        action = "read node.lr straight after a collective, or send it with the gradient"
+        yield Caveat("replicas", "error", text, labels, action)
 
 
 def check_scaling(comparison: Checked) -> Iterator[Caveat]:
@@ -450,6 +450,34 @@ def find_unevaluated(results: Results) -> list[str]:
         if not run.algorithm.programs and ends.get((label, seed), run.horizon.time) >= 2 * run.horizon.evaluate_every
     }
     return [label for label in dict.fromkeys(results.done["algorithm"]) if label in eligible & first - later]
+
+
+def _has_lossy_path(network: Network) -> bool:
+    """Return whether a route between the workers and the server loses more than `MAX_LOSS` of its packets."""
+    sites: dict[str, list[str]] = {}
+    for host in dict.fromkeys(filter(None, (network.server, *network.workers))):
+        sites.setdefault(network.get_site(host).name, []).append(host)
+    links = [channel for link in network.links for channel in (link.forward, link.backward)]
+    lans = [channel for site in network.sites for channel in (site.lan, site.uplink)]
+    if sum(channel.loss for channel in (*links, *lans)) <= MAX_LOSS:
+        return False
+    hosts = [host for own in sites.values() for host in own[:2]]
+    paths = (get_channels(network, *pair) for pair in islice(permutations(hosts, 2), MAX_PATHS))
+    return any(MAX_LOSS < round(1 - math.prod(1 - channel.loss for channel in path), 9) < 1 for path in paths)
+
+
+def _has_lossy_changes(results: Results) -> bool:
+    """Return whether events kept a port's loss above `MAX_LOSS` for at least half of a run."""
+    if not results.changes["loss"].between(MAX_LOSS, 1, inclusive="neither").any():
+        return False
+    ends = {key: run.horizon.time for key, run in results.specs.items()} | results.ends
+    for (label, seed, _), rows in results.changes.groupby(["algorithm", "seed", "port"], observed=True):
+        end = ends[str(label), int(str(seed))]
+        starts = rows["time"].clip(upper=end)
+        durations = starts.shift(-1, fill_value=end) - starts
+        if durations[rows["loss"].between(MAX_LOSS, 1, inclusive="neither")].sum() >= end / 2:
+            return True
+    return False
 
 
 def _get_model_size(results: Results) -> float:

@@ -83,13 +83,26 @@ class Optimiser(Protocol):
             `gradient + weight_decay * model`, or `gradient` itself under AdamW.
         """
 
-    def decay_factor(self, lr: float, *, decouple: bool = False, gradient: Vector | None = None) -> np.float32 | Vector:
+    def mark_used(self, gradient: Vector) -> Vector:
+        """Mark the tensors that a forward pass used, for workers that exchange only part of their gradients.
+
+        Args:
+            gradient: Local gradient.
+
+        Returns:
+            1 or 0 for each tensor. Empty unless AdamW decays a custom model.
+        """
+
+    def decay_factor(
+        self, lr: float, *, decouple: bool = False, gradient: Vector | None = None, used: Vector | None = None
+    ) -> np.float32 | Vector:
         """Compute the decoupled weight decay factor, for update rules that bypass `step`.
 
         Args:
             lr: Learning rate.
             decouple: Whether to decouple weight decay under every optimiser, for rules that use raw gradients.
             gradient: Gradient of the step. Tensors that the forward pass did not use then get a factor of 1.
+            used: Sum of the workers' `mark_used`, instead of `gradient`.
 
         Returns:
             `1 - lr * weight_decay` under AdamW or with `decouple`. Otherwise 1, because gradients already include the
@@ -147,7 +160,10 @@ class Node(Membership, Stages, Protocol):
 
     @property
     def lr(self) -> float:
-        """Current learning rate. The schedule is driven by the total number of samples processed by all workers."""
+        """Current learning rate. The schedule is driven by the total number of samples processed by all workers.
+
+        The members of a collective read the same rate after it, until they compute again or receive another message.
+        """
 
     def hold_lr(self, lr: float) -> None:
         """Fix `lr` at a value on which replicas have agreed, until a computation that starts later has finished.

@@ -10,17 +10,21 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import numpy as np
 
 from testbed.api import Message, Vector, count_quantised_bytes, dequantise, quantise, split_evenly
+from testbed.node.learning_rate import SAMPLES, LearningRate
 from testbed.node.payload import Payload
 from testbed.node.processing_time import MessageProcessor
 from testbed.node.ring import Ring, Step
 
 T = TypeVar("T")
+ALL_TO_ALL_TAG = "\0all"
+"""Suffix of the tags of an all-to-all."""
 
 
 class CollectivesMixin:
     """Mixin that adds collective operations to a node."""
 
     name: str
+    _lr: LearningRate
     _payload: Payload
     _processor: MessageProcessor
     _ring: Ring
@@ -54,13 +58,13 @@ class CollectivesMixin:
 
     async def _send_and_receive(
         self, sends: Sequence[Coroutine[Any, Any, None]], recvs: Sequence[Coroutine[Any, Any, Message]]
-    ) -> list[Vector]:
-        """Send and receive concurrently, and return the received vectors in the order of `recvs`."""
+    ) -> list[Message]:
+        """Send and receive concurrently, and return the received messages in the order of `recvs`."""
         send_tasks = [asyncio.ensure_future(coro) for coro in sends]
         recv_tasks = [asyncio.ensure_future(coro) for coro in recvs]
         try:
             await asyncio.gather(*send_tasks, *recv_tasks)
-            return [task.result().vector for task in recv_tasks]
+            return [task.result() for task in recv_tasks]
         finally:
             for task in (*send_tasks, *recv_tasks):
                 task.cancel()  # still pending if another task failed
@@ -77,7 +81,7 @@ class CollectivesMixin:
         sends = [self.broadcast(list(weights), tag, vector, version=version)] if weights else []
         received = await self._send_and_receive(sends, [self.recv(tag, peer, version=version) for peer in weights])
         for weight, other in zip(weights.values(), received, strict=True):
-            mixed += np.float32(weight) * (other - vector)  # uses differences because 3 * (1/3) != 1 in float32
+            mixed += np.float32(weight) * (other.vector - vector)  # differences, as 3 * (1/3) != 1 in float32
         return mixed
 
     # Ring collectives
@@ -130,11 +134,14 @@ class CollectivesMixin:
         index, size = self._get_index(group), len(group)
         if len(parts) != size:
             raise ValueError(f"expected {size} parts, one per group member, got {len(parts)}")
-        tag = f"{tag}\0all"
+        tag, samples = tag + ALL_TO_ALL_TAG, self._lr.propose()
+        meta = None if samples is None else {SAMPLES: samples}
         peers = [(index + step) % size for step in range(1, size)]  # each node starts with a different peer
-        sends = [self.send(group[peer], tag, parts[peer], payload_bytes=nbytes) for peer in peers]
+        sends = [self.send(group[peer], tag, parts[peer], meta=meta, payload_bytes=nbytes) for peer in peers]
         received = await self._send_and_receive(sends, [self.recv(tag, group[peer]) for peer in peers])
-        by_index = dict(zip(peers, received, strict=True)) | {index: parts[index]}
+        if samples is not None:
+            self._lr.agree(max([samples, *(message.meta[SAMPLES] for message in received)]))
+        by_index = {peer: message.vector for peer, message in zip(peers, received, strict=True)} | {index: parts[index]}
         return [by_index[i] for i in range(size)]
 
     # All-reduce

@@ -30,7 +30,9 @@ from testbed.api import (
 )
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
+from testbed.node.collectives import ALL_TO_ALL_TAG
 from testbed.node.failure_detector import PING, PONG
+from testbed.node.learning_rate import LearningRate
 from testbed.node.local_frame import pack_local
 from testbed.node.mailbox import Mailbox, RequiredPeers
 from testbed.node.membership import JOIN
@@ -45,6 +47,7 @@ from testbed.node.stages import StagesMixin
 from testbed.node.tasks import TaskHandle, TaskSet
 from testbed.node.wire_format import Frame, FrameHeader, pack
 from testbed.record.caveat import encode_caveat
+from testbed.record.tables import RING_TAGS
 from testbed.spec import note_names
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import PAUSE, Failure, RunSpec
@@ -54,6 +57,7 @@ from testbed.workload.step_time import StepTimeSampler
 
 T = TypeVar("T")
 _MESSAGE_COLUMNS = ("source", "target", "tag", "version", "bytes", "sent", "arrived")
+_COLLECTIVE_TAGS = (*RING_TAGS, ALL_TO_ALL_TAG)
 
 
 class NodeImpl(StagesMixin):
@@ -110,7 +114,7 @@ class NodeImpl(StagesMixin):
         self._pauses = [failure for failure in run.get_outages(placement.host) if failure.kind == PAUSE]
         self._has_optimiser_state = False
         self.has_lr_schedule = bool(run.workload.get_lrs(1, 0, 1))
-        self._held_lr: tuple[float] | None = None  # the tuple's identity distinguishes calls with equal rates
+        self._lr = LearningRate(run, backend)
         self._caveats: set[str] = set()
         self.tasks, self._processor_tasks = TaskSet(self.absorb_error), TaskSet(self.absorb_error)
         self._init_point_to_point()
@@ -146,7 +150,7 @@ class NodeImpl(StagesMixin):
         self.tasks.cancel()
         self.mailbox.clear()
         self._reset_membership()
-        self._held_lr, self._has_optimiser_state = None, False
+        self._lr, self._has_optimiser_state = LearningRate(self._run, self._backend), False
 
     def resume_from(self, model: Vector, version: int) -> None:
         """Make a checkpoint the initial model. The algorithm counts from 0 again, but recorded versions continue."""
@@ -174,18 +178,21 @@ class NodeImpl(StagesMixin):
 
     @property
     def lr(self) -> float:
-        if self._held_lr is not None:
-            return self._held_lr[0]
-        return self._run.workload.get_lr(self._backend.num_processed, self.batch_size * len(self.workers))
+        return self._lr.value
 
     def hold_lr(self, lr: float) -> None:
-        self._held_lr = (lr,)
+        self._lr.hold(lr)
 
     def count_samples(self, worker: str) -> int:
         return self.num_samples if worker == self.name else self._backend.count_samples(self.workers.index(worker))
 
     def optimiser(self) -> Optimiser:
-        return Optimiser(self._run.workload, tensors=self.tensors)
+        on_step = self._log_update if self._lr.is_agreed else None
+        return Optimiser(self._run.workload, tensors=self.tensors, on_step=on_step)
+
+    def _log_update(self, model: Vector, gradient: Vector, steps: int, lr: float) -> None:
+        if digest := self._lr.identify_update(model, gradient, steps):
+            self.log(note_names.APPLIED_LR, lr, digest)
 
     def members(self, role: str) -> Sequence[str]:
         return self._participants.get_members(role)
@@ -243,7 +250,7 @@ class NodeImpl(StagesMixin):
         model = model.copy() if self._compute_lock.locked() else model
         await self._compute_lock.acquire()
         try:
-            result, held_lr = None, self._held_lr
+            result, holds = None, self._lr.get_holds()
             if reuse_batch:
                 if self._last_batch is None:
                     raise ValueError(f"{self.name}: again=True requires a previous mini-batch")
@@ -266,9 +273,8 @@ class NodeImpl(StagesMixin):
                         await self._backend.wait(self.start_time + start + duration)
             finally:
                 result = result or self._collect()  # free the slot even on cancellation
-            if self._held_lr is held_lr:
-                self._held_lr = None
             self._backend.add_samples(0 if reuse_batch else steps * size)
+            self._lr.release(holds)
             if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
                 self.on_end()
             if not isinstance(result, DivergenceError):
@@ -570,6 +576,8 @@ class NodeImpl(StagesMixin):
         self._add_message((sender, self.name, header.tag, version, header.size, header.send_time, self.now()))
         if self._run.failures:
             self._observe(sender, vector)
+        if self._lr.is_agreed and header.tag not in (JOIN, PING, PONG):
+            self._lr.on_message(header.tag.endswith(_COLLECTIVE_TAGS))
         message = Message(sender, header.tag, header.version, vector, header.meta)
         if self._run.compute.aggregation:
             unscaled = round((header.payload + header.padding) / self._run.workload.scale)

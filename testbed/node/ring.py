@@ -3,7 +3,8 @@
 In each step, every member sends one shard to its successor. The member at which a shard starts splits it into pieces
 (see `testbed.node.ring_plan`), and the others forward each piece as soon as it arrives. Splitting changes neither the
 order of summation nor the number of bytes, apart from headers. The version of a message is its step. The first piece of
-a split shard announces the number of pieces and the length of the shard in its metadata.
+a split shard announces the number of pieces and the length of the shard in its metadata. If members
+agree on the learning rate, the first piece of every shard also has the highest sample count that the sender has seen.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 
 from testbed.api import Message, Vector, split_evenly
+from testbed.node.learning_rate import SAMPLES, LearningRate
 from testbed.node.payload import Payload
 from testbed.node.ring_plan import MIN_PIPELINED_BYTES, SHORT_SHARD_QUEUES, RingPlan, find_peak_network, plan_ring
 from testbed.node.wire_format import Frame, pack
@@ -32,12 +34,15 @@ class RingNode(Protocol):
     """A ring's view of its node."""
 
     name: str
+    _lr: LearningRate
     _payload: Payload
 
     @property
     def _pack_frame(self) -> Callable[[str, int, float, dict[str, Any] | None, Vector | None, int], Frame]: ...
 
     def now(self) -> float: ...
+
+    def warn(self, text: str, *, action: str = "") -> None: ...
 
     def recv(self, tag: str, sender: str, *, version: int) -> Coroutine[Any, Any, Message]: ...
 
@@ -158,7 +163,7 @@ class _Operation:
         self._size = self._measure(len(shard))
         self._index = list(group).index(ring.node.name)
         self._left, self._right = group[self._index - 1], group[(self._index + 1) % len(group)]
-        self._results = deque([[shard]], keep)
+        self._results, self._samples = deque([[shard]], keep), ring.node._lr.propose()
         self._outbox: asyncio.Queue[_Piece] = asyncio.Queue()
         self._num_sent = self._num_received = 0
         """Number of steps whose shard has been sent, and received."""
@@ -180,6 +185,7 @@ class _Operation:
             self._ring.shard_bytes[self._right] -= self._size
             for task in self._tasks:
                 task.cancel()
+        self._node._lr.agree(self._samples)
         return [pieces[0] if len(pieces) == 1 else np.concatenate(pieces) for pieces in self._results]
 
     def _start(self, coro: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -210,6 +216,9 @@ class _Operation:
         ring = self._ring
         total = max(size, ring.shard_bytes[self._right])
         plan, header = ring.plan(self._group, total), len(pack(self._steps[0].tag, 0, 0.0).header)
+        if plan.streams > plan.max_streams:
+            text = f"ring collectives can be several times too slow, as their {plan.streams} streams overflow a queue"
+            self._node.warn(text, action=f"use at most {plan.max_streams:.0f} streams, or a larger queue")
         count, may_pace = plan.count_pieces(size, total, header, ring.min_interval)
         if may_pace and plan.pacing_rates[self._index] < math.inf:
             self._get_interval = partial(plan.compute_interval, self._index, header)
@@ -236,6 +245,8 @@ class _Operation:
             tag, version, addend = self._steps[self._num_received]
             message = await recv(tag, left, version=version)
             count, length = message.meta.get("pieces", 1), message.meta.get("length", len(message.vector))
+            if self._samples is not None:
+                self._samples = max(self._samples, message.meta[SAMPLES])
             if count > 1 and not self._is_pipelined:
                 self._join_pipeline(length)
             parts = [] if addend is None else split_evenly(len(addend), count)
@@ -257,6 +268,8 @@ class _Operation:
             step, piece = self._steps[self._num_sent], await self._outbox.get()
             count = piece.num_pieces
             meta = {"pieces": count, "length": piece.length} if count > 1 else None
+            if self._samples is not None:
+                meta = {SAMPLES: self._samples} | (meta or {})
             padding, remainder = divmod(self._node._compute_padding(4 * piece.length, self._payload_bytes), count)
             for index in range(count):
                 if index:

@@ -56,6 +56,14 @@ class RingPlan:
     streams: int
     mss: int
 
+    @property
+    def max_streams(self) -> float:
+        """Number of streams whose segments fit into the queue together, as they must because every piece uses all.
+
+        With more, the ring takes 1.3 to 5 times the bandwidth bound, and uninterrupted transfers 1.1 to 1.8 times.
+        """
+        return self.queue if self.queue == math.inf else max(1, self.queue // (self.mss + HEADER_SIZE))
+
     def count_pieces(self, size: int, total: float, header: int, min_time: float = 0.0) -> tuple[int, bool]:
         """Return the number of pieces of a shard, and whether they may be paced.
 

@@ -94,6 +94,7 @@ class StagesMixin(MembershipMixin):
         job = Job.RAW_GRADIENT if raw and self.optimiser().modifies_gradients else Job.GRADIENT
         model, size, rank = model.copy(), self.batch_size, self.workers.index(worker)
         async with self._compute_lock:
+            holds = self._lr.get_holds()
             if worker == self.name:
                 offset, self._offset = self._offset, self._offset + size
             else:
@@ -107,6 +108,7 @@ class StagesMixin(MembershipMixin):
                     raise
                 result = np.full_like(model, np.nan), math.nan
         self._backend.add_samples_of(rank, size)
+        self._lr.release(holds)
         if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
             self.on_end()
         return Gradient(*result)

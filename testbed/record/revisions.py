@@ -60,6 +60,8 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("workload.weight_decay.custom", "parameters that the forward pass does not use are not decayed"),
     ("engine.programs", "metrics behind a log prefix are recorded, and HOME and TMPDIR have one path on all hosts"),
     ("engine.programs.timing_only", "GSO packets have up to 64 kB, and steps are timed from the slowest rank's first"),
+    ("collectives.lr_schedule", "the members of a collective agree on the learning rate"),
+    ("algorithm.dgc.unused", "AdamW does not decay parameters that no worker's forward pass uses"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -87,6 +89,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "collectives.ring": lambda run: (
         not run.algorithm.programs and (run.algorithm.file or run.algorithm.name in _RING_ALGORITHMS)
     ),
+    "collectives.lr_schedule": lambda run: run.agrees_on_lr,
     "network.events": lambda run: run.events,
     "network.events.idle_links": lambda run: any(select_links(run.network, item) != item.links for item in run.events),
     "network.traffic": lambda run: run.traffic,
@@ -123,6 +126,12 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
             run.algorithm.name == "demo"
             or (run.workload.optimiser == "adamw" and run.algorithm.name in ("dgc", "dpsgd", "scaffold"))
         )
+    ),
+    "algorithm.dgc.unused": lambda run: (
+        run.algorithm.name == "dgc"
+        and run.workload.optimiser == "adamw"
+        and run.workload.weight_decay
+        and is_user_code(run.workload.model)
     ),
     "algorithm.diloco.warm_up": lambda run: (
         run.algorithm.name == "diloco" and run.algorithm.hyper.get("synchronous_steps")

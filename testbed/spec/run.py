@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from testbed.network.dynamics import Event, expand_events
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, generate_transfers
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.metric import MetricConfig
@@ -486,6 +487,17 @@ class RunSpec:
     def max_samples(self) -> int | None:
         """Effective global sample limit, or None."""
         return None if self.has_fixed_duration else self.horizon.samples
+
+    @property
+    def agrees_on_lr(self) -> bool:
+        """Whether collectives must carry the position in the learning rate schedule.
+
+        The replicas of built-in algorithms agree without it, except in SlowMo, which rescales its momentum by the rate.
+        """
+        algorithm = self.algorithm
+        is_custom = bool(algorithm.file) or algorithm.name not in BUILTIN_ALGORITHMS
+        is_slowmo = algorithm.name == "diloco" and not algorithm.hyper.get("nesterov", True)
+        return (is_custom or is_slowmo) and not algorithm.programs and bool(self.workload.get_lrs(1, 0, 1))
 
     @property
     def has_fixed_duration(self) -> bool:

@@ -120,7 +120,7 @@ def load_summary(
     if detailed:
         results = load_results(path.parent, path.name, only)
     else:
-        tables = ("metrics", "classes", "links", "notes")
+        tables = ("metrics", "classes", "links", "changes", "notes")
         results = drop_messages(load_results(path.parent, path.name, only, tables))
         if needs_activity(results):
             results = load_results(path.parent, path.name, only, (*tables, "spans", "messages"))

@@ -21,7 +21,7 @@ DistributedDataParallel, a tensor in an average of gradients is then unused only
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import numpy as np
 
@@ -42,10 +42,14 @@ class Optimiser:
     """Implementation of `testbed.api.Optimiser`."""
 
     def __init__(
-        self, workload: Workload, moments: Vector | None = None, steps: int = 0, tensors: Sequence[Tensor] = ()
-    ) -> None:
-        """Create an optimiser. `moments` holds two concatenated state vectors and is updated in place."""
-        self._workload, self._moments = workload, moments
+        self, workload: Workload, moments: Vector | None = None, steps: int = 0, tensors: Sequence[Tensor] = (),
+        on_step: Callable[[Vector, Vector, int, float], None] | None = None,
+    ) -> None:  # fmt: skip
+        """Create an optimiser. `moments` holds two concatenated state vectors and is updated in place.
+
+        `on_step` is called before each step with the model, the gradient, the number of earlier steps and the rate.
+        """
+        self._workload, self._moments, self._on_step = workload, moments, on_step
         self._tensors = tensors if skips_unused(workload) else ()
         self.steps = steps
         """Number of steps taken."""
@@ -53,7 +57,7 @@ class Optimiser:
     def copy(self) -> Optimiser:
         """Return an independent copy with the same state."""
         moments = None if self._moments is None else self._moments.copy()
-        return Optimiser(self._workload, moments, self.steps, self._tensors)
+        return Optimiser(self._workload, moments, self.steps, self._tensors, self._on_step)
 
     def get_state(self) -> tuple[Vector, int]:
         """Return a copy of the buffers in use, and the number of steps."""
@@ -92,9 +96,20 @@ class Optimiser:
         parts = (slice(tensor.start, tensor.stop) for tensor in self._tensors if tensor.stop > tensor.start)
         return [part for part in parts if not gradient[part.start] and not gradient[part].any()]
 
-    def decay_factor(self, lr: float, *, decouple: bool = False, gradient: Vector | None = None) -> np.float32 | Vector:
+    def mark_used(self, gradient: Vector) -> Vector:
+        """Return 1 for each tensor that a gradient uses and 0 for the others, or nothing if AdamW need not know."""
+        if self._l2:
+            return np.empty(0, np.float32)
+        return np.array([gradient[tensor.start : tensor.stop].any() for tensor in self._tensors], np.float32)
+
+    def decay_factor(
+        self, lr: float, *, decouple: bool = False, gradient: Vector | None = None, used: Vector | None = None
+    ) -> np.float32 | Vector:
         """Return the factor by which decoupled weight decay shrinks the model, which is 1 for unused tensors."""
         factor = np.float32(1 if self._l2 and not decouple else 1 - lr * self._workload.weight_decay)
+        if used is not None and not used.all():
+            sizes = [tensor.stop - tensor.start for tensor in self._tensors]
+            return np.repeat(np.where(used, factor, np.float32(1)), sizes)
         if gradient is None or factor == 1 or not (unused := self._list_unused(gradient)):
             return factor
         factors = np.full(len(gradient), factor)
@@ -114,6 +129,8 @@ class Optimiser:
     @np.errstate(over="ignore", invalid="ignore")  # divergence is detected by the next gradient
     def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
         """Update `model` in place. A `raw` gradient is clipped and regularised first."""
+        if self._on_step is not None:
+            self._on_step(model, gradient, self.steps, lr)
         if raw:
             gradient = self.regularise(model, self.clip(gradient))
         if not self._tensors or not (unused := self._list_unused(gradient)):

@@ -163,6 +163,11 @@ CASES: dict[str, Case] = {
         **use_algorithm("local"),
     },
     "workload.weight_decay.custom": {"workload": {"model": "./custom.py:rare_bias", "weight_decay": 0.5}},
+    "algorithm.dgc.unused": {
+        "workload": ADAMW["workload"] | {"model": "./custom.py:rare_bias"},
+        **use_algorithm("dgc"),
+    },
+    "collectives.lr_schedule": {"workload": {"lr_cosine": 1500}, **use_algorithm("diloco", nesterov=False)},
     "model.custom.frozen": use_model("./custom.py:frozen_norm", "./custom.py:images"),
     "dataset.custom.one_hot": {"workload": {"data": "./custom.py:one_hot", "model": "softmax"}},
     "workload.loss.binary": {

@@ -68,7 +68,7 @@ class Quadratic:
 
 
 def solve(
-    algorithm: type[Algorithm], hyper: object = None, *, workers: int = 4, speeds: tuple[float, ...] = (),
+    algorithm: type[Algorithm], /, hyper: object = None, *, workers: int = 4, speeds: tuple[float, ...] = (),
     problem: Quadratic | None = None, step: float = 0.02, jitter: Jitter | None = None, **overrides: object,
 ) -> tuple[Trial, Quadratic]:  # fmt: skip
     """Simulate an algorithm on a quadratic objective. `speeds` holds each worker's slowdown factor."""

@@ -15,6 +15,7 @@ from testbed.network import presets
 from testbed.network.model import Change, Channel, Network, Processing, Site, Tcp
 from testbed.network.scaling import scale_network
 from testbed.node.ring_plan import find_peak_network, plan_ring
+from testbed.record.caveat import decode_caveat
 from testbed.spec.run import Failure, FlowModel, Workload
 from tests.sim.engine.test_node_api import get_notes, run
 from tests.support.expected_traffic import count_payload_bytes
@@ -232,3 +233,15 @@ def test_hops_that_share_a_link_share_its_rate() -> None:
     assert plan_ring(network, network, Tcp(), ("w1", "w3", "w2", "w4")).pacing_rates == (5e6,) * 4
     assert plan_ring(network, network, Tcp(), network.workers).pacing_rates == (np.inf, 10e6, np.inf, 10e6)
     assert plan_ring(network, network, Tcp("bbr"), network.workers).pacing_rates == (np.inf,) * 4
+
+
+@pytest.mark.parametrize(("streams", "loss", "warns"), [(64, 0.0, True), (20, 0.0, False), (16, 0.005, False)])
+def test_warns_if_the_streams_do_not_fit_into_the_queue(streams: int, loss: float, warns: bool) -> None:
+    """The queue holds 20 full frames. Random loss also slows the ring down, but it slows down any TCP transfer."""
+    channel = Channel(100e6, 0.0005, 20 * 1514, loss=loss)
+    seconds, result = time_all_reduce(
+        presets.star([(channel, channel)] * 3), make_workload(2e6), tcp=Tcp(streams=streams)
+    )
+    caveats = {str(decode_caveat(row["name"], "ring")) for row in result.notes if row["name"] != "seconds"}
+    assert ["use at most 20 streams" in caveat for caveat in caveats] == ([True] if warns else [])
+    assert loss or (seconds > 2 * compute_bound(3, 2e6, 100e6)) == warns

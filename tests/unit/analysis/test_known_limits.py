@@ -1,53 +1,96 @@
-"""Tests of the warnings about conditions in which results are known to mislead."""
+"""Tests of the warnings about conditions in which results are known to mislead, on simulated runs."""
 
-from dataclasses import replace
+from pathlib import Path
 
-import pandas as pd
+import pytest
 
 from testbed.analysis.comparison import Comparison
+from testbed.engines.preflight import require_engines
 from testbed.record import load_results
-from testbed.spec.run import Failure
-from tests.support.result_factory import FakeRun
+from testbed.record.run_dir import RunDir
+from testbed.runner.executor import LocalExecutor
+from testbed.runner.loading import read_document
+from testbed.spec.parsing.yaml_loader import Document
+from testbed.web.summary import load_summary
+
+LINKS = {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}
+STAR = {"preset": "star", "workers": 3, "links": LINKS}
+WORKLOAD = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1}
+REPLICAS = """
+from dataclasses import dataclass
+from itertools import count
+
+from testbed.api import Algorithm, Group, GroupOptions
+
+@dataclass(frozen=True)
+class Hyper(GroupOptions):
+    reads_early: bool = False
+
+class Mine(Algorithm[Hyper]):
+    Hyper = Hyper
+    fault_tolerance = "quorum"
+
+    async def worker(self, node):
+        model, optimiser = node.initial_model(), node.optimiser()
+        group = Group(node, self.hyper, [model], optimiser)
+        while True:
+            gradient = (await node.gradient(model)).vector + (await node.gradient(model)).vector
+            lr = node.lr
+            mean = await group.average(lambda version: (f"sum {version}", None), gradient)
+            optimiser.step(model, mean, lr if self.hyper.reads_early else node.lr)
+            group.snapshot(model)
+"""
 
 
-def list_kinds(directory, tables=None, **changes):
-    FakeRun("mine", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(directory)
-    results = load_results(directory, "demo")
-    run = results.specs["mine", 1]
-    specs = {("mine", 1): replace(run, **{name: change(run) for name, change in changes.items()})}
-    frames = {name: build(results).assign(algorithm="mine", seed=1) for name, build in (tables or {}).items()}
-    return {caveat.kind for caveat in Comparison(replace(results, specs=specs, **frames)).caveats}
+def find_caveats(directory: Path, **sections):
+    experiment = {
+        "engine": "sim", "network": STAR, "workload": WORKLOAD, "compute": {"step": "50 ms"}, "algorithms": ["ssgd"],
+        "horizon": {"time": "3 s", "evaluate_every": "1 s", "target": "99%"}, **sections,
+    }  # fmt: skip
+    runs = read_document(Document("x", experiment), directory / "x.yaml").runs
+    executor = LocalExecutor(require_engines(runs), jobs=1, timeout=200)
+    executor.run([(run, RunDir.for_run(directory, run)) for run in runs], lambda _: None, keep_going=False)
+    results = load_results(directory, "x")
+    assert results.lost.empty
+    return Comparison(results).caveats
 
 
-def test_heavy_loss(tmp_path):
-    def make_lossy(loss):
-        return lambda run: replace(
-            run.network,
-            links=tuple(replace(link, forward=replace(link.forward, loss=loss)) for link in run.network.links),
-        )
+def list_subjects(kind: str, directory: Path, **sections):
+    return [caveat.subject for caveat in find_caveats(directory, **sections) if caveat.kind == kind]
 
-    assert "loss" in list_kinds(tmp_path / "a", network=make_lossy(0.015))
-    assert "loss" not in list_kinds(tmp_path / "b", network=make_lossy(0.01))
+
+@pytest.mark.parametrize(("network", "warns"), [
+    ({"links": LINKS | {"loss": "0.4%"}}, False),
+    ({"links": LINKS | {"loss": "0.8%"}}, True),  # a path has two links
+    ({"lan": {"loss": "3%"}}, True),
+    ({"events": [{"at": "0.5 s", "site": "site2", "loss": "3%"}]}, True),
+    ({"events": [{"at": "0.5 s", "site": "site2", "loss": "3%", "duration": "0.5 s"}]}, False),
+])  # fmt: skip
+def test_heavy_loss(network, warns, tmp_path):
+    assert bool(list_subjects("loss", tmp_path, network=STAR | network)) == warns
+
+
+def test_replicas_that_use_different_rates(tmp_path):
+    (file := tmp_path / "mine.py").write_text(REPLICAS)
+    algorithms = [{"use": str(file), "label": "early", "reads_early": True}, {"use": str(file), "quorum": 2}]
+    sections = {"workload": WORKLOAD | {"lr_warm_up": 10_000}, "failures": {"w2": "1.5 s"}}
+    assert list_subjects("replicas", tmp_path / "results", algorithms=algorithms, **sections) == [("early",)]
 
 
 def test_recurring_slowdown_that_misses_the_traffic(tmp_path):
-    links = pd.DataFrame({"time": [0.0, 9.0] * 2, "port": ["a>b"] * 2 + ["b>c"] * 2, "bytes": [5, 900, 5, 5]})
-    event = type("Recurring", (), {"kind": "wandering"})
-    for port, warns in (("b>c", True), ("a>b", False)):
-        tables = {
-            "links": lambda _: links,
-            "changes": lambda _, port=port: pd.DataFrame({"time": [1.0], "port": [port]}),
-        }
-        assert ("events" in list_kinds(tmp_path / port[0], tables, events=lambda _: (event,))) == warns
+    """In a mesh, SSGD uses only the server's links, and all-reduce uses the ring of workers."""
+    events = [{"every": "1 s", "slowdown": [2, 10], "between": ["site2", "site3"]}]
+    network = {"preset": "mesh", "workers": 3, "link": LINKS, "events": events}
+    subjects = list_subjects("events", tmp_path, network=network, algorithms=["ssgd", "allreduce", "local"])
+    assert subjects == [("ssgd",)]
+    assert any("recurring slowdown" in line for line in load_summary(tmp_path / "x", (), "").warnings)
 
 
-def test_custom_all_reduce_with_a_schedule_and_failures(tmp_path):
-    tables = {"messages": lambda results: results.messages.assign(tag="g\0scatter")}
-    custom = {
-        "algorithm": lambda run: replace(run.algorithm, file="/mine.py"),
-        "failures": lambda _: (Failure("w1", 100.0),),
-    }
-    assert "replicas" in list_kinds(
-        tmp_path / "a", tables, workload=lambda run: replace(run.workload, lr_warm_up=99), **custom
+def test_algorithms_that_stall_after_a_crash(tmp_path):
+    names = ["pipeline", "splitfed", "streamed_aggregation"]
+    sections = {"workload": WORKLOAD | {"model": "mlp"}, "failures": {"w2": "1.5 s"}, "algorithms": names}
+    caveats = find_caveats(tmp_path, **sections)
+    assert (
+        sorted(label for item in caveats if item.kind == "stall" and "w2" in item.text for label in item.subject)
+        == names
     )
-    assert "replicas" not in list_kinds(tmp_path / "b", tables, **custom)

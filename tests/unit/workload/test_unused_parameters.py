@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import numpy as np
 import pytest
 import torch
 
+from testbed.api import Node
 from testbed.engines.sim.trial import trial
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.spec.user_code import load_function
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
+from tests.support.quadratic import get_models
 
 CODE = """
 import torch
@@ -56,10 +59,29 @@ def test_steps_match_pytorch(model: str, name: str) -> None:
 
 
 @pytest.mark.parametrize("optimiser", ["sgd", "adamw"])
-@pytest.mark.parametrize("name", ["fedavg", "ssgd", "allreduce", "adpsgd", "scaffold", "demo", "dse_sgd", "rmfl"])
+@pytest.mark.parametrize(
+    "name", ["fedavg", "ssgd", "allreduce", "adpsgd", "scaffold", "demo", "dse_sgd", "rmfl", "dgc"]
+)
 def test_algorithms_keep_unused_parameters(model: str, name: str, optimiser: str) -> None:
     workload = Workload("digits", model, 8, 0.01, weight_decay=0.5, optimiser=optimiser)
     result = trial(find_algorithm(AlgorithmConfig(name, name)), workers=2, horizon=1.5, workload=workload)
     last = result.snapshots[-1]
     assert last.version > 0
     np.testing.assert_allclose(last.model[:3], 1, rtol=1e-5)
+
+
+def test_dgc_decays_a_tensor_that_one_worker_uses_and_none_sends(model: str) -> None:
+    """Only w2 uses `rare`. One entry is sent per step, so most of its entries only decay."""
+    cls = find_algorithm(AlgorithmConfig("dgc", "dgc"))
+
+    class Uneven(cls):  # type: ignore[misc, valid-type]
+        async def worker(self, node: Node) -> None:
+            node.gradient, node.rank = partial(node.gradient, batch=8 + 8 * node.rank), 0
+            await super().worker(node)
+
+    workload = Workload("digits", model, 8, 0.01, weight_decay=0.5, optimiser="adamw")
+    result = trial(Uneven, cls.Hyper(share=1e-9), workers=2, horizon=0.3, workload=workload)
+    for name in ("w1", "w2"):
+        version, last = max(get_models(result, name).items())
+        assert version and list(last[:3]) == [1, 1, 1]
+        assert np.median(last[3:13]) == pytest.approx((1 - 0.01 * 0.5) ** version)
