@@ -14,7 +14,7 @@ from rich.console import Group
 from rich.live import Live
 
 from testbed.errors import UserError
-from testbed.terminal.console import CONSOLE, echo, echo_unwrapped
+from testbed.terminal.console import CONSOLE, LiveDisplay, echo, echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
@@ -93,21 +93,12 @@ def _may_continue(status: CommandStatus) -> bool:
     return status.alive and all(run.state == "done" for run in status.progress)
 
 
-class _Screen:
+class _Screen(LiveDisplay):
     """Live status display that falls back to plain lines if stdout is not a terminal."""
 
     def __init__(self) -> None:
         self._live = Live(console=CONSOLE, auto_refresh=False) if CONSOLE.is_terminal else None
         self._printed: dict[tuple[str, str, int], Progress] = {}
-
-    def __enter__(self) -> _Screen:
-        if self._live:
-            self._live.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        if self._live:
-            self._live.stop()
 
     def show(self, statuses: list[CommandStatus]) -> None:
         if self._live:

@@ -139,7 +139,6 @@ class SweepComparison(_Base):
         """Write the sweep's tables, figure and report, yielding each path. Configurations get no report."""
         from testbed.analysis.exports import escape_formulas
         from testbed.analysis.figures.comparison import save_figure
-        from testbed.analysis.measures.link_speed import build_bandwidth_frame
         from testbed.analysis.report.build import write_sweep_report
         from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdown
 
@@ -149,7 +148,7 @@ class SweepComparison(_Base):
         if curves := self.sweep.bandwidth_curves:
             caveats = "".join(f"\n{line}.\n" for line in select_caveats(self.sweep.caveats))
             yield write_atomically(out_dir / TABLE_FILE, format_bandwidth_markdown(curves) + caveats)
-            frame = escape_formulas(build_bandwidth_frame(curves))
+            frame = escape_formulas(self.sweep.to_bandwidth_frame())
             yield write_atomically(out_dir / "link_speed.csv", frame.to_csv(index=False))
         yield from save_figure(self.plot(), out_dir, "sweep")
         yield write_sweep_report(self.sweep, [item for _, item in self.comparisons], out_dir / REPORT_FILE)

@@ -7,11 +7,14 @@ import sys
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from io import StringIO
-from typing import TypeAlias
+from typing import TYPE_CHECKING, Self, TypeAlias
 
 from rich.console import Console, RenderableType
 from rich.table import Table
 from rich.text import Text
+
+if TYPE_CHECKING:
+    from rich.live import Live
 
 Block: TypeAlias = str | Table
 """A paragraph of plain text, or a table."""
@@ -92,3 +95,18 @@ def set_log_level(level: LogLevel | None) -> None:
         handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
         log.handlers = [handler]
         log.setLevel(level.upper())
+
+
+class LiveDisplay:
+    """Base class of a context manager that redraws `_live`, which is None if the output is not a terminal."""
+
+    _live: Live | None
+
+    def __enter__(self) -> Self:
+        if self._live:
+            self._live.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._live:
+            self._live.stop()

@@ -9,26 +9,17 @@ from rich.live import Live
 from rich.spinner import Spinner
 from rich.text import Text
 
-from testbed.terminal.console import CONSOLE
+from testbed.terminal.console import CONSOLE, LiveDisplay
 from testbed.terminal.progress import STATUS_INTERVAL
 
 
-class StatusLine:
+class StatusLine(LiveDisplay):
     """A line that is redrawn on a terminal. Elsewhere it is printed when a stage starts, and then periodically."""
 
     def __init__(self, console: Console = CONSOLE, live: bool = True) -> None:
         self._console, self._spinner = console, Spinner("dots")
         self._live = Live(self._spinner, console=console, transient=True) if live and console.is_terminal else None
         self._stage, self._printed = "", 0.0
-
-    def __enter__(self) -> StatusLine:
-        if self._live:
-            self._live.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        if self._live:
-            self._live.stop()
 
     def update(self, stage: str, text: str) -> None:
         """Show the latest status. On a terminal, the title of each stage remains above it."""

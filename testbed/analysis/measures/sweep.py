@@ -12,7 +12,7 @@ import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.caveats import format_cell, merge_caveats
-from testbed.analysis.measures.link_speed import BandwidthCurve, build_bandwidth_curves
+from testbed.analysis.measures.link_speed import BandwidthCurve, build_bandwidth_curves, build_bandwidth_frame
 from testbed.analysis.measures.sim_caveats import format_ignored_settings
 from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
@@ -173,6 +173,15 @@ class SweepSummary:
                 extra |= {alias: values[axis] for axis, alias in self.axis_aliases.items()}
                 rows.append(axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra)
         return pd.DataFrame(rows)
+
+    def to_bandwidth_frame(self) -> pd.DataFrame:
+        """Return `build_bandwidth_frame`, with the errors and warnings that affect each row's curve in `caveats`."""
+        cells = []
+        for curve in self.bandwidth_curves:
+            configs = [config for config in self.configs if curve.axis_values.items() <= config[0].items()]
+            caveats = merge_caveats(configs, self.goal, self.own_caveats)
+            cells += [format_cell(caveats, curve.algorithm)] * len(curve.points)
+        return build_bandwidth_frame(self.bandwidth_curves).assign(caveats=cells)
 
 
 def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str, object]:

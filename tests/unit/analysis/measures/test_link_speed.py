@@ -134,7 +134,9 @@ def test_bandwidth_sweep(tmp_path: Path) -> None:
             expected = 6 * (chunk_bits * 1514 / 1448 / rate + delay)
             assert frame["blocked"][rtt, rate] == pytest.approx(expected, rel=0.004)
             assert frame["sent"][rtt, rate] == pytest.approx(3e5, rel=0.004)
-    assert (tmp_path / "results" / "x" / "link_speed.md").read_text().startswith("| algorithm | rtt | 50% |")
+    table = (tmp_path / "results" / "x" / "link_speed.md").read_text()
+    assert table.startswith("| algorithm | rtt | 50% |")
+    assert "Not calibrated" in table and frame["caveats"].str.contains("Not calibrated").all()
     assert (tmp_path / "results" / "x" / "sweep.png").exists()
 
 
