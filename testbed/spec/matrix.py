@@ -202,6 +202,7 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
         else:
             key, prefix = format_key_path((loc[depth],)), format_key_path(loc[:depth])
             problem = f"cannot set {key} because {prefix} is {quote(child)}"
+            problem += f" of length {len(child)}" if isinstance(child, list) and isinstance(loc[depth], int) else ""
             raise ValueError(f"{problem}; define the field in the file or correct the path.")
         parent = parent[step]
     parent[loc[-1]] = content

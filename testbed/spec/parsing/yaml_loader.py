@@ -96,7 +96,7 @@ class Document:
             loc = loc[:-1]
         value = self.value
         for part in loc:
-            value = value[part]
+            value = value.get(part) if isinstance(value, dict) else value[part]  # an override may remove a key
         line = self.values.get(loc, 1)
         return self.keys.get(loc, line) if value is None or isinstance(value, (dict, list)) else line
 

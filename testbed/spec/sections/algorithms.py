@@ -240,6 +240,13 @@ def _check_graph(names: Collection[str], value: Any) -> Any:
     return value
 
 
+def _reject_boolean(choices: Collection[Any], value: Any) -> Any:
+    """Reject `true` and `false` as a choice among numbers, which they equal in Python."""
+    if isinstance(value, bool) and not any(value is choice for choice in choices):
+        raise field_error(f"{quote(value)} is not a valid value. Choices: {', '.join(map(str, choices))}.")
+    return value
+
+
 def _accept_lists(hint: Any) -> Any:
     """Relax a type so that tuples and sets accept YAML lists, and durations accept units."""
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
@@ -247,6 +254,8 @@ def _accept_lists(hint: Any) -> Any:
         if "seconds" in arguments[1:]:  # testbed.api.Seconds
             arguments = (*arguments, BeforeValidator(_parse_seconds))
         return Annotated[_accept_lists(arguments[0]), *arguments[1:]]
+    if origin is Literal and any(type(choice) is int for choice in arguments):
+        return Annotated[hint, BeforeValidator(functools.partial(_reject_boolean, arguments))]
     if origin in (typing.Union, types.UnionType):
         union = functools.reduce(operator.or_, map(_accept_lists, arguments))
         names = [name for item in arguments if typing.get_origin(item) is Literal for name in typing.get_args(item)]

@@ -65,6 +65,8 @@ class TableSection(Section):
 
     def to_reference(self, base_dir: Path) -> TableReference:
         """Resolve the paths against `base_dir`."""
+        if self.split_by in self.label:
+            raise field_error("this would hold out whole classes; use a column such as the patient.", "split_by")
         sites: dict[str, str] = {}
         if isinstance(self.files, str):
             path = _resolve_files(self.files, base_dir, "files")

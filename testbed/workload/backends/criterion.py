@@ -273,4 +273,6 @@ def _format_mismatch(info: DatasetInfo, logits: torch.Tensor, target: torch.Tens
     hint = "" if info.num_classes else " (float labels imply regression)"
     if info.has_sample_classes and logits.numel() == size and not info.task:
         hint = ' (if the labels are quantities, set "task: regression")'
+    if info.has_sample_classes and info.task == "regression" and logits.shape[-1:] == (info.num_classes,):
+        hint = ' (the labels were read as classes: omit "task", or for a table, move it into "data")'
     return f"returns shape {tuple(logits.shape)} for {size} samples; expected {expected}{hint}"

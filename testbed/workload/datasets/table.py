@@ -33,7 +33,8 @@ def list_table_files(table: TableReference) -> tuple[dict[str, str], dict[str, s
     if table.sites:
         train = {site: os.path.normpath(os.path.join(root, file)) for site, file in table.sites.items()}
     else:
-        train = _name_files([file for file in _match_files(table.path) if file not in test])
+        files = _match_files(table.path)
+        train = _name_files([file for file in files if file not in test] or files)  # `read_table` rejects an overlap
     return train, _name_files(test)
 
 

@@ -61,12 +61,26 @@ def test_sets_keys_of_a_named_network_and_axes(tmp_path: Path) -> None:
         ("seeds=[1", "--set seeds:1: invalid YAML"),
         ("compute.step.base=1", "--set compute.step.base=1: cannot set base because compute.step is"),
         ("algorithms.netmax.lr=1", '--set algorithms.netmax.lr=1: "netmax" is not the label of an algorithm'),
+        ("horizon=null", "--set: horizon: missing required key"),
+        ("algorithms[7].lr=1", "--set algorithms[7].lr=1: cannot set [7] because algorithms is a list of length 2"),
+        ("algorithms=[streamed_aggregation: {levels: true}]", "--set: algorithms[0].streamed_aggregation.levels: true"),
         ("workload.batch=4", "--set workload.batch: the matrix sweeps workload.batch_size"),
     ],
 )
 def test_errors_name_the_option(tmp_path: Path, setting: str, message: str) -> None:
     with pytest.raises(UserError, match=f"^{re.escape(message)}"):
         read(tmp_path, setting, text=EXPERIMENT + "matrix: {workload.batch_size: [8]}")
+
+
+@pytest.mark.parametrize(("data", "extra", "message"), [
+    (", test: ./t.csv", [], "t.csv is both a training file and a test file; use separate files"),
+    (", split_by: y", [], "workload.data.split_by: this would hold out whole classes"),
+    ("", ["workload.task=regression"], 'omit "task", or for a table, move it into "data"'),
+])  # fmt: skip
+def test_contradictory_table_settings(tmp_path: Path, data: str, extra: list[str], message: str) -> None:
+    (tmp_path / "t.csv").write_text("a,y\n" + "".join(f"{row * 7 % 11},{row % 6}\n" for row in range(60)))
+    with pytest.raises(UserError, match=re.escape(message)):
+        read(tmp_path, f"workload.data={{files: ./t.csv, label: y{data}}}", *extra)
 
 
 def test_name_cannot_leave_the_results_directory(tmp_path: Path) -> None:

@@ -82,7 +82,8 @@ matrix:
         ),
         (
             "{'a[3].b': [1]}",
-            'matrix["a[3].b"]: cannot set [3] because a is a list; define the field in the file or correct the path.',
+            'matrix["a[3].b"]: cannot set [3] because a is a list of length 1; '
+            "define the field in the file or correct the path.",
         ),
         (
             "{size: {small: {a..b: 1}}}",
