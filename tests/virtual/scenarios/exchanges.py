@@ -8,6 +8,7 @@ from __future__ import annotations
 import numpy as np
 
 from testbed.api import Algorithm, DeadlinePassed, Message, Node, NoHyper, Vector
+from tests.virtual.scenarios.slots import is_at, run_cases
 
 CASES = (
     "check_withdrawal",
@@ -27,11 +28,6 @@ def full(value: float, size: int = 5) -> Vector:
     return np.full(size, value, np.float32)
 
 
-def is_at(node: Node, due: float) -> bool:
-    """Return whether the current time is `due`, allowing 1 ms of timer slack."""
-    return due - 1e-9 <= node.now() < due + 1e-3
-
-
 async def assert_times_out(operation: object) -> None:
     try:
         await operation  # type: ignore[misc]
@@ -40,35 +36,10 @@ async def assert_times_out(operation: object) -> None:
     raise AssertionError("expected DeadlinePassed")
 
 
-def find_line(error: BaseException) -> int:
-    """Return the innermost traceback line within the scenario."""
-    line, trace = 0, error.__traceback__
-    while trace is not None:
-        if "/scenarios/" in trace.tb_frame.f_code.co_filename:
-            line = trace.tb_lineno
-        trace = trace.tb_next
-    return line
-
-
 class Exchanges(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
         self.model, self.num_exchanges = full(node.rank), 0
-        await node.broadcast(node.peers, "hello")  # establish connections
-        await node.gather("hello", node.peers)
-        for index, name in enumerate(CASES):
-            await node.sleep(index * SLOT_SECONDS + 1 - node.now())
-            task = node.spawn(getattr(self, name)(node))
-            await node.sleep((index + 0.95) * SLOT_SECONDS - node.now())
-            if not task.done:
-                task.cancel()
-                node.note(f"{name} timed out", 0)
-                continue
-            try:
-                await task
-            except Exception as error:
-                node.note(f"{name}: {error!r} at line {find_line(error)}", 0)
-            else:
-                node.note(name, 1)
+        await run_cases(self, node, CASES, SLOT_SECONDS)
 
     def start_averaging(self, node: Node, value: float) -> None:
         """Reset the local vector to `value` and register callbacks that average it."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import numpy as np
 
 from testbed.api import Algorithm, DeadlinePassed, Node, NoHyper, PeerLost, Vector, split_evenly
+from tests.virtual.scenarios.slots import is_at, run_cases
 
 CASES = (
     "check_lengths",
@@ -29,21 +30,6 @@ def full(value: float, size: int = MEGABYTE) -> Vector:
     return np.full(size, value, np.float32)
 
 
-def is_at(node: Node, due: float) -> bool:
-    """Return whether the current time is `due`, allowing 1 ms of timer slack."""
-    return due - 1e-9 <= node.now() < due + 1e-3
-
-
-def find_line(error: BaseException) -> int:
-    """Return the innermost traceback line within the scenario."""
-    line, trace = 0, error.__traceback__
-    while trace is not None:
-        if "/scenarios/" in trace.tb_frame.f_code.co_filename:
-            line = trace.tb_lineno
-        trace = trace.tb_next
-    return line
-
-
 class Messages(Algorithm[NoHyper]):
     roles = ("monitor",)
 
@@ -52,22 +38,7 @@ class Messages(Algorithm[NoHyper]):
         node.note("all done", len(received))
 
     async def worker(self, node: Node) -> None:
-        await node.broadcast(node.peers, "hello")  # establish connections
-        await node.gather("hello", node.peers)
-        for index, name in enumerate(CASES):
-            await node.sleep(index * SLOT_SECONDS + 1 - node.now())
-            task = node.spawn(getattr(self, name)(node))
-            await node.sleep((index + 0.95) * SLOT_SECONDS - node.now())
-            if not task.done:
-                task.cancel()
-                node.note(f"{name} timed out", 0)
-                continue
-            try:
-                await task
-            except Exception as error:
-                node.note(f"{name}: {error!r} at line {find_line(error)}", 0)
-            else:
-                node.note(name, 1)
+        await run_cases(self, node, CASES, SLOT_SECONDS)
         await node.send(node.members("monitor")[0], "done")
 
     async def check_lengths(self, node: Node) -> None:
