@@ -22,7 +22,7 @@ from testbed.analysis.measures.summary import AlgorithmSummary, Summary
 from testbed.analysis.text.failures import INCIDENT_KINDS, describe_incidents
 from testbed.analysis.text.formatting import capitalise, format_count, join_truncated
 from testbed.analysis.text.headline import format_number, format_seconds
-from testbed.analysis.text.tuning import describe_tuning
+from testbed.analysis.text.tuning import count_configurations, describe_tuning
 from testbed.analysis.text.workload import describe_payload
 from testbed.api.datatypes import Severity
 from testbed.network.model import Network
@@ -166,6 +166,23 @@ def check_subsamples(comparison: Checked) -> Iterator[Caveat]:
         yield Caveat("subsample", "warning", f"{text} ({_name(comparison, *labels)})", labels, action)
 
 
+def check_saved_models(comparison: Checked) -> Iterator[Caveat]:
+    """Find saved models that missed the target, because they replaced the one that met it at the same instant."""
+    results = comparison.results
+    for (label, seed), run in results.specs.items():
+        if not (run.workload.save_model and run.stops_at_target):
+            continue
+        metric, rows = METRICS[run.horizon.metric], results.metrics
+        rows = rows[(rows["algorithm"] == label) & (rows["seed"] == seed) & rows["distance"].isna()]
+        last = rows[rows["time"] == rows["time"].max()].sort_values("version")
+        scores = metric.extract(last)
+        hits = metric.meets_target(scores, run.horizon.target, 0.0)
+        if last["node"].nunique() == 1 and hits.any() and not hits.iloc[-1]:
+            subject, score = f"{_name(comparison, label)} seed {seed}", metric.format_value(scores.iloc[-1], 1)
+            text = f"The saved model of {subject} scores {score}, as it replaced the version that met the target"
+            yield Caveat("saved", "warning", text, (label,), "use another seed's model")
+
+
 def check_simulation(comparison: Checked) -> Iterator[Caveat]:
     """Report the error of simulated times, and the settings that the simulator ignored."""
     if caveat := assess_calibration(comparison.results):
@@ -276,7 +293,10 @@ def check_graphs(comparison: Checked) -> Iterator[Caveat]:
 
 
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:
-    """Find algorithms that are compared at their default hyperparameters and the shared learning rate."""
+    """Find algorithms that are compared at their default hyperparameters and the shared learning rate.
+
+    Also find those for which tuning tried at most half as many configurations as for another.
+    """
     choices = {label: run.algorithm for (label, _), run in comparison.results.specs.items()}
     if len(choices) < 2:  # the figure of a single run needs no ranking
         return
@@ -286,6 +306,12 @@ def check_tuning(comparison: Checked) -> Iterator[Caveat]:
         scope = join_truncated([_name(comparison, label) for label in defaults])
         text = "Hyperparameters are untuned" + (f" ({scope})" if defaults != ranked else "")
         yield Caveat("untuned", "warning", text, action="add tune: {trials: 12} before quoting speedups")
+    counts = count_configurations(comparison.results)
+    most = max(counts, key=counts.__getitem__, default="")
+    if labels := tuple(label for label, count in counts.items() if 2 * count <= counts[most]):
+        fewer = [f"{format_count(counts[label], 'configuration')} of {_name(comparison, label)}" for label in labels]
+        text = f"Tuning tried {join_truncated(fewer)} but {counts[most]} of {_name(comparison, most)}"
+        yield Caveat("tuning", "warning", text, labels, "fix fewer settings, or widen tune.space")
 
 
 def check_privacy(comparison: Checked) -> Iterator[Caveat]:
@@ -321,7 +347,7 @@ def check_settings(comparison: Checked) -> Iterator[Caveat]:
 CHECKS = (
     check_simulation, check_runs, check_delivery, check_incidents, check_control, check_scaling, check_payload,
     check_programs, check_task, check_subsamples, check_algorithms, check_graphs, check_tuning, check_privacy,
-    check_network, check_replicas, check_settings,
+    check_network, check_replicas, check_saved_models, check_settings,
 )  # fmt: skip
 
 
@@ -405,7 +431,7 @@ def _describe_degraded(runs: Sequence[str], labels: Iterable[str]) -> Iterator[C
 
 def _describe_control(rows: Iterable[AlgorithmSummary], goal: str) -> Iterator[Caveat]:
     if row := next((row for row in rows if row.is_control and row.num_reached), None):
-        time = format_seconds(row.time.value, row.limit)
+        time = format_seconds(row.time.value, row.bounds.value)
         extent = time if row.num_reached == row.num_seeds else f"{row.num_reached} of {row.num_seeds} seeds"
         text = f"The control ({row.algorithm}) reaches {goal} in {extent} without communicating, so {CONTROL_PROBLEM}"
         yield Caveat("control", "warning", text, action=CONTROL_ACTION)

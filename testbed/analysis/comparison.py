@@ -22,8 +22,10 @@ from testbed.analysis.measures.curves import (
     RUN_KEY,
     add_bytes_sent,
     add_progress,
+    compute_lower_bounds,
     compute_mean_curve,
     compute_target_scores,
+    get_metric,
 )
 from testbed.analysis.measures.energy import add_energy, compute_energy
 from testbed.analysis.measures.epochs import get_epoch_sizes
@@ -163,7 +165,7 @@ class Comparison:
             raise ValueError(f"baseline {self._baseline!r} has no finished run; choose one of {list(self.costs)}")
         ranked = [row for row in reversed(self._ranking) if row.is_ranked]  # the lowest rank wins ties
         slowest = find_slowest(
-            {row.algorithm: row.time.value for row in ranked}, {row.algorithm: row.limit for row in ranked}
+            {row.algorithm: row.time.value for row in ranked}, {row.algorithm: row.bounds.value for row in ranked}
         )
         return self._baseline if self._baseline in self.costs else slowest
 
@@ -297,11 +299,11 @@ class Comparison:
 
     def _summarise_costs(self, label: str) -> AlgorithmSummary:
         results, runs, costs, horizon = self.results, self._by_seed[label], self.costs[label], self.results.horizon.time
-        final = self.steps[self.steps["algorithm"] == label].groupby("seed")["score"].last()
         epochs = {seed: time for seed, time in runs.get(EPOCH_TIME, {}).items() if math.isfinite(time)}
         medians = {name: cost.value for name, cost in costs.items() if math.isfinite(cost.value)}
-        times, ends = runs["time"], results.ends
-        missed = [ends.get((label, seed), horizon) for seed, time in times.items() if time == math.inf]
+        times, ends, steps = runs["time"], _get_early_ends(results), self.steps[self.steps["algorithm"] == label]
+        missed = {seed: ends.get((label, seed), horizon) for seed, time in times.items() if time == math.inf}
+        final = steps.groupby("seed")["score"].last()
         timings = [timing for (name, _), timing in read_timings(results).items() if name == label]
         unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # too late to sustain the target
         return AlgorithmSummary(
@@ -320,7 +322,8 @@ class Comparison:
             timing=sorted(timings, key=lambda item: item.seconds)[len(timings) // 2] if timings else None,
             is_control=label in results.controls,
             lacks_metrics=label in list_silent_programs(results),
-            censored_at=max(0.0, min([horizon, *missed]) - unconfirmed),
+            censored_at=max(0.0, min([horizon, *missed.values()]) - unconfirmed),
+            censored=compute_lower_bounds(steps, missed, results.horizon.target, METRICS[results.horizon.metric]),
             resolution=get_time_resolution(results, label),
             speedup=None, total_bytes=None, replicas=None, phase_fractions=None,
         )  # fmt: skip
@@ -332,7 +335,8 @@ class Comparison:
             misses = math.isinf(self.ranking[label].time.value) and label in set(self.steps["algorithm"])
             return Bottleneck("samples" if misses else "compute")
         best, metrics = next(iter(needed)), self.results.metrics
-        used = needed.get(label) or metrics[metrics["algorithm"] == label].groupby("seed")["samples"].max().median()
+        totals = metrics[metrics["algorithm"] == label].groupby("seed")["samples"].max()
+        used = needed.get(label) or totals.clip(upper=pd.Series(self._by_seed[label]["samples"])).median()
         ratio = used / needed[best]
         return Bottleneck("samples", subject=best, value=ratio) if ratio >= MIN_SLOWDOWN else Bottleneck("compute")
 
@@ -375,7 +379,7 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
     comparison = Comparison.of(results, baseline or "")
     results, caveats = comparison.results, comparison.caveats
     horizon, sent = _get_common_horizon(results), get_network_messages(results)
-    metric, outages = METRICS[horizon.metric], summarise_outages(results, comparison.incidents)
+    metric, outages = get_metric(results), summarise_outages(results, comparison.incidents)
     ends, downtime = get_active_ends(results), get_worker_downtime(results)
 
     def complete(row: AlgorithmSummary) -> AlgorithmSummary:
@@ -389,7 +393,7 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
             replicas=summarise_replicas(metrics, metric),
             phase_fractions=compute_mean_phases(spans, messages, horizon.time, ends, downtime),
             energy=comparison._summarise_energy(label),
-            scores=compare_scores(metrics, horizon),
+            scores=compare_scores(metrics, horizon, {seed: end for (name, seed), end in ends.items() if name == label}),
             incidents=comparison.incidents.get(label, Incidents()),
             outages=outages.get(label),
         )
@@ -471,10 +475,16 @@ def count_degraded(results: Results) -> dict[str, int]:
     return {str(label): sum(map(bool, reasons)) for label, reasons in groups}
 
 
+def _get_early_ends(results: Results) -> dict[tuple[str, int], float]:
+    """Return `results.ends`, together with the exit times of programs if any exited before the horizon."""
+    ends = get_active_ends(results)
+    return ends if any(end < results.horizon.time for end in ends.values()) else results.ends
+
+
 def _get_end_times(results: Results) -> dict[str, float]:
     """Return the end time in seconds of each algorithm's last run, for runs that can stop early."""
     latest: dict[str, float] = {}
-    for (label, _), end in results.ends.items():
+    for (label, _), end in _get_early_ends(results).items():
         latest[label] = max(end, latest.get(label, 0.0))
     return latest
 

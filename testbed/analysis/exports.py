@@ -80,7 +80,7 @@ def format_comparison(results: Results | Comparison, baseline: str = "", targets
         for quantity in comparison.costs[labels[0]]:
             unit, formatter = FORMATS[quantity]
             heading = HEADINGS.get(quantity, quantity) + {"time": goal, "epoch": ""}.get(quantity, suffix)
-            limits = [f"> {row.limit:g}" if quantity == "time" else MISSING for row in rows]
+            limits = [[f"> {end:g}" for end in astuple(row.bounds)] if quantity == "time" else MISSING for row in rows]
             columns[heading + (f" ({unit})" if unit else "")] = [
                 format_interval(astuple(comparison.costs[label][quantity]), formatter, limit)
                 for label, limit in zip(labels, limits, strict=True)
@@ -95,13 +95,14 @@ def _format_speedup(row: AlgorithmSummary) -> str:
     if (speedup := row.speedup) is None:
         return "control" if row.is_control else MISSING
     interval = format_speedup_interval(*speedup.interval) if speedup.interval else ""
-    return f"{speedup.bound} {speedup.factor:.2f}{interval}".lstrip()
+    return f"{speedup.bound} {speedup.rounded:.2f}{interval}".lstrip()
 
 
-def format_interval(numbers: Iterable[float], formatter: Callable[[float], str], limit: str) -> str:
-    """Format a median and its interval, substituting `limit` for censored values."""
+def format_interval(numbers: Iterable[float], formatter: Callable[[float], str], limit: str | Sequence[str]) -> str:
+    """Format a median and its interval, substituting `limit`, or one for each number, for censored values."""
     median, low, high = numbers
-    text = [formatter(value) if math.isfinite(value) else limit for value in (median, low, high)]
+    pairs = zip((median, low, high), [limit] * 3 if isinstance(limit, str) else limit, strict=True)
+    text = [formatter(value) if math.isfinite(value) else bound for value, bound in pairs]
     omit_interval = low == high or not (math.isfinite(low) or math.isfinite(high))
     return text[0] if omit_interval else "{} [{}, {}]".format(*text)
 

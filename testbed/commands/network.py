@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from testbed.spec.network.topology import Topology
 
 MAX_LEGACY_NAMES = 30
-"""Maximum number of legacy site names to print. Longer lists are omitted."""
+"""Unused; kept for code that imports it."""
 
 SetOption = Annotated[
     list[str] | None,
@@ -52,9 +52,6 @@ def show_network(
         echo(f"{text}\n")
     show(render_network(topology, CONSOLE.width))
     print()
-    if 0 < len(topology.legacy_names) <= MAX_LEGACY_NAMES:
-        names = ", ".join(f"{alias} ({site})" for alias, site in topology.legacy_names.items())
-        echo(f"Site names from version 0.1.0 are also accepted: {names}.\n")
     try:
         paths = save_network_map(topology, output)
     except OSError as error:

@@ -55,6 +55,7 @@ class Evaluations:
         """Whether the target was sustained. Always False with several servers, which are scored by their mean."""
         self._trackers: defaultdict[str, _TargetTracker] = defaultdict(_TargetTracker)
         self._replica_scores: defaultdict[float, dict[str, float]] = defaultdict(dict)
+        self._versions: defaultdict[tuple[float, str], dict[int, float]] = defaultdict(dict)
         self._positions: dict[tuple[float, str, int], int] = {}
 
     def add(self, evaluation: Row) -> None:
@@ -81,6 +82,12 @@ class Evaluations:
             return
         if not (score_per_worker and node == MEAN):
             self._record_score(node, time, score, trained=bool(evaluation["version"]))
+            self._versions[time, node][evaluation["version"]] = score
+            if self._horizon.until_target and time == self.score_time:
+                # As in the analysis, a later version of the same instant does not undo reaching the target.
+                scores = self._versions[time, node]
+                hits = [key for key in scores if self._metric.meets_target(scores[key], self._horizon.target, 0.0)]
+                self.score = scores[max(hits or scores)]
         if is_repeated:
             self.by_worker = [row for row in self.by_worker if (row["time"], row["node"]) != (time, node)]
         self.by_worker += [

@@ -194,7 +194,8 @@ def _log_winners(sweep: Sweep, searches: Mapping[str, SearchState]) -> None:
             point = select_best(state.outcomes[label]).point
             if not sweep.has_matrix:
                 settings = ", ".join(f"{key}: {format_values([value])}" for key, value in point.items())
-                log.info("tuned %s: {%s}", label, settings)
+                verb = "tuned" if len(state.searches[label].points) > 1 else "only one configuration of"
+                log.info("%s %s: {%s}", verb, label, settings)
             if label not in state.experiment.controls:
                 near_bounds.update((label, *item) for item in state.searches[label].iter_near_bounds(point))
     items = []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 CUSTOM_KEY = re.compile(r"([^\W\d]\w*):(max|min)")
@@ -38,6 +38,10 @@ class Metric:
     def worst_value(self) -> float:
         """Worst possible value, used as a substitute for NaN."""
         return 0.0 if self.is_fraction else -math.inf if self.higher_is_better else math.inf
+
+    def as_reported(self) -> Metric:
+        """Return the metric as programs report it. They may compute it on any data, so the label names no test set."""
+        return replace(self, label=self.label.replace("test ", ""))
 
     def extract(self, rows: Any) -> Any:
         """Extract the metric from a row or a data frame, preserving missing values."""

@@ -24,6 +24,7 @@ from testbed.analysis.text.headline import (
     format_outcome,
     format_time,
 )
+from testbed.analysis.text.scores import describe_score_gap
 from testbed.analysis.text.step_timing import format_timing_cells
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import PROBLEMS, SEVERITIES, Caveat, select_caveats
@@ -46,7 +47,8 @@ def format_answer(comparison: Comparison, verbose: bool = False, max_caveats: in
     labels = list(comparison.bottlenecks)
     if len(labels) > MAX_EXPLAINED and not verbose:
         labels = [*labels[:2], labels[-1]]
-    lines = [describe_bottleneck(comparison, label) for label in labels]
+    lines = [gap] if (gap := describe_score_gap(summary)) else []
+    lines += [describe_bottleneck(comparison, label) for label in labels]
     if lines := lines + [f"{line}." for line in summary.program_usage]:
         yield "\n".join(lines)
     if verbose:
@@ -111,7 +113,7 @@ def _format_range(row: AlgorithmSummary) -> str:
 def _format_speedup(row: AlgorithmSummary, summary: Summary) -> str:
     if row.algorithm == summary.baseline:
         return "baseline"
-    return f"{row.speedup.bound} {format_factor(row.speedup.factor)}".strip() if row.speedup else ""
+    return f"{row.speedup.bound} {format_factor(row.speedup.factor, row.speedup.bound)}".strip() if row.speedup else ""
 
 
 def _format_caveats(caveats: Sequence[Caveat], verbose: bool, limit: int) -> Iterator[str]:

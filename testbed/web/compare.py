@@ -115,7 +115,7 @@ def build_charts(experiments: Sequence[Experiment], algorithm: str = "", plot: s
         if x == "time":
             starts = [find_log_start(entry.data.summary, max(ends)) for entry in experiments if entry.data.summary]
         start = min(filter(None, starts), default=0.0)
-        title = capitalise(METRICS[name].label)
+        title = capitalise(_get_label(experiments, name))
         charts.append(plot_curves(title, curves, METRICS[name], targets[name], max(ends), AXES[x][1], start))
     return charts
 
@@ -123,7 +123,13 @@ def build_charts(experiments: Sequence[Experiment], algorithm: str = "", plot: s
 def list_plots(experiments: Sequence[Experiment]) -> dict[str, str]:
     """Return the name of each plot that `build_charts` can draw, by key."""
     keys = dict.fromkeys(key for entry in experiments for key in entry.data.plots)
-    return {key: AXES[key][0] if key in AXES else METRICS[key].label for key in keys}
+    return {key: AXES[key][0] if key in AXES else _get_label(experiments, key) for key in keys}
+
+
+def _get_label(experiments: Sequence[Experiment], key: str) -> str:
+    """Return the label of a metric, which mentions no test set if programs report it."""
+    has_programs = any(spec.algorithm.programs for entry in experiments for spec in entry.data.specs.values())
+    return (METRICS[key].as_reported() if has_programs else METRICS[key]).label
 
 
 def describe_workload(spec: RunSpec) -> str:
@@ -161,7 +167,7 @@ def _format_cells(data: PageData, label: str) -> list[Cell]:
     score_range = "".join(format_score_range(metric, final, result.num_seeds)) if final else ""
     notes = *format_time_range(result), format_short_stalls(result.incidents)
     return [
-        (format_seconds(result.time.value, result.limit), "; ".join(filter(None, notes))),
+        (format_seconds(result.time.value, result.bounds.value), "; ".join(filter(None, notes))),
         (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
         (metric.format_value(final.value, 1) if final else MISSING, score_range),
         (f"{result.num_reached} of {result.num_seeds}", ""),

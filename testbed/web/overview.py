@@ -345,5 +345,6 @@ def plot_thumbnail(title: str, runs: list[Run], data: PageData | None, labels: I
         report = next(run.report for run in runs if run.report is not None)
         metric, end, start = METRICS[report.metric], report.horizon, 0.0
         targets = [spec.horizon.target] if (spec := read_first_spec(runs)) is not None else []
+        metric = metric.as_reported() if spec and spec.algorithm.programs else metric
     title = ", ".join(filter(None, [capitalise(metric.label), title]))
     return plot_curves(title, lines, metric, targets, end, log_start=start)

@@ -14,6 +14,7 @@ from joblib import Memory
 from testbed.analysis.comparison import Comparison, needs_activity
 from testbed.analysis.measures.outages import DowntimeProfile, compute_downtime_profile
 from testbed.analysis.measures.run_status import describe_excluded_runs
+from testbed.analysis.measures.speedup import round_time_bound
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.curves import AXES, list_axes
 from testbed.analysis.report.settings import build_trial_tables, list_settings
@@ -152,11 +153,15 @@ def load_summary(
 
 def _list_outcomes(comparison: Comparison) -> Iterator[tuple[str, Outcome]]:
     results, finals = comparison.results, comparison.steps.groupby(["algorithm", "seed"])["score"].last().to_dict()
-    ends = results.ends
     for label, seed, path in results.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None):
         row, run = comparison.ranking[label], results.specs[label, seed]
         lr = None if run.algorithm.programs else run.workload.lr
-        yield path, Outcome(row.times[seed], ends.get((label, seed), row.limit), finals.get((label, seed)), lr)
+        yield (
+            path,
+            Outcome(
+                row.times[seed], round_time_bound(row.censored.get(seed, row.limit)), finals.get((label, seed)), lr
+            ),
+        )
 
 
 def _list_plots(comparison: Comparison) -> Iterator[tuple[str, Comparison, str]]:

@@ -15,10 +15,15 @@ MARGIN = 0.05
 """Margin beyond the best score, as a fraction of the axis length."""
 LOG_LOSS_RATIO = 100.0
 """Ratio of initial to target loss above which the full range is shown on a logarithmic axis."""
+MAX_SPIKE = 3.0
+"""Multiple of the initial loss above which a spike stays off scale."""
 
 
 def get_score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tuple[float, float]:
-    """Return the axis limits for a frame of score curves. See `compute_limits`."""
+    """Return the axis limits for a frame of score curves. See `compute_limits`.
+
+    They are widened if they would hide most points of the curves that end within them.
+    """
     scores = steps["score"]
     controls = _get_final_scores(steps[steps["is_control"]]).to_list() if "is_control" in steps else []
     best = float(scores.max() if metric.higher_is_better else scores.min())
@@ -26,7 +31,15 @@ def get_score_limits(steps: pd.DataFrame, metric: Metric, target: float) -> tupl
     if metric.custom:
         initial = steps.groupby(["algorithm", "seed"], sort=False)["score"].first().to_numpy(float)
         worst = float((np.min if metric.higher_is_better else np.max)(initial[np.isfinite(initial)], initial=target))
-    return compute_limits(_get_final_scores(steps), best, worst, metric, target, controls)
+    finals = _get_final_scores(steps)
+    low, high = compute_limits(finals, best, worst, metric, target, controls)
+    shown = scores[steps["algorithm"].isin(finals.index[finals.between(low, high)]) & np.isfinite(scores)]
+    if 2 * shown.between(low, high).sum() >= len(shown):
+        return low, high
+    if metric.higher_is_better:
+        return float(shown.min() - MARGIN * (high - shown.min())), high
+    top = min(float(shown.max()), max(MAX_SPIKE * abs(worst), float(shown.median())))
+    return min(low, max(0.0, best - MARGIN * (top - best))), max(high, top + MARGIN * (top - low))
 
 
 def compute_limits(

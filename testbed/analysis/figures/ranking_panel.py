@@ -80,7 +80,7 @@ def _shows_times(summary: Summary) -> bool:
 
 
 def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
-    text, note = format_time(result.time.value, result.limit), ""
+    text, note = format_time(result.time.value, result.bounds.value), ""
     if 0 < result.num_reached < result.num_seeds:
         note = f"{result.num_reached} of {result.num_seeds} seeds reach it"
     elif not result.num_reached:

@@ -13,7 +13,7 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.styles import BLACK, get_styles
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.speedup import Speedup, round_bound
 from testbed.analysis.measures.summary import RATIO_INTERVAL_NAME
 from testbed.analysis.text.headline import format_short_speedup
 from testbed.record.results import Results
@@ -71,7 +71,8 @@ def _format_title(best: str, speedup: Speedup | None, base: str, goal: str) -> s
     if speedup is None or f"{speedup.factor:.3g}" == "1":
         return f"No algorithm reaches {goal} faster than {base}"
     qualifier = "at least " if speedup.bound else ""
-    return f"{best} reaches {goal} {qualifier}{speedup.factor:.3g} times faster than {base}"
+    factor = round_bound(speedup.factor, speedup.bound, 2 if speedup.factor < 10 else 1 if speedup.factor < 100 else 0)
+    return f"{best} reaches {goal} {qualifier}{factor:{'g' if speedup.bound else '.3g'}} times faster than {base}"
 
 
 def _compute_limits(values: list[float]) -> tuple[float, float]:

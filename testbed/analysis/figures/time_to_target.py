@@ -56,7 +56,7 @@ def plot_time_to_target(results: Results | Comparison, width: float = PAGE_WIDTH
     styles = get_styles(results)
     for row, result in enumerate(summary.algorithms):
         _draw_row(axes, row, result, styles[result.algorithm].colour)
-        text = format_seconds(result.time.value, result.limit)
+        text = format_seconds(result.time.value, result.bounds.value)
         axes.text(1.02, row, text, transform=axes.get_yaxis_transform(), va="center", fontsize=SMALL_SIZE)
     axes.set_ylim(len(summary.algorithms) - 0.5, -0.5)
     axes.set_yticks(range(len(summary.algorithms)), [styles[result.algorithm].name for result in summary.algorithms])

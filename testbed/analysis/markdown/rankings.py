@@ -28,7 +28,9 @@ def format_time_table(columns: Mapping[str, Summary]) -> str:
         for result in summary.algorithms:
             time = _format_time(result.time.value, result)
             others = [
-                _format_time(item.time, result) for score, item in result.scores.items() if score != summary.score
+                _format_time(item.time, result, summary.get_score_bound(result, score))
+                for score, item in result.scores.items()
+                if score != summary.score
             ]
             text = f"**{time}**" if result in leaders and math.isfinite(result.time.value) else time
             cells.setdefault(result.algorithm, {})[name] = "".join([text, *(f" ({other})" for other in others)])
@@ -41,10 +43,11 @@ def format_time_table(columns: Mapping[str, Summary]) -> str:
     return format_markdown_table(["Algorithm", *map(escape_markdown, columns)], rows)
 
 
-def _format_time(time: float, result: AlgorithmSummary) -> str:
+def _format_time(time: float, result: AlgorithmSummary, bound: float | None = None) -> str:
     if math.isfinite(time):
         return format_number(time)
-    return "stalls" if 2 * len(result.incidents.stalls) > result.num_seeds else f"> {format_number(result.limit)}"
+    bound = result.bounds.value if bound is None else bound
+    return "stalls" if 2 * len(result.incidents.stalls) > result.num_seeds else f"> {format_number(bound)}"
 
 
 def format_profile_table(sweep: SweepSummary) -> str:

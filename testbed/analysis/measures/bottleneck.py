@@ -12,7 +12,7 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, cached_property
 from itertools import pairwise
 from typing import Literal, NamedTuple, TypeAlias
 
@@ -25,11 +25,12 @@ from testbed.network.model import Channel
 from testbed.network.routes import find_site_paths, get_channels
 from testbed.record.host_usage import StepTiming
 from testbed.record.results import Results
-from testbed.spec.run import RunSpec
+from testbed.spec.run import Compute, RunSpec
 
 Cause: TypeAlias = Literal[
-    "compute", "samples", "straggler", "stage", "bandwidth", "latency", "compress", "aggregate", "idle", "transfers"
-]
+    "compute", "samples", "straggler", "stage", "peer", "bandwidth", "latency", "compress", "aggregate", "idle",
+    "transfers",
+]  # fmt: skip
 
 NUM_SAMPLES = 600
 """Number of instants sampled per algorithm. Fractions are accurate to about two percentage points."""
@@ -47,9 +48,9 @@ class Bottleneck:
     """What limits an algorithm's time to target."""
 
     cause: Cause
-    """`samples` is sample efficiency, `stage` a wait for another part of the same model, and `idle` a wait for neither
-    a step nor a message, such as a timeout. `transfers` is the communication of timing-only programs that leaves
-    every link mostly idle."""
+    """`samples` is sample efficiency, `stage` a wait for another part of the same model, `peer` a wait for an equally
+    fast worker, and `idle` a wait for neither a step nor a message, such as a timeout. `transfers` is the communication
+    of timing-only programs that leaves every link mostly idle."""
     fraction: float = 0.0
     """Fraction of the workers' time that is spent waiting for the cause."""
     subject: str = ""
@@ -92,6 +93,8 @@ def find_bottleneck(results: Results, label: str, ends: Mapping[int, float], sam
     cause, weights = max(by_cause.items(), key=lambda item: sum(item[1].values()))
     if cause == "straggler" and _has_stages(results, label):
         cause = "stage"
+    elif cause == "straggler" and _has_equal_speeds(results.specs[label, next(iter(ends))].compute):
+        cause = "peer"
     subject, value = max(weights, key=weights.__getitem__)
     own = sum(weight for (name, _), weight in weights.items() if set(name.split(">")) == set(subject.split(">")))
     return Bottleneck(cause, sum(weights.values()), subject, value, own > 0.6 * sum(weights.values()))
@@ -101,6 +104,12 @@ def _has_stages(results: Results, label: str) -> bool:
     """Return whether an algorithm sends activations, so that its nodes wait for each other even at equal speeds."""
     tags = results.messages["tag"][results.messages["algorithm"] == label]
     return bool(tags.eq("activations").any())
+
+
+def _has_equal_speeds(compute: Compute) -> bool:
+    """Return whether all workers compute at the same, constant speed."""
+    varies = compute.measured or compute.jitter.kind != "none" or compute.stragglers or compute.changes
+    return not varies and len(set(compute.slowdown)) <= 1
 
 
 def find_step_bottleneck(timing: StepTiming) -> Bottleneck:
@@ -125,13 +134,16 @@ class _Run:
         self._phase, self._node = spans["phase"].to_numpy(), spans["node"].to_numpy()
         self._spans = spans.groupby("node", observed=True).indices
         self._workers = sorted(set(self._node[self._phase == "compute"]))
-        messages = messages.assign(arrived=messages["arrived"].fillna(np.inf)).sort_values("arrived", kind="stable")
+        # Of simultaneous arrivals, the oldest ended the wait. One that took no time may be a consequence of it.
+        messages = messages.assign(arrived=messages["arrived"].fillna(np.inf))
+        messages = messages.sort_values(["arrived", "sent"], ascending=[True, False], kind="stable")
         self._sent, self._arrived, self._bytes = (messages[key].to_numpy(float) for key in ("sent", "arrived", "bytes"))
         self._source, self._target = (messages[key].to_numpy() for key in ("source", "target"))
         self._inbox, self._outbox = (messages.groupby(key, observed=True).indices for key in ("target", "source"))
         self._version = messages["version"].to_numpy()
         self._links, self._changes = select(results.links), select(results.changes)
         self._ports = self._links.groupby("port", observed=True).indices
+        self._counters = {column: self._links[column].to_numpy() for column in ("time", "bytes", "packets")}
         self._get_path, self._blame_message = cache(self._find_path), cache(self._classify_message)
         self._get_times = cache(lambda node: (self._start[self._get_spans(node)], self._arrived[self._get_inbox(node)]))
 
@@ -178,14 +190,14 @@ class _Run:
             starts, arrivals = self._get_times(node)
             position, count = np.searchsorted(starts, time, "left"), np.searchsorted(arrivals, time, "right")
             span = self._get_spans(node)[position - 1] if position else None
-            message = self._get_inbox(node)[count - 1] if count else None
+            message = next((row for row in self._get_inbox(node)[:count][::-1] if row not in followed), None)
             finished = -np.inf if span is None else min(self._end[span], time)
             arrived = -np.inf if message is None else self._arrived[message]
             if max(finished, arrived) < instant:
                 break
             # A node that is busy when a message has just arrived answers it from a background task.
             is_reply = span is not None and self._end[span] > time and time - arrived < MAX_WAKEUP_LATENCY
-            if message is not None and (arrived > finished or is_reply) and message not in followed:
+            if message is not None and (arrived > finished or is_reply):
                 followed.add(message)
                 if self._sent[message] <= instant:
                     return self._blame_message(message)
@@ -214,16 +226,40 @@ class _Run:
         """Classify a wait from the port counters alone. A link is assumed to be used only while workers wait."""
         if stragglers := self._find_stragglers(instant):
             return stragglers
-        workers = self._spec.network.workers
-        hosts = self._spec.network.server or workers[-1], *workers
-        ports = {
-            port: channel for a, b in pairwise(hosts) for port, channel in self._get_path(a, b) + self._get_path(b, a)
-        }
+        ports = self._channels
         used = {port: self._get_utilisation(port, channel, instant) for port, channel in ports.items() if channel.rate}
         port = max(used, key=used.__getitem__, default="")
         if port and used[port] + used.get(">".join(port.split(">")[::-1]), 0.0) > 0.3:
             return [_Wait("bandwidth", port, self._get_rate(port, ports[port], instant) / self._spec.workload.scale)]
-        return [_Wait("idle")]
+        return self._classify_by_packets(instant) if self._spec.algorithm.programs else [_Wait("idle")]
+
+    @cached_property
+    def _round_trips(self) -> list[list[tuple[str, Channel]]]:
+        """The ports there and back between neighbours on the ring of workers, and from the first host to each."""
+        network = self._spec.network
+        pairs = [*pairwise([*network.workers, network.workers[0]])]
+        pairs += [(network.server or network.workers[0], worker) for worker in network.workers]
+        return [self._get_path(a, b) + self._get_path(b, a) for a, b in pairs]
+
+    @cached_property
+    def _channels(self) -> dict[str, Channel]:
+        """The ports that programs may use."""
+        wan = {port: channel for link in self._spec.network.links for port, channel in link.ports.items()}
+        return {port: channel for path in self._round_trips for port, channel in path} | wan
+
+    def _classify_by_packets(self, instant: float) -> list[_Wait]:
+        """Attribute a wait to latency for as much of the time as the packets that were counted can be in flight."""
+        rates = {port: self._get_growth(port, "packets", instant) for port in self._channels if port in self._ports}
+        delays = {port: self._get_state(port, "delay", item.delay, instant) for port, item in self._channels.items()}
+        used = [path for path in self._round_trips if all(rates.get(port, 1) for port, _ in path)]
+        used = [path for path in used if any(port in rates for port, _ in path)]
+        rtts = [sum(delays[port] for port, _ in path) for path in used]
+        rtt = max(rtts or [2 * delays[port] for port in rates if rates[port]], default=0.0)
+        fraction = min(1.0, sum(rates.values()) * rtt / 2)
+        is_lossy = any(
+            self._get_state(port, "loss", self._channels[port].loss, instant) for port in rates if rates[port]
+        )
+        return [_Wait("latency", "loss" if is_lossy else "", rtt, fraction), _Wait("idle", weight=1 - fraction)]
 
     def _classify_message(self, message: int) -> list[_Wait]:
         """Divide a message's time in flight between the busiest port on its path and latency."""
@@ -290,9 +326,13 @@ class _Run:
 
     def _get_utilisation(self, port: str, channel: Channel, time: float) -> float:
         """Return a port's utilisation between the readings around `time`. It includes background traffic."""
-        rows, rate = self._ports.get(port, ()), self._get_rate(port, channel, time)
-        if len(rows) < 2 or not rate:
+        rate = self._get_rate(port, channel, time)
+        return 8 * self._get_growth(port, "bytes", time) / rate if rate else 0.0
+
+    def _get_growth(self, port: str, counter: str, time: float) -> float:
+        """Return the increase per second of a port's counter between the readings around `time`."""
+        if len(rows := self._ports.get(port, ())) < 2:
             return 0.0
-        times, sizes = (self._links[column].to_numpy()[rows] for column in ("time", "bytes"))
+        times, counts = (self._counters[column][rows] for column in ("time", counter))
         last = min(max(int(np.searchsorted(times, time)), 1), len(rows) - 1)
-        return float(8 * (sizes[last] - sizes[last - 1]) / rate / max(times[last] - times[last - 1], 1e-9))
+        return float((counts[last] - counts[last - 1]) / max(times[last] - times[last - 1], 1e-9))

@@ -9,7 +9,7 @@ used for each node until that node publishes a model.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 import pandas as pd
@@ -112,6 +112,28 @@ def compute_time_to_target(
         time = float(hits.min()) if reached else float(horizon)
         rows.append({"algorithm": label, "seed": seed, "time": time, "reached": reached})
     return pd.DataFrame(rows, columns=[*RUN_KEY, "time", "reached"])
+
+
+def compute_lower_bounds(
+    steps: pd.DataFrame, ends: Mapping[int, float], target: float, metric: Metric = ACCURACY
+) -> dict[int, float]:
+    """Return the earliest possible time to target of each seed in `ends`, if it missed the target until that time.
+
+    This is the end of the run, unless its last evaluations met the target but were too few to sustain it.
+    """
+    bounds = dict(ends)
+    for seed, end in ends.items():
+        run = steps[steps["seed"] == seed][::-1]
+        streak = run["time"][metric.meets_target(run["score"], target, SCORE_TOLERANCE).cummin()]
+        bounds[seed] = float(min([end, *streak]))
+    return bounds
+
+
+def get_metric(results: Results) -> Metric:
+    """Return the target metric, labelled for display."""
+    metric = METRICS[results.horizon.metric]
+    has_programs = any(run.algorithm.programs for run in results.specs.values())
+    return metric.as_reported() if has_programs else metric
 
 
 def add_bytes_sent(steps: pd.DataFrame, messages: pd.DataFrame) -> pd.DataFrame:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from statistics import median
 
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN_KEY, compute_scores, compute_time_to_target
+from testbed.analysis.measures.curves import RUN_KEY, compute_lower_bounds, compute_scores, compute_time_to_target
+from testbed.analysis.measures.speedup import round_time_bound
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import SCORES, Horizon
 from testbed.spec.metric import ACCURACY, METRICS, Metric
@@ -46,10 +48,15 @@ class ScoreOutcome:
     """The median time to target in seconds; infinite if the runs ended before reaching the target."""
     final: float
     """The mean final score."""
+    bound: float | None = None
+    """Lower bound in seconds on an infinite `time`. None if no run was censored, and in older summaries."""
 
 
-def compare_scores(metrics: pd.DataFrame, horizon: Horizon) -> dict[str, ScoreOutcome]:
-    """Return an algorithm's outcome for each mode in `SCORES`, or an empty dict if no replica was evaluated."""
+def compare_scores(metrics: pd.DataFrame, horizon: Horizon, ends: Mapping[int, float] = {}) -> dict[str, ScoreOutcome]:
+    """Return an algorithm's outcome for each mode in `SCORES`, or an empty dict if no replica was evaluated.
+
+    `ends` has the end time of each seed that stopped before the horizon.
+    """
     if not (metrics["distance"].notna() & (metrics["node"] != MEAN)).any():
         return {}
     metric, outcomes = METRICS[horizon.metric], {}
@@ -57,5 +64,9 @@ def compare_scores(metrics: pd.DataFrame, horizon: Horizon) -> dict[str, ScoreOu
         steps = compute_scores(metrics, horizon.time, metric, score)
         runs = compute_time_to_target(steps, horizon.target, horizon.time, metric, horizon.sustain)
         time = median(runs["time"].where(runs["reached"], math.inf))
-        outcomes[score] = ScoreOutcome(float(time), float(steps.groupby(RUN_KEY)["score"].last().mean()))
+        missed = {seed: ends.get(seed, horizon.time) for seed in runs["seed"][~runs["reached"]]}
+        bounds = compute_lower_bounds(steps, missed, horizon.target, metric)
+        bound = median([*runs["time"][runs["reached"]], *bounds.values()])
+        final = steps.groupby(RUN_KEY)["score"].last().mean()
+        outcomes[score] = ScoreOutcome(float(time), float(final), round_time_bound(bound) if bounds else None)
     return outcomes

@@ -17,6 +17,23 @@ class Speedup:
     interval: tuple[float, float] | None = None
     """The 95% confidence interval, with 0 or infinity for an unknown end. None for a single seed or a bound."""
 
+    @property
+    def rounded(self) -> float:
+        """The factor to print with two decimals."""
+        return round_bound(self.factor, self.bound, 2)
+
+
+def round_bound(value: float, bound: str, digits: int) -> float:
+    """Round a lower (">") or upper ("<") bound to `digits` decimals so that it stays true. Other values are kept."""
+    if not bound or not math.isfinite(value):
+        return value
+    return float((math.floor if bound == ">" else math.ceil)(round(value * 10**digits, 6)) / 10**digits)
+
+
+def round_time_bound(time: float) -> float:
+    """Round a lower bound in seconds down to three significant digits, or to whole seconds."""
+    return round_bound(time, ">", max(0, 2 - math.floor(math.log10(time)))) if 0 < time < math.inf else time
+
 
 def scale_resolution(resolution: float, time: float, amount: float) -> float:
     """Convert a time resolution to the unit of an `amount` that accumulated over `time` seconds."""

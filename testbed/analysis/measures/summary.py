@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from functools import cached_property
 from itertools import takewhile
 
@@ -16,7 +16,7 @@ import pandas as pd
 from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome
 from testbed.analysis.measures.resilience import Incidents, OutageStats
-from testbed.analysis.measures.speedup import Speedup, compare_times, compute_ratio
+from testbed.analysis.measures.speedup import Speedup, compare_times, compute_ratio, round_time_bound
 from testbed.analysis.measures.stalls import Stall
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming
@@ -103,6 +103,16 @@ class AlgorithmSummary:
     """Whether these programs reported no metric although others did, so that they cannot be ranked."""
     timing: StepTiming | None = None
     """The step of timing-only programs, in the seed with the median step time."""
+    censored: Mapping[int, float] = field(default_factory=dict)
+    """Lower bound in seconds on the time to target of each seed that missed it. Older summaries have only `limit`."""
+
+    @property
+    def bounds(self) -> Estimate:
+        """`time` with a lower bound in place of each infinite value. The median may lie between two seeds."""
+        times = [min(self.censored.get(seed, time), self.limit) for seed, time in self.times.items()]
+        bounds = (stats.sample_median(times), *stats.compute_interval(times)) if times else (self.limit,) * 3
+        pairs = zip(astuple(self.time), bounds, strict=True)
+        return Estimate(*(round_time_bound(bound) if math.isinf(time) else time for time, bound in pairs))
 
     @property
     def is_ranked(self) -> bool:
@@ -231,6 +241,14 @@ class Summary:
             return max(ends.values())
         return self.end_times.get(label, self.horizon)
 
+    def get_score_bound(self, result: AlgorithmSummary, score: str) -> float:
+        """Return a lower bound in seconds on an algorithm's median time to target under one of `result.scores`."""
+        if score == self.score:
+            return result.bounds.value
+        if (bound := result.scores[score].bound) is not None:
+            return bound
+        return round_time_bound(result.bounds.value if self.end_times else result.limit)  # runs last at least so long
+
     def get_stall_points(self, steps: pd.DataFrame) -> dict[str, list[tuple[float, float]]]:
         """Return the stall time and the last score in `steps` of each algorithm's stalled runs."""
         points: dict[str, list[tuple[float, float]]] = {}
@@ -270,7 +288,7 @@ def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup
 
     Runs are paired if both algorithms have the same seeds.
     """
-    speedup = compare_times(result.time.value, base.time.value, (result.limit, base.limit))
+    speedup = compare_times(result.time.value, base.time.value, (result.bounds.value, base.bounds.value))
     if speedup is None or speedup.bound:
         return speedup
     return replace(speedup, interval=compute_speedup_interval(result, base))
@@ -320,7 +338,7 @@ def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, r
     The medians must also differ by more than `resolution` seconds. With a single seed there is no interval, so the
     observed times are compared and the caller must report that the variance is unknown.
     """
-    if math.isinf(other.time.value) and other.limit < result.time.value:
+    if math.isinf(other.time.value) and other.bounds.value < result.time.value:
         return False
     interval = compute_speedup_interval(result, other)
     significant = interval[0] > 1 if interval else result.time.high < other.time.low

@@ -47,7 +47,7 @@ def plot_speedups(results: Results, summary: Summary) -> Chart | None:
 def _build_bar(label: str, speedup: Speedup, name: str, colour: str, x_max: float) -> go.Bar:
     factor, (low, high) = speedup.factor, speedup.interval or (1, 1)
     error = {"type": "data", "symmetric": False, "array": [min(high, x_max) - factor], "arrayminus": [factor - low]}
-    name = escape(f"{name}  " + f"{speedup.bound} {format_factor(factor)}".strip())
+    name = escape(f"{name}  " + f"{speedup.bound} {format_factor(factor, speedup.bound)}".strip())
     return go.Bar(
         x=[factor], y=[name], orientation="h", marker={"color": colour, "opacity": 0.4 if speedup.bound else 0.75},
         error_x=error if low != high else {"visible": False}, legendgroup=label, name=name, width=0.6,

@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-import csv
-import json
-import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
-from pathlib import Path
-from typing import Any
+from dataclasses import replace
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.comparison import Comparison
@@ -27,11 +22,9 @@ from testbed.analysis.text.costs import describe_zero_costs
 from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.headline import format_time
-from testbed.analysis.text.tuning import describe_tuning
+from testbed.analysis.text.tuning import Trial, describe_tuning, read_trials
 from testbed.analysis.text.workload import describe_training
 from testbed.network.scaling import scale_event, scale_network
-from testbed.record.learning_rates import TRIALS_FILE
-from testbed.record.results import Results
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.search_space import format_values
@@ -101,42 +94,6 @@ def _describe_horizon(run: RunSpec) -> Iterable[str]:
         yield f"runs end after round {run.max_rounds}"
     if run.max_samples:
         yield f"runs end after {run.max_samples:,} samples"
-
-
-@dataclass(frozen=True)
-class Trial:
-    """A row of the table of trials."""
-
-    number: int
-    settings: Mapping[str, Any]
-    time: float
-    """Seconds to the target; infinite if it was not reached within `time_limit`."""
-    time_limit: float
-    score: float | None
-    """Final score; None if training diverged."""
-    selected: bool
-
-
-def read_trials(results: Results) -> dict[str, list[Trial]]:
-    """Return each algorithm's trials. They are omitted if unreadable, or if its runs do not use the selected one."""
-    if results.runs.empty or not results.specs:
-        return {}
-    name, root = next(iter(results.specs.values())).experiment, Path(results.runs["path"].iloc[0]).parents[1]
-    trials: dict[str, list[Trial]] = {}
-    try:
-        with ((root.parent if "/" in name else root) / TRIALS_FILE).open(newline="", encoding="utf-8") as file:
-            for row in (row for row in csv.DictReader(file) if row["experiment"] == name):
-                earlier = trials.setdefault(row["algorithm"], [])
-                times = float(row["time"] or math.inf), float(row["time_limit"])
-                score, selected = float(row["score"]) if row["score"] else None, row["selected"] == "True"
-                earlier.append(Trial(len(earlier) + 1, dict(json.loads(row["settings"])), *times, score, selected))
-    except (OSError, ValueError, KeyError, TypeError, csv.Error):
-        return {}
-    for (label, _), run in results.specs.items():
-        rates = [trial.settings.get("lr") for trial in trials.get(label, ()) if trial.selected]
-        if rates and rates[0] not in (None, run.workload.lr):
-            del trials[label]
-    return trials
 
 
 def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric) -> Table:

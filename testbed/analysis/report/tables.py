@@ -112,7 +112,7 @@ def _format_speedup(row: AlgorithmSummary, summary: Summary) -> Cell | None:
         return Cell("baseline", 1.0) if any(other.speedup for other in summary.ranked if other is not row) else None
     if (speedup := row.speedup) is None:
         return None
-    return Cell(f"{speedup.bound} {format_factor(speedup.factor)}".strip(), speedup.factor)
+    return Cell(f"{speedup.bound} {format_factor(speedup.factor, speedup.bound)}".strip(), speedup.factor)
 
 
 def _format_speedup_interval(row: AlgorithmSummary, summary: Summary) -> Cell | None:
@@ -152,7 +152,7 @@ def _list_columns(rows: Sequence[_Row], goal: str) -> list[Column[_Row]]:
     timing = rows[0].result.timing
     return [
         ("Algorithm", lambda row: row.summary.get_name(row.result.algorithm) + " (control)" * row.result.is_control),
-        (f"Time to {goal}", lambda row: format_time_cell(row.result.time.value, row.result.limit)),
+        (f"Time to {goal}", lambda row: format_time_cell(row.result.time.value, row.result.bounds.value)),
         ("Range over seeds", lambda row: _format_span(row.result.times.values(), format_time)),
         ("95% CI of time", format_interval),
         ("Seeds that reach it", lambda row: _format_reached(row.result) if is_partial else None),

@@ -32,6 +32,8 @@ from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import CONSENSUS, SCORES
+from testbed.spec.network.presets import PRESETS
+from testbed.spec.network.topology import NETWORKS
 from testbed.spec.parsing.units import DURATION, FLOP_RATE, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
 from testbed.spec.run import Compute, RunSpec
 
@@ -63,8 +65,18 @@ def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
     LAN is included if it is slower than all links, or if a link is unshaped. Settings in `ignored` were not simulated
     and are omitted.
     """
-    parts = [format_count(len(network.workers), "worker"), network.name, *list_link_ranges(network, ignored=ignored)]
+    parts = [
+        format_count(len(network.workers), "worker"),
+        _format_name(network),
+        *list_link_ranges(network, ignored=ignored),
+    ]
     return ", ".join(parts + describe_limits(network, ignored))
+
+
+def _format_name(network: Network) -> str:
+    """Return the name of a built-in network as it is, and mark any other, which may be any word, as a name."""
+    is_builtin = network.name in (*PRESETS, "custom") or network.name in {path.stem for path in NETWORKS.glob("*.yaml")}
+    return network.name if is_builtin else f'topology "{network.name}"'
 
 
 def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> list[str]:
@@ -237,7 +249,7 @@ def _describe_runs(comparisons: Sequence[Comparison]) -> _Setup:
     networks = [network if scale == 1 else scale_network(network, 1 / scale) for network, scale in scaled]
     events = [[scale_event(event, 1 / run.workload.scale) for event in run.events] for run in runs]
     network = [
-        _merge(f"{format_count(len(network.workers), 'worker')}, {network.name}" for network in networks),
+        _merge(f"{format_count(len(network.workers), 'worker')}, {_format_name(network)}" for network in networks),
         *list_link_ranges(*networks, ignored=ignored),
         _merge(", ".join(describe_limits(network, ignored)) for network in networks),
         _merge(describe_events(own, run.traffic, ignored) for own, run in zip(events, runs, strict=True)),

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.measures.outages import has_failures
 from testbed.analysis.measures.stragglers import StragglerStats
 from testbed.analysis.text.headline import format_factor, format_number
 from testbed.analysis.text.network import format_rate
@@ -18,7 +19,7 @@ MIN_COMPUTE_GAP = 0.05
 _OTHER_WAITS = {
     "compress": "compression",
     "aggregate": "aggregation",
-    "idle": "timeouts, failures or host overhead",
+    "idle": "timeouts or host overhead",
     "transfers": "round trips, TCP windows or pipeline stages",
 }
 
@@ -28,13 +29,15 @@ def describe_bottleneck(comparison: Comparison, label: str, brief: bool = False)
     if (item := comparison.bottlenecks.get(label)) is None:
         return ""
     name = comparison.display_names.get(label, label)
+    is_program = any(run.algorithm.programs for key, run in comparison.results.specs.items() if key[0] == label)
     if item.cause == "compute":
         return "compute" if brief else f"{name} is limited by compute: its workers rarely wait."
     if item.cause == "samples":
         reason = "its workers rarely wait"
         if item.subject:
-            bound = "over " if math.isinf(comparison.ranking[label].time.value) else ""
-            reason = f"it needs {bound}{format_factor(item.value)} {comparison.display_names[item.subject]}'s samples"
+            bound = ">" if math.isinf(comparison.ranking[label].time.value) else ""
+            factor = ("over " if bound else "") + format_factor(item.value, bound)
+            reason = f"it needs {factor} {comparison.display_names[item.subject]}'s samples"
         return "sample efficiency" if brief else f"{name} is limited by sample efficiency: {reason}."
     if item.cause == "bandwidth":
         link = _format_link(comparison.results, item.subject)
@@ -47,9 +50,18 @@ def describe_bottleneck(comparison: Comparison, label: str, brief: bool = False)
     elif item.cause == "stage":
         phrase = f"the stage on {item.subject}" if item.is_dominant else "other stages"
         cause = f"{phrase} to compute"
+    elif item.cause == "peer":
+        phrase = f"the steps of {item.subject if item.is_dominant else 'other workers'}"
+        cause = f"{phrase}, although all are equally fast"
+    elif item.cause == "idle" and has_failures(comparison.results):
+        phrase = cause = "failures or timeouts"
+    elif item.cause == "idle" and is_program:
+        phrase, cause = "an unknown cause", "an unknown cause, such as a sleep or a timeout"
     elif item.cause == "latency":
         subject = "latency and packet loss" if item.subject else "latency"
         phrase = cause = f"{subject} ({format_number(1e3 * item.value)} ms round trip)"
+        if is_program:
+            cause += ", judging by the link counters"
     else:
         phrase = cause = _OTHER_WAITS[item.cause]
         if item.cause == "transfers" and item.subject:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.speedup import Speedup, round_bound, round_time_bound
 from testbed.analysis.measures.summary import (
     AlgorithmSummary,
     Estimate,
@@ -80,21 +80,21 @@ def format_outcome(result: AlgorithmSummary) -> str:
     if math.isinf(result.time.value) and 2 * len(result.incidents.divergences) >= result.num_seeds:
         return "diverged"
     is_stalled = math.isinf(result.time.value) and 2 * len(result.incidents.stalls) >= result.num_seeds
-    return "stalled" if is_stalled else format_time(result.time.value, result.limit)
+    return "stalled" if is_stalled else format_time(result.time.value, result.bounds.value)
 
 
 def format_time_to_target(result: AlgorithmSummary) -> str:
     """Format the median time to target and its range: "23.4 s (22.9 to 24.1)", "> 120 s"."""
     notes = format_time_range(result)
-    return format_seconds(result.time.value, result.limit) + (f" ({'; '.join(notes)})" if notes else "")
+    return format_seconds(result.time.value, result.bounds.value) + (f" ({'; '.join(notes)})" if notes else "")
 
 
 def format_time_range(result: AlgorithmSummary) -> list[str]:
     """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
     notes = []
     if result.num_seeds > 1 and result.num_reached:
-        bounds = result.time.low, result.time.high
-        notes.append(" to ".join(format_seconds(bound, result.limit).removesuffix(" s") for bound in bounds))
+        ends = (result.time.low, result.bounds.low), (result.time.high, result.bounds.high)
+        notes.append(" to ".join(format_seconds(*end).removesuffix(" s") for end in ends))
     if 0 < result.num_reached < result.num_seeds:
         notes.append(f"{result.num_reached} of {result.num_seeds} seeds")
     return notes
@@ -199,7 +199,7 @@ def _describe_certainty(summary: Summary) -> str:
         return "With one seed, the lead is uncertain."
     if summary.unfinished:
         return f"The lead is uncertain until {join_truncated(summary.unfinished)} can be compared."
-    if rivals and all(first.time.high < row.time.low and row.limit > first.time.high for row in rivals):
+    if rivals and all(first.time.high < row.bounds.low for row in rivals):
         seeds = "both" if first.num_seeds == 2 else f"all {first.num_seeds}"
         return f"The lead holds in {seeds} seeds, which are too few to be certain."
     return "The lead is uncertain." if rivals else "The lead is statistically significant."
@@ -221,8 +221,9 @@ def _describe_follower(row: AlgorithmSummary, leader: AlgorithmSummary | None, i
     if leader and math.isinf(row.time.value) and row.limit < leader.time.value:
         return f"{row.algorithm} stops short of the target after {format_time(row.limit)}."
     if math.isinf(row.time.value):
-        extent = " in most seeds" if row.num_reached else ""
-        return f"{row.algorithm} does not reach it within {format_time(row.limit)}{extent}."
+        extent = "half of the" if 2 * row.num_reached == row.num_seeds else "most"
+        limit = format_time(round_time_bound(min(row.censored.values(), default=row.limit)))
+        return f"{row.algorithm} does not reach it within {limit}{f' in {extent} seeds' if row.num_reached else ''}."
     ratio = row.time.value / leader.time.value if leader and leader.time.value else 0.0
     comparison = f", {format_factor(ratio)} as long" + (" (untuned)" if is_untuned else "") if ratio else ""
     return f"{row.algorithm} takes {format_time(row.time.value)}{comparison}."
@@ -267,9 +268,10 @@ def format_energy_headline(summary: Summary) -> str:
     return f"{best} uses the least energy, {amounts[best]}; {other} uses {amounts[other]}."
 
 
-def format_factor(factor: float) -> str:
-    """Format a ratio as briefly as still distinguishes it from 1: "1.04x", "2.3x", "15x"."""
-    return f"{factor:,.{0 if factor >= 10 else 1 if factor >= 1.1 else 2}f}x"
+def format_factor(factor: float, bound: str = "") -> str:
+    """Format a ratio as briefly as still distinguishes it from 1: "1.04x", "2.3x", "15x". A `bound` stays true."""
+    digits = 0 if factor >= 10 else 1 if factor >= 1.1 else 2
+    return f"{round_bound(factor, bound, digits):,.{digits}f}x"
 
 
 def format_speedup(ratio: Speedup | None) -> str:
@@ -278,7 +280,7 @@ def format_speedup(ratio: Speedup | None) -> str:
         return "unknown"
     if ratio.interval:
         return f"{ratio.factor:.2f}x{format_speedup_interval(*ratio.interval)}"
-    return {">": "more than ", "<": "less than "}.get(ratio.bound, "") + f"{ratio.factor:.2f}x"
+    return {">": "more than ", "<": "less than "}.get(ratio.bound, "") + f"{ratio.rounded:.2f}x"
 
 
 def format_speedup_interval(low: float, high: float) -> str:
@@ -292,4 +294,4 @@ def format_speedup_interval(low: float, high: float) -> str:
 
 def format_short_speedup(ratio: Speedup | None) -> str:
     """Format a speedup without its interval, for tables: "2.31x", "> 5.13x", "-"."""
-    return MISSING if ratio is None else f"{ratio.bound} {ratio.factor:.2f}x".strip()
+    return MISSING if ratio is None else f"{ratio.bound} {ratio.rounded:.2f}x".strip()

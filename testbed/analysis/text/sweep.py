@@ -70,7 +70,7 @@ def format_sweep_rows(sweep: SweepSummary) -> list[list[str]]:
         leaders = [row.algorithm for row in summary.leaders]
         fastest = "tie" if leaders[1:] and labels else join_truncated(leaders, MAX_TIED) or MISSING
         speedup = compute_speedup(*summary.ranked[:2]) if leaders and summary.ranked[1:] else None
-        factor = f"{speedup.bound} {format_factor(speedup.factor)}".strip() if speedup else MISSING
+        factor = f"{speedup.bound} {format_factor(speedup.factor, speedup.bound)}".strip() if speedup else MISSING
         interval = format_speedup_interval(*speedup.interval).strip() if speedup and speedup.interval else ""
         rows.append([*values.values(), *cells, fastest, factor, interval or MISSING])
     for _ in range(2):  # the last columns are empty for one seed or one algorithm

@@ -1,12 +1,61 @@
-"""Description of how an experiment's learning rates were tuned."""
+"""The trials that tuned an experiment, and a description of them."""
 
 from __future__ import annotations
 
+import csv
+import json
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from testbed.record.json_file import read_json
-from testbed.record.learning_rates import RATES_FILE, TUNING_FILE
+from testbed.record.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.results import Results
+
+
+@dataclass(frozen=True)
+class Trial:
+    """A row of the table of trials."""
+
+    number: int
+    settings: Mapping[str, Any]
+    time: float
+    """Seconds to the target; infinite if it was not reached within `time_limit`."""
+    time_limit: float
+    score: float | None
+    """Final score; None if training diverged."""
+    selected: bool
+
+
+def read_trials(results: Results) -> dict[str, list[Trial]]:
+    """Return each algorithm's trials. They are omitted if unreadable, or if its runs do not use the selected one."""
+    if results.runs.empty or not results.specs:
+        return {}
+    name, root = next(iter(results.specs.values())).experiment, Path(results.runs["path"].iloc[0]).parents[1]
+    trials: dict[str, list[Trial]] = {}
+    try:
+        with ((root.parent if "/" in name else root) / TRIALS_FILE).open(newline="", encoding="utf-8") as file:
+            for row in (row for row in csv.DictReader(file) if row["experiment"] == name):
+                earlier = trials.setdefault(row["algorithm"], [])
+                times = float(row["time"] or math.inf), float(row["time_limit"])
+                score, selected = float(row["score"]) if row["score"] else None, row["selected"] == "True"
+                earlier.append(Trial(len(earlier) + 1, dict(json.loads(row["settings"])), *times, score, selected))
+    except (OSError, ValueError, KeyError, TypeError, csv.Error):
+        return {}
+    for (label, _), run in results.specs.items():
+        rates = [trial.settings.get("lr") for trial in trials.get(label, ()) if trial.selected]
+        if rates and rates[0] not in (None, run.workload.lr):
+            del trials[label]
+    return trials
+
+
+def count_configurations(results: Results) -> dict[str, int]:
+    """Return the number of different settings that tuning tried for each algorithm, except the controls."""
+    labels = {label for label, _ in results.specs} - set(results.controls)
+    trials = {label: own for label, own in read_trials(results).items() if label in labels}
+    return {label: len({repr(trial.settings) for trial in own}) for label, own in trials.items()}
 
 
 def describe_tuning(results: Results) -> str:
@@ -23,6 +72,8 @@ def describe_tuning(results: Results) -> str:
             fraction, num_trials = settings.get("validation", 0.0), settings.get("trials")
             if not fraction:
                 return "learning rates tuned on the test set (version 0.1.0)"
+            if num_trials and min(count_configurations(results).values(), default=num_trials) < num_trials:
+                num_trials = f"up to {num_trials}"
             subject = f"hyperparameters tuned in {num_trials} trials each" if num_trials else "learning rates tuned"
             if settings.get("loader_split"):
                 return f"{subject} on the loader's validation split"

@@ -75,10 +75,10 @@ def test_baseline_is_the_slowest_algorithm_even_if_it_misses_the_target(tmp_path
     for seed in (1, 2, 3):
         FakeRun("never", seed, [(10.0, 0.5)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
-    assert "> 5.5x" in str(tb.load(tmp_path / "demo"))
+    assert "> 5.4x" in str(tb.load(tmp_path / "demo"))
     assert "> 5.45" in export(results, tmp_path)[1].read_text()
     report = read_html(write_report(results, tmp_path / "report.html"))
-    assert "speedup over never" in report and "FedAvg 22 s 20 to 24 s > 5.5x" in report
+    assert "speedup over never" in report and "FedAvg 22 s 20 to 24 s > 5.4x" in report
     assert "at least 5.45 times faster than never" in plot_speedups(results).caption
 
 

@@ -200,9 +200,9 @@ def test_describes_network() -> None:
     lossy = replace(build_star((1e9,)).links[0], backward=Channel(0.5e9, 0.03, loss=0.01))
     network = replace(build_star((1e9,)), links=(lossy,), name="pair")
     text = describe_network(network).replace("\N{EN DASH}", "-")
-    assert text == "1 worker, pair, 500-1000 Mbit/s, RTT to the server 40 ms, loss 0-1%"
+    assert text == '1 worker, topology "pair", 500-1000 Mbit/s, RTT to the server 40 ms, loss 0-1%'
     flat = Network("lan", (Site("s", ("a", "b"), Channel(1e6, 0.005)),), (), ("a", "b"))
-    assert describe_network(flat) == "2 workers, lan, 1 Mbit/s, RTT 10 ms"
+    assert describe_network(flat) == '2 workers, topology "lan", 1 Mbit/s, RTT 10 ms'
 
 
 def test_describes_compute_model() -> None:

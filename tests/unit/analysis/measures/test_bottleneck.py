@@ -84,3 +84,27 @@ def test_sample_efficiency_and_compute(tmp_path):
     fast, slow = comparison.bottlenecks.values()
     assert (fast.cause, slow.cause, slow.subject) == ("compute", "samples", "ssgd")
     assert slow.value == pytest.approx(comparison.ranking["ssgd"].speedup.factor, rel=0.1)
+
+
+def test_instant_messages_within_a_site_do_not_hide_the_slow_link(tmp_path):
+    """The workers are equally fast, and 500 kB take 2 s between the sites."""
+    (tmp_path / "sites.csv").write_text("from,to,RTT (ms),Mbit/s\na,b,2,2\n")
+    experiment = {
+        "name": "x",
+        "network": {"matrix": str(tmp_path / "sites.csv"), "workers": {"a": 2, "b": 2}},
+        "workload": {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1, "payload": "500 kB"},
+        "compute": {"step": "100 ms"},
+        "horizon": {"time": "30 s", "evaluate_every": "10 s", "target": "100%"},
+        "algorithms": ["adpsgd"],
+    }
+    results = tb.run(experiment, engine="sim", results=tmp_path, jobs=1, progress=False).records
+    item, spans = Comparison(results).bottlenecks["adpsgd"], results.spans[results.spans["phase"] == "compute"]
+    assert item.cause == "bandwidth"
+    assert item.fraction == pytest.approx(1 - (spans["end"] - spans["start"]).sum() / (4 * 30), abs=0.04)
+
+
+def test_equally_fast_workers_are_not_stragglers(tmp_path):
+    """Rounds last one local epoch, and the workers have different amounts of data."""
+    algorithms, workload = [{"fedavg": {"local_epochs": 1}}], {"partition": {"quantity": 1.5}, "batch_size": 16}
+    comparison = compare(tmp_path, network={"workers": 8}, workload=workload, algorithms=algorithms)
+    assert describe_bottleneck(comparison, "fedavg").endswith("although all are equally fast.")
