@@ -71,7 +71,9 @@ def format_results(publication: Publication) -> str:
     """Format the time, traffic and utilisation of each algorithm in an experiment without a matrix."""
     ((_, summary),), rows = publication.sweep.configs, []
     for result in summary.algorithms:
-        consensus = format_seconds(result.scores[CONSENSUS].time, result.limit) if result.scores else ""
+        consensus = ""
+        if result.scores:
+            consensus = format_seconds(result.scores[CONSENSUS].time, summary.get_score_bound(result, CONSENSUS))
         utilisation = f"{result.phase_fractions['compute']:.0%}" if result.phase_fractions else ""
         name = summary.display_names.get(result.algorithm, result.algorithm)
         rows.append(
@@ -92,7 +94,9 @@ def format_leads(*publications: Publication) -> str:
     for values, summary in (config for publication in publications for config in publication.sweep.configs):
         first, *others = summary.ranked
         for other in others:
-            cells = [f"{item.algorithm}, {format_seconds(item.time.value, item.limit)}" for item in (first, other)]
+            cells = [
+                f"{item.algorithm}, {format_seconds(item.time.value, item.bounds.value)}" for item in (first, other)
+            ]
             outcome = "tie" if other in summary.leaders else "significant"
             rows.append([*values.values(), *cells, format_speedup(compute_speedup(first, other)), outcome])
     axes = map(capitalise, publications[0].sweep.axes)
