@@ -4,9 +4,9 @@
 
 The frameworks are installed into environments of their own in DIR: Python packages with pip, and MPI implementations
 from conda-forge with micromamba. pip must find the testbed's build of PyTorch, for example through PIP_EXTRA_INDEX_URL,
-and iperf3 must be on PATH. Each row is run twice and stored in DIR, so an interrupted invocation resumes with the
-missing rows; --again measures the selected rows again. The manual is rewritten once all rows exist. The exit code is 1
-if a row fails, or deviates from its expected values without an explanation.
+and iperf3 and a C++ compiler must be on PATH. Each row is run twice and stored in DIR, so an interrupted invocation
+resumes with the missing rows; --again measures the selected rows again. The manual is rewritten once all rows exist.
+The exit code is 1 if a row fails, or deviates from its expected values without an explanation.
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ MODEL, MIB, ACTIVATIONS = 4 * 4 * (256 * 256 + 256), 2**20, 4 * 32 * 256
 
 PIP_PACKAGES = (
     "numpy", "transformers", "accelerate", "lightning", "jax", "hivemind", "torchft",
+    "opacus", "deepspeed", "nvflare", "ray[train]",
     "opentelemetry-sdk==1.39.1", "opentelemetry-exporter-otlp-proto-http==1.39.1",  # torchft fails with later ones
 )  # fmt: skip
 CONDA_PACKAGES = {"openmpi4": "openmpi=4", "openmpi5": "openmpi=5", "mpich": "mpich"}
@@ -55,6 +56,7 @@ class Row:
     title: str
     package: str
     command: str
+    """Command of each worker, or an experiment file."""
     payload: float
     """Bytes that the first worker must send per step."""
     compute: float = STEP
@@ -94,6 +96,14 @@ ROWS = {
     "openmpi4": Row("Open MPI 4", "openmpi", MPIRUN, MIB, compute=0, environment="openmpi4", note="c"),
     "openmpi5": Row("Open MPI 5", "openmpi", MPIRUN, MIB, compute=0, environment="openmpi5", note="c"),
     "mpich": Row("MPICH", "mpich", MPIRUN, MIB, compute=0, environment="mpich"),
+    "opacus": Row("Opacus", "opacus", "python opacus_dp.py", MODEL),
+    # An all-reduce, and an all-gather of half the model.
+    "deepspeed": Row("DeepSpeed ZeRO-1", "deepspeed", "python deepspeed_zero.py", 1.5 * MODEL),
+    "ray": Row("Ray Train", "ray", "ray.yaml", MODEL),
+    # The download of the model precedes the steps.
+    "nvflare": Row(
+        "NVFlare FedAvg, 10 steps", "nvflare", "nvflare.yaml", MODEL, 10 * STEP + MODEL * FRAMING / RATE, note="d"
+    ),
     "iperf3": Row("iperf3", "iperf3", "iperf3 -c server -n 20M -J", 20 * MIB, 0, environment="", service="iperf3 -s"),
 }  # fmt: skip
 
@@ -117,8 +127,8 @@ def run(*command: str | Path, **options: Any) -> subprocess.CompletedProcess[str
 
 def install(name: str, prefix: Path) -> None:
     """Create an environment, unless it is complete."""
-    stamp = prefix / ".installed"
-    if not name or stamp.exists():
+    stamp, packages = prefix / ".installed", "" if name in CONDA_PACKAGES else " ".join(PIP_PACKAGES)
+    if not name or (stamp.exists() and stamp.read_text() == packages):
         return
     print(f"installing {prefix}", flush=True)
     if name in CONDA_PACKAGES:
@@ -129,7 +139,10 @@ def install(name: str, prefix: Path) -> None:
         run(sys.executable, "-m", "venv", prefix)
         run(*pip, f"torch=={torch}")
         run(*pip, f"torch=={torch}", *PIP_PACKAGES)
-    stamp.touch()
+        (site,) = prefix.glob("lib/python*/site-packages")
+        shutil.copy(PROGRAMS_DIR / "local_address.py", site)
+        (site / "local_address.pth").write_text("import local_address\n")
+    stamp.write_text(packages)
 
 
 def read_version(row: Row, prefix: Path) -> str:
@@ -149,9 +162,8 @@ def parse_measurement(row: Row, output: str) -> dict[str, float]:
         received = json.loads("".join(lines[:-1]))["end"]["sum_received"]
         scale = row.payload / received["bytes"]
         return {"seconds": scale * received["seconds"], "bytes": scale * int(lines[-1])}
-    for line in lines:
-        if "measured: " in line:
-            return dict(json.loads(line.partition("measured: ")[2]))
+    if match := re.search(r"measured: (\{.*\})", output if row.command.endswith(".yaml") else "\n".join(lines)):
+        return dict(json.loads(match[1]))
     raise RowError(f"no measurement in the output:\n{output[-2000:]}")
 
 
@@ -168,12 +180,18 @@ def measure(name: str, directory: Path) -> dict[str, Any]:
     if row.service:
         programs = [{"run": row.service, "on": "server", "service": True}, program | {"after": "1 s"}]
     work_dir = directory / "programs"
-    shutil.copytree(PROGRAMS_DIR, work_dir, dirs_exist_ok=True)
     file = work_dir / f"{name}.yaml"
-    file.write_text(json.dumps({"network": NETWORK, "compute": {"step": f"{STEP} s"}, "programs": programs}))
     env = os.environ | {"PATH": f"{prefix}/bin:{os.environ['PATH']}"}
     command = (sys.executable, "-m", "testbed", "exec", str(file), "--timeout", str(TIMEOUT - 30))
-    first, second = (parse_measurement(row, run(*command, env=env).stdout) for _ in range(2))
+
+    def run_afresh() -> dict[str, float]:
+        shutil.rmtree(work_dir, ignore_errors=True)  # files from an earlier run would change the timing
+        shutil.copytree(PROGRAMS_DIR, work_dir)
+        if file.name != row.command:
+            file.write_text(json.dumps({"network": NETWORK, "compute": {"step": f"{STEP} s"}, "programs": programs}))
+        return parse_measurement(row, run(*command, env=env).stdout)
+
+    first, second = run_afresh(), run_afresh()
     difference = max(abs(second[key] / first[key] - 1) for key in first)
     return {"version": installed, "measured": first, "difference": difference}
 
