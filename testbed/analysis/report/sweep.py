@@ -90,7 +90,7 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
     for index, panel in enumerate(panels[:MAX_PANELS]):
         traces = [
             trace for rank, (label, rows) in enumerate(panel.series.items())
-            for trace in _build_traces(label, names[label], rows, styles[label], top, rank / len(panel.series))
+            for trace in _build_traces(label, names[label], rows, styles[label], top, (rank + 0.5) / len(panel.series))
         ]  # fmt: skip
         x_axis = {
             "title": {"text": escape(panel.x_label)}, "tickvals": list(range(len(panel.ticks))), "automargin": True,
@@ -110,7 +110,7 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
 def _build_traces(
     label: str, name: str, rows: FloatArray, style: tuple[str, str], top: float, offset: float
 ) -> list[go.Scatter]:
-    (colour, dash), x = style, np.arange(len(rows)) + 0.16 * (offset - 0.4)  # the offset separates equal times
+    (colour, dash), x = style, np.arange(len(rows)) + 0.16 * (offset - 0.5)  # the offset separates equal times
     missed = np.isinf(rows[:, 0])
     median, low, high = np.where(missed[:, None], np.nan, np.minimum(rows, top)).T
     common = {"legendgroup": label, "name": escape(name)}
