@@ -50,7 +50,8 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: RuntimePredictor, 
 class EtaEstimator:
     """Estimator of a batch's remaining wall-clock time, refined as runs finish.
 
-    Until a run has finished, the progress so far is extrapolated linearly.
+    Until a run has finished, the progress so far is extrapolated linearly. Programs show no progress, because they
+    may exit long before their horizon.
     """
 
     def __init__(
@@ -75,7 +76,7 @@ class EtaEstimator:
         def wrapper(progress: Progress) -> None:
             key = progress.label, progress.seed
             ended = progress.state in ("done", "failed")
-            if key in self._unfinished:
+            if key in self._unfinished and (ended or not self._unfinished[key].algorithm.programs):
                 self._progress[key] = 1.0 if ended else min(1.0, progress.time / self._unfinished[key].horizon.time)
             if ended:
                 run, _ = self._unfinished.pop(key, None), self._elapsed.pop(key, None)
