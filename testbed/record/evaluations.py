@@ -85,9 +85,9 @@ class Evaluations:
             self._versions[time, node][evaluation["version"]] = score
             if self._horizon.until_target and time == self.score_time:
                 # As in the analysis, a later version of the same instant does not undo reaching the target.
-                scores = self._versions[time, node]
-                hits = [key for key in scores if self._metric.meets_target(scores[key], self._horizon.target, 0.0)]
-                self.score = scores[max(hits or scores)]
+                versions = self._versions[time, node]
+                hits = [key for key in versions if self._metric.meets_target(versions[key], self._horizon.target, 0.0)]
+                self.score = versions[max(hits or versions)]
         if is_repeated:
             self.by_worker = [row for row in self.by_worker if (row["time"], row["node"]) != (time, node)]
         self.by_worker += [

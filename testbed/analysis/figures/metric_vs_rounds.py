@@ -11,7 +11,6 @@ from testbed.analysis.figures.metric_axis import describe_off_scale, set_score_a
 from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_handles, place_markers
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.styles import get_styles
-from testbed.analysis.measures.curves import get_metric
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import capitalise
 from testbed.record.results import Results
@@ -29,7 +28,7 @@ def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WID
     if results.metrics.empty or (steps := comparison.steps).empty:
         return None
     horizon = results.horizon
-    metric = get_metric(results)
+    metric = comparison.summary.metric
     styles = get_styles(results)
     notes = "A round is one model update, which may apply a single gradient or many local steps of every worker."
     notes += " Means and ranges over seeds." if results.done["seed"].nunique() > 1 else ""

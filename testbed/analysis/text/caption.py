@@ -26,6 +26,7 @@ from testbed.calibration.unsupported import BUFFER
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import compute_rtt
 from testbed.network.scaling import scale_event, scale_network
+from testbed.paths import NETWORKS
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
@@ -33,7 +34,6 @@ from testbed.record.tables import MEAN
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import CONSENSUS, SCORES
 from testbed.spec.network.presets import PRESETS
-from testbed.spec.network.topology import NETWORKS
 from testbed.spec.parsing.units import DURATION, FLOP_RATE, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
 from testbed.spec.run import Compute, RunSpec
 

@@ -52,9 +52,12 @@ def read_trials(results: Results) -> dict[str, list[Trial]]:
 
 
 def count_configurations(results: Results) -> dict[str, int]:
-    """Return the number of different settings that tuning tried for each algorithm, except the controls."""
+    """Return the number of different settings that tuning tried for each algorithm.
+
+    Controls are omitted, and so are entries that state all their settings, including their own learning rate.
+    """
     labels = {label for label, _ in results.specs} - set(results.controls)
-    trials = {label: own for label, own in read_trials(results).items() if label in labels}
+    trials = {label: own for label, own in read_trials(results).items() if label in labels and own[0].settings}
     return {label: len({repr(trial.settings) for trial in own}) for label, own in trials.items()}
 
 

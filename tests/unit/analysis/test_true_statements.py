@@ -152,14 +152,15 @@ def test_figure_of_a_program(tmp_path):
 
 
 def test_unequal_tuning(tmp_path):
-    """The experiment fixes everything but the local steps of one FedAvg. The control needs no search."""
+    """The experiment fixes everything but the local steps of one FedAvg. The control and `chosen` need no search."""
+    chosen = {"use": "fedavg", "label": "chosen", "local_steps": 3, "lr": 0.2, "sgd_momentum": 0}
     experiment = {
         "name": "x",
         "network": {"preset": "star", "workers": 2, "links": {"bandwidth": "1 Gbit/s", "rtt": "1 ms"}},
         "workload": {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1},
         "compute": {"step": "100 ms"},
         "horizon": {"time": "4 s", "evaluate_every": "2 s", "target": "100%"},
-        "algorithms": [{"use": "fedavg", "label": "fixed", "local_steps": 5}, "fedavg", "local"],
+        "algorithms": [{"use": "fedavg", "label": "fixed", "local_steps": 5}, "fedavg", "local", chosen],
         "tune": {"trials": 3, "lr": [0.1], "momentum": [0]},
     }
     comparison = Comparison(tb.run(experiment, engine="sim", results=tmp_path, jobs=1, progress=False).records)
