@@ -95,7 +95,7 @@ def _combine_step_times(means: Sequence[_MeanStep]) -> float:
     spans = [(mean.first_end, mean.first_end + mean.steps * mean.seconds) for mean in means if mean.first_end]
     if len(spans) < len(means) or len({mean.steps for mean in means}) > 1:
         return max(mean.seconds for mean in means)
-    start, end = map(max, zip(*spans, strict=True))
+    start, end = max(span[0] for span in spans), max(span[1] for span in spans)
     return max((end - start) / means[0].steps, *(mean.compute for mean in means))
 
 

@@ -61,9 +61,9 @@ def fill(tensor: Tensor) -> Tensor:
 @cache
 def _get_arena() -> torch.UntypedStorage:
     try:
-        return torch.UntypedStorage(ARENA_SIZE)
+        return torch.UntypedStorage(ARENA_SIZE)  # type: ignore[no-untyped-call]
     except RuntimeError:  # a container's memory limit
-        return torch.UntypedStorage(0)
+        return torch.UntypedStorage(0)  # type: ignore[no-untyped-call]
 
 
 def make_result(meta: Tensor) -> Tensor:
