@@ -14,7 +14,7 @@ PYTEST ?=
 export PYTHON TORCH
 
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
-.PHONY: check-published update-notebook
+.PHONY: studies check-published update-notebook
 .PHONY: bytecode clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
 # The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
@@ -28,6 +28,7 @@ help:
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
 	@echo 'make claims [QUICK=1]                  check published claims (an hour; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on six networks, for docs/atlas.md (two hours)'
+	@echo 'make studies                           rerun the published results that are out of date (all: seven hours)'
 	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
 	@echo 'make docs                              build the documentation in site/; fails on broken links'
@@ -108,6 +109,12 @@ atlas: setup
 	@$(BIN)/python docs/generate_figures.py
 	@$(BIN)/testbed atlas --output results/atlas/atlas.md
 	@cp results/atlas/sweep.csv experiments/atlas.csv
+
+# Saves each summary in results/published as it finishes, so an interrupted command resumes, even on another machine.
+studies: setup
+	@testbed/setup/programs.sh
+	@PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/python docs/generate_results.py rerun
+	@$(BIN)/python docs/generate_figures.py
 
 # Fails if a summary in results/published is older than the code or the experiment that it came from.
 check-published: environment

@@ -1,6 +1,6 @@
 """Predict measurements from real networks with the virtual engine, and with the best simple formula for each set.
 
-    python benchmarks/real_networks.py [SET ...]
+    python benchmarks/real_networks.py [SET ...] [--save FILE]
 
 The measurements and their sources are in reference/measurements.yaml. The inputs are the published latencies, rates and
 sizes. Only hivemind's hosts are calibrated, on two further points per model. iperf 2 and iperf3 must be installed.
@@ -15,7 +15,7 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import combinations, count
 from pathlib import Path
@@ -31,6 +31,7 @@ from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
 from testbed.runner.differential import TIMEOUT, run_in_temp_dir
 from testbed.runner.loading import read_single
+from testbed.runner.studies.real_networks import MeasurementSet, Predictions, format_predictions
 
 REFERENCE = Path(__file__).resolve().with_name("reference")
 DATA = yaml.safe_load((REFERENCE / "measurements.yaml").read_text())
@@ -239,19 +240,36 @@ def list_loss() -> Iterator[Point]:
         yield make_iperf3(f"{congestion}, {percent}%", goodput, formula, link, STOCK | {"congestion": congestion})
 
 
-SETS: dict[str, tuple[str, Callable[[], Iterator[Point]]]] = {
-    "cloud-iperf": ("Mbit/s", list_cloud_iperf),
-    "gloo": ("ms", list_gloo),
-    "nccl": ("s", list_nccl),
-    "diloco": ("s", list_diloco),
-    "pipeline": ("s", list_pipeline),
-    "hivemind-zone": ("s", partial(list_averaging, True)),
-    "hivemind-wan": ("s", partial(list_averaging, False)),
-    "bottleneck": ("Mbit/s", partial(list_bottleneck, "bottleneck")),
-    "shallow-queue": ("Mbit/s", partial(list_bottleneck, "shallow")),
-    "loss": ("Mbit/s", list_loss),
-}
-"""The unit and the points of each set."""
+SETS: dict[str, tuple[str, Callable[[], Iterator[Point]], str, str]] = {
+    "cloud-iperf": (
+        "Mbit/s", list_cloud_iperf, "iperf goodput between clouds and continents, 14 to 272 ms, 1 to 80 streams [1]",
+        "3 MiB per RTT and stream",
+    ),
+    "gloo": (
+        "ms", list_gloo, "times of unmodified Gloo on machines with netem, 1 to 10 Gbit/s [2]",
+        "bytes over the link rate or that window",
+    ),
+    "nccl": ("s", list_nccl, "NCCL all-reduce on the same machines, against the built-in ring [2]", "ideal ring"),
+    "diloco": ("s", list_diloco, "NCCL all-reduce at 50 Mbit/s to 5 Gbit/s, without latency [3]", "ideal ring"),
+    "pipeline": (
+        "s", list_pipeline, "a GPipe step on machines with netem, against the built-in `pipeline` [4]", "ideal pipeline"
+    ),
+    "hivemind-zone": ("s", partial(list_averaging, True), "hivemind's averaging in one zone [1]", "calibrated host"),
+    "hivemind-wan": (
+        "s", partial(list_averaging, False), "hivemind's averaging across clouds and continents [1]",
+        "calibrated host, or the measured rate per pair",
+    ),
+    "bottleneck": (
+        "Mbit/s", partial(list_bottleneck, "bottleneck"),
+        "iperf3 goodput through a router: BBR, or CUBIC with a 10 MB queue [5]", "link rate",
+    ),
+    "shallow-queue": ("Mbit/s", partial(list_bottleneck, "shallow"), "CUBIC with a 100 kB queue [5]", "link rate"),
+    "loss": (
+        "Mbit/s", list_loss, "iperf3 goodput at 140 ms with 1.5% and 3% loss [6]",
+        "Mathis et al., or the window for BBR",
+    ),
+}  # fmt: skip
+"""The unit and the points of each set, and how docs/fidelity.md describes it and its formula."""
 
 
 def predict(point: Point) -> float:
@@ -261,32 +279,32 @@ def predict(point: Point) -> float:
         return point.predict(file)
 
 
-def format_errors(errors: list[float]) -> str:
-    return f"{median(map(abs, errors)):6.1%} ({min(errors):+.0%} to {max(errors):+.0%})"
-
-
 def main() -> None:
     """Print every point, then the median absolute error and the range of the errors of each set."""
     parser = make_parser(__doc__, "real-networks")
     parser.add_argument("sets", nargs="*", metavar="SET", help=f"default: {', '.join(SETS)}")
+    parser.add_argument("--save", type=Path, metavar="FILE", help="store the predictions, for the manual's table")
     args = parser.parse_args()
     if unknown := [name for name in args.sets if name not in SETS]:
         parser.error(f"unknown set {unknown[0]}; choose from {', '.join(SETS)}")
     if missing := [name for name in ("iperf", "iperf3") if not shutil.which(name)]:
         parser.error(f"{missing[0]} is not installed; on Debian, run: sudo apt-get install iperf iperf3")
-    checkpoint, summary = Checkpoint(args.output, args.budget), []
+    checkpoint, sets = Checkpoint(args.output, args.budget), []
     for name in args.sets or SETS:
-        unit, list_points = SETS[name]
+        unit, list_points, title, formula = SETS[name]
         print(f"\n{f'{name} ({unit})':52}{'measured':>10}{'testbed':>10}{'error':>8}{'formula':>10}{'error':>8}")
-        errors, formula_errors = [], []
+        points: dict[str, Sequence[float]] = {}
         for point in list_points():
             value = checkpoint.get(json.dumps([len(REVISION_LOG), point.experiment]), partial(predict, point))
-            errors.append(value / point.measured - 1)
-            formula_errors.append(point.formula / point.measured - 1)
-            values = f"{point.measured:10.4g}{value:10.4g}{errors[-1]:+8.1%}{point.formula:10.4g}"
-            print(f"{point.label:52}{values}{formula_errors[-1]:+8.1%}", flush=True)
-        summary.append(f"{name:16}{len(errors):6}  {format_errors(errors):26}{format_errors(formula_errors)}")
-    print(f"\n{'set':16}{'points':>6}  {'testbed: median (range)':26}formula", *summary, sep="\n")
+            label = f"{point.label} ({len(points) + 1})" if point.label in points else point.label
+            points[label] = [float(f"{number:.5g}") for number in (point.measured, value, point.formula)]
+            values = f"{point.measured:10.4g}{value:10.4g}{value / point.measured - 1:+8.1%}{point.formula:10.4g}"
+            print(f"{label:52}{values}{point.formula / point.measured - 1:+8.1%}", flush=True)
+        sets.append(MeasurementSet(title, formula, points))
+    predictions = Predictions(sets, len(REVISION_LOG))
+    print(f"\n{format_predictions(predictions)}")
+    if args.save:
+        predictions.write(args.save)
 
 
 if __name__ == "__main__":

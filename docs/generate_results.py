@@ -2,13 +2,14 @@
 
     generate_results.py                 fill in every table
     generate_results.py save FILE       summarise a finished experiment; accepts --engine, --only and --figure
-    generate_results.py rerun NAME...   run the experiments of existing summaries, then save them again
+    generate_results.py rerun [NAME...] run the experiments of existing summaries, and save each as it finishes;
+                                        by default, those that are out of date
     generate_results.py check           list the summaries and pages that are out of date
 
 A table is the text between the lines `<!-- table: KIND NAME... -->` and `<!-- end -->`. NAME is that of a summary,
 which is named after its results directory. KIND is a key of `TABLES`, whose function receives the summaries and returns
-Markdown. A table that uses an out-of-date summary says so. Numbers in the surrounding text are not checked, and
-generate_figures.py draws the figures that combine several summaries.
+Markdown. A table that uses an out-of-date summary says so. The README's headline figures are such a table. Numbers in
+the surrounding text are not checked, and generate_figures.py draws the figures that combine several summaries.
 """
 
 from __future__ import annotations
@@ -25,25 +26,37 @@ from textwrap import fill
 from testbed.analysis.markdown.gallery import WIDTH
 from testbed.errors import UserError
 from testbed.runner.studies import atlas_tables, link_speed_tables, published, published_tables
+from testbed.runner.studies.highlights import format_highlights
+from testbed.runner.studies.real_networks import Predictions, format_predictions
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARIES = ROOT / "results" / "published"
+REAL_NETWORKS = "real-networks"
+"""Name of the one summary that comes from a benchmark instead of an experiment."""
 TABLES: dict[str, Callable[..., str]] = {
     **published_tables.TABLES,
     **atlas_tables.TABLES,
     **link_speed_tables.TABLES,
+    "highlights": format_highlights,
+    "predictions": format_predictions,
 }
 BLOCK = re.compile(r"^(<!-- table: (\S+) ([^\n]+) -->\n).*?^<!-- end -->$", re.MULTILINE | re.DOTALL)
 
 
 @cache
-def load(name: str) -> published.Publication:
-    return published.read_publication(SUMMARIES / f"{name}.json")
+def load(name: str) -> published.Publication | Predictions:
+    read = Predictions.read if name == REAL_NETWORKS else published.read_publication
+    return read(SUMMARIES / f"{name}.json")
 
 
 @cache
 def list_changes(name: str) -> list[str]:
-    return published.list_changes(load(name), ROOT)
+    summary = load(name)
+    return summary.list_changes() if isinstance(summary, Predictions) else published.list_changes(summary, ROOT)
+
+
+def list_names() -> list[str]:
+    return sorted(path.stem for path in SUMMARIES.glob("*.json"))
 
 
 def render_block(match: re.Match[str]) -> str:
@@ -68,19 +81,32 @@ def save(file: str, results: Path, engine: str | None, only: Sequence[str], figu
         raise UserError(f"{file} is outside the repository; move it to experiments/")
     summary = published.publish(ROOT, str(path.relative_to(ROOT)), results, engine, only, figure)
     published.write_publication(SUMMARIES / f"{summary.sweep.name}.json", summary)
-    load.cache_clear()
 
 
 def rerun(name: str, results: Path) -> None:
+    if name not in list_names():
+        raise UserError(f"there is no summary named {name}; choose from {', '.join(list_names())}")
     old = load(name)
-    command = [sys.executable, "-m", "testbed", "run", *old.arguments, "--rerun-stale", "--results", str(results)]
-    if subprocess.run(command, cwd=ROOT, check=False).returncode:
+    if isinstance(old, Predictions):
+        checkpoint, summary = results / f"{name}.jsonl", SUMMARIES / f"{name}.json"
+        arguments = ["benchmarks/real_networks.py", "--output", str(checkpoint), "--save", str(summary)]
+    else:
+        arguments = ["-m", "testbed", "run", *old.arguments, "--rerun-stale", "--results", str(results)]
+    if subprocess.run([sys.executable, *arguments], cwd=ROOT, check=False).returncode:
         raise UserError(f"{name} did not finish; repeat this command to resume")
-    save(str(ROOT / old.file), results, old.engine_option, old.only, old.figure)
+    if isinstance(old, published.Publication):
+        save(str(ROOT / old.file), results, old.engine_option, old.only, old.figure)
+
+
+def write_pages() -> None:
+    load.cache_clear()
+    list_changes.cache_clear()
+    for page, text in iter_changed_pages():
+        page.write_text(text)
 
 
 def check() -> int:
-    names = sorted(path.stem for path in SUMMARIES.glob("*.json"))
+    names = list_names()
     problems = [f"{name}: {change}; rerun it" for name in names for change in list_changes(name)]
     problems += [
         f"{page.relative_to(ROOT)}: differs from the summaries; regenerate it" for page, _ in iter_changed_pages()
@@ -101,13 +127,13 @@ def main() -> int:
     try:
         if args.action == "check":
             return check()
-        for name in args.names:
-            if args.action == "save":
-                save(name, args.results, args.engine, args.only, args.figure)
-            else:
+        if args.action == "save":
+            for file in args.names:
+                save(file, args.results, args.engine, args.only, args.figure)
+        elif args.action == "rerun":
+            for name in args.names or list(filter(list_changes, list_names())):
                 rerun(name, args.results.resolve())
-        for page, text in iter_changed_pages():
-            page.write_text(text)
+        write_pages()
     except UserError as error:
         print(error, file=sys.stderr)
         return 2

@@ -2,6 +2,8 @@
 # arrives. Also includes FedAvg with more local steps than in nbsync.yaml.
 #
 #   testbed run experiments/paper/nbsync-parts.yaml
+#
+# Superseded by ../protocol/nbsync-grid.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: star

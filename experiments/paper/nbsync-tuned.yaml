@@ -4,6 +4,8 @@
 #
 # This is the headline cell of nbsync.yaml, where FedAsync takes 10 local steps. Here it takes 60. That value was chosen
 # after the study, not by a search with an equal budget for both algorithms.
+#
+# Superseded by ../protocol/nbsync-grid.yaml: this file does not follow docs/methodology.md.
 
 network: {preset: star, workers: 8, links: {bandwidth: 155 Mbit/s, rtt: 30 ms}}
 

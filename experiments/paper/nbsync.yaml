@@ -7,6 +7,8 @@
 # Learning in WANs", IEEE Transactions on Services Computing 2023, 10.1109/TSC.2023.3304312. The paper is not open
 # access, so the claim comes from the abstract, and we chose the bandwidths, worker speeds and task. 155 Mbit/s is the
 # inter-site bandwidth in the same group's ESync paper.
+#
+# Superseded by ../protocol/nbsync-grid.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: star

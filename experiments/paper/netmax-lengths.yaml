@@ -3,6 +3,8 @@
 # 88.2% and 88.7% (for both 20 and 30 epochs).
 #
 #   testbed run experiments/paper/netmax-lengths.yaml
+#
+# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: mesh

@@ -2,6 +2,8 @@
 # link moves once. The next three percentage points take ten times as long.
 #
 #   testbed run experiments/paper/netmax-long.yaml
+#
+# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: mesh

@@ -2,6 +2,8 @@
 # blocking passive workers, as in public implementations, and with no blocking at all.
 #
 #   testbed run experiments/paper/netmax-parts.yaml
+#
+# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: mesh

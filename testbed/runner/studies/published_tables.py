@@ -18,7 +18,7 @@ from testbed.analysis.text.sweep import describe_sweep
 from testbed.paths import EXPERIMENTS, PROJECT
 from testbed.runner.studies.gallery import read_description
 from testbed.runner.studies.published import Publication
-from testbed.spec.claim import read_claims
+from testbed.spec.claim import Claim, read_claims
 from testbed.spec.horizon import CONSENSUS
 
 
@@ -104,11 +104,16 @@ def format_leads(*publications: Publication) -> str:
     return f"{table}\n{format_caption(*publications)}"
 
 
-def format_speedups(publication: Publication, *confirmations: Publication, per_epoch: bool = False) -> str:
-    """Format the speedups and verdicts of the claim in `experiments/claims.yaml` that refers to an experiment."""
+def find_claim(publication: Publication) -> Claim:
+    """Return the claim in `experiments/claims.yaml` that an experiment tests."""
     claims = read_claims(EXPERIMENTS / "claims.yaml").claims
     (claim,) = (claim for claim in claims if EXPERIMENTS / claim.experiment == PROJECT / publication.file)
-    return format_grid(claim, _get_columns(publication), _get_confirmations(confirmations), per_epoch)
+    return claim
+
+
+def format_speedups(publication: Publication, *confirmations: Publication, per_epoch: bool = False) -> str:
+    """Format the speedups and verdicts of the claim that an experiment tests."""
+    return format_grid(find_claim(publication), _get_columns(publication), _get_confirmations(confirmations), per_epoch)
 
 
 def format_targets(centralised: Publication, control: Publication) -> str:

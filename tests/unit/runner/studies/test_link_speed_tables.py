@@ -1,18 +1,11 @@
-"""Tests for the tables of the pages on bandwidth requirements and on language models."""
+"""Tests for the tables of the page on bandwidth requirements."""
 
 from __future__ import annotations
-
-import math
-import re
-
-import pandas as pd
-import pytest
 
 from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint, RoundStats
 from testbed.analysis.measures.sweep import SweepSummary
 from testbed.runner.studies.link_speed_tables import format_utilisation
 from testbed.runner.studies.published import Publication
-from tests.support.orphans import ROOT
 
 
 def make_curve(blocked, rates=(1e9,), **axis_values):
@@ -33,15 +26,3 @@ def test_settings_are_side_by_side() -> None:
     assert first == "| 100 ms | 1 Gbit/s | 90.0% | 50.0% (9.0 s) | 75.0% (3.0 s) |"
     assert second == "| 100 ms, 0.1% loss | 1 Gbit/s | 90.0% | 9.0% (91 s) | 60.0% (6.0 s) |"
     assert "3 seeds, which differ by at most 5.0 percentage points" in note
-
-
-@pytest.mark.parametrize(
-    ("steps", "label"), [(1, "allreduce"), (50, "diloco-50"), (250, "diloco-250"), (500, "diloco-500")]
-)
-def test_language_curves_match_the_stored_runs(steps, label) -> None:
-    row = re.search(rf"^\| {steps} .*", (ROOT / "docs/language.md").read_text(), re.MULTILINE)[0]
-    files = sorted((ROOT / "results/language-curves" / label).glob("seed=*/metrics.parquet"))
-    metrics = pd.concat(map(pd.read_parquet, files))
-    means = metrics["loss"].map(math.exp).groupby(metrics["time"]).mean()
-    assert len(files) == 3
-    assert re.findall(r"([\d.]+) \(\d", row) == [f"{means[time]:.2f}" for time in (1000, 2000, 3000)]

@@ -1,0 +1,62 @@
+"""The headline figures of the README, formatted from the same summaries as the tables that they link to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from statistics import median
+
+from testbed.analysis.markdown.claim_grid import evaluate_grid
+from testbed.analysis.measures.speedup import Speedup
+from testbed.runner.studies.link_speed_tables import LONG_PATH
+from testbed.runner.studies.published import Publication
+from testbed.runner.studies.published_tables import find_claim
+from testbed.runner.studies.real_networks import Predictions, format_median
+
+FAST_LINK = 5e9
+"""Bandwidth, in bit/s, at which compute utilisation is quoted."""
+
+
+def format_highlights(
+    predictions: Predictions, nbsync: Publication, netmax: Publication, link_speed: Publication
+) -> str:
+    """Format one line each on real networks, NBSync's claim, NetMax's claim and socket buffers."""
+    errors = [error for item in predictions.sets for error in item.errors]
+    worst = max((item.errors for item in predictions.sets), key=lambda items: median(map(abs, items)))
+    utilisation = {
+        curve.axis_values["tcp"]: point.stats.utilisation
+        for curve in link_speed.sweep.bandwidth_curves
+        for point in curve.points
+        if curve.axis_values["rtt"] == LONG_PATH and point.rate == FAST_LINK
+    }
+    lines = [
+        f"Against {len(errors)} [measurements on real networks](docs/fidelity.md#real-networks), the median error is "
+        f"{format_median(errors)}; in the worst setting, it is {format_median(worst)}.",
+        f"[NBSync](docs/claims.md#nbsync) as published is {_format_claim(nbsync, 'fedavg')}.",
+        f"[NetMax](docs/claims.md#netmax) as published is {_format_claim(netmax, 'adpsgd')}.",
+        f"At {FAST_LINK / 1e9:g} Gbit/s and {LONG_PATH}, DiLoCo [computes](docs/link-speed.md) "
+        f"{utilisation['CUBIC stock']:.0%} of the time with Linux's default TCP settings, and "
+        f"{utilisation['BBR tuned']:.0%} with tuned ones.",
+    ]
+    return "\n".join(f"* {line}" for line in lines)
+
+
+def _format_claim(publication: Publication, baseline: str) -> str:
+    claim = find_claim(publication)
+    results = evaluate_grid(claim, [summary for _, summary in publication.sweep.configs])[baseline]
+    measured = format_speedup_range(result.speedup for result in results)
+    claimed = " to ".join(dict.fromkeys(f"{factor:g}" for factor in claim.faster_than[baseline]))
+    return f"{measured} times as fast as tuned {results[0].baseline} on our small task; its paper reports {claimed}"
+
+
+def format_speedup_range(speedups: Iterable[Speedup | None]) -> str:
+    """Format the range of speedups, which is open at an end where an algorithm missed the target."""
+    known = [speedup for speedup in speedups if speedup is not None]
+    bounds = {speedup.bound for speedup in known}
+    low, high = (f"{extreme(speedup.factor for speedup in known):.1f}" for extreme in (min, max))
+    if bounds >= {"<", ">"}:
+        return f"less than {low} to more than {high}"
+    if "<" in bounds:
+        return f"at most {high}"
+    if ">" in bounds:
+        return f"at least {low}"
+    return low if low == high else f"{low} to {high}"

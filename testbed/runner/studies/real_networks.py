@@ -1,0 +1,81 @@
+"""The stored predictions of measurements on real networks, which `benchmarks/real_networks.py` computes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from statistics import median
+
+from testbed.analysis.text.formatting import format_markdown_table
+from testbed.atomic_write import write_atomically
+from testbed.record.revisions import REVISION_LOG
+
+COMPONENTS = ("core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.pipeline")
+"""Prefixes of the components on which the predictions depend."""
+
+
+@dataclass(frozen=True)
+class MeasurementSet:
+    """Measurements from one source and setting, with their predictions."""
+
+    title: str
+    formula: str
+    """Description of the simple formula with which the testbed is compared."""
+    points: Mapping[str, Sequence[float]]
+    """The measured value, the testbed's prediction and the formula's prediction, by label."""
+
+    @property
+    def errors(self) -> list[float]:
+        """Relative errors of the testbed."""
+        return [predicted / measured - 1 for measured, predicted, _ in self.points.values()]
+
+    @property
+    def formula_errors(self) -> list[float]:
+        """Relative errors of the formula."""
+        return [predicted / measured - 1 for measured, _, predicted in self.points.values()]
+
+
+@dataclass(frozen=True)
+class Predictions:
+    """The predictions of all sets."""
+
+    sets: Sequence[MeasurementSet]
+    num_revisions: int
+    """Length of the revision log when they were computed."""
+
+    @classmethod
+    def read(cls, path: Path) -> Predictions:
+        content = json.loads(path.read_text())
+        return cls([MeasurementSet(**item) for item in content["sets"]], content["num_revisions"])
+
+    def write(self, path: Path) -> None:
+        write_atomically(path, json.dumps(asdict(self), indent=1) + "\n")
+
+    def list_changes(self) -> list[str]:
+        """Return the changes that make the predictions out of date."""
+        later = REVISION_LOG[self.num_revisions :]
+        return [f"{name} has changed ({reason})" for name, reason in later if name.startswith(COMPONENTS)]
+
+
+def format_median(errors: Iterable[float]) -> str:
+    """Format the median absolute error, with a decimal if it is below 10%."""
+    error = median(map(abs, errors))
+    return f"{error:.1%}" if round(error, 3) < 0.1 else f"{error:.0%}"
+
+
+def _format_errors(errors: Sequence[float]) -> str:
+    return f"{format_median(errors)} ({min(errors):+z,.0%} to {max(errors):+z,.0%})"
+
+
+def format_predictions(predictions: Predictions) -> str:
+    """Format the median absolute error and the range of the signed errors, for each set and for all together."""
+    rows, errors, formula_errors = [], [], []
+    for item in predictions.sets:
+        formula = f"{_format_errors(item.formula_errors)}: {item.formula}"
+        rows.append([item.title, str(len(item.points)), _format_errors(item.errors), formula])
+        errors += item.errors
+        formula_errors += item.formula_errors
+    rows.append(["all", str(len(errors)), _format_errors(errors), _format_errors(formula_errors)])
+    return format_markdown_table(["Measurements", "Points", "Testbed", "Formula"], rows)
