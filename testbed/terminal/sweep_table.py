@@ -59,8 +59,9 @@ def _build_bandwidth_table(sweep: SweepSummary) -> Table:
     for index, heading in enumerate(headings):
         is_axis = 0 < index < len(headings) - len(UTILISATION_LEVELS)
         justify: Literal["left", "right"] = "left" if is_axis or not index else "right"
+        is_short_label = not index and widths[0] <= WRAP_WIDTH // 5  # wrapping would split it within a word
         table.add_column(
-            Text(heading), justify=justify, overflow="fold", no_wrap=not (is_axis or too_wide),
+            Text(heading), justify=justify, overflow="fold", no_wrap=is_short_label or not (is_axis or too_wide),
             min_width=len(MEASURED if is_axis else FORMULA),
         )  # fmt: skip
     for row in rows:
