@@ -18,7 +18,7 @@ workload:
 compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 matrix:
-  network.workers: [8, 16]    # with four workers, the control reaches the target
+  network.workers: [8]    # with four workers, the control reaches the target
 
 # The gossip methods share the complete graph.
 algorithms:
