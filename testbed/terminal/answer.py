@@ -29,8 +29,8 @@ from testbed.analysis.text.step_timing import format_timing_cells
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import PROBLEMS, SEVERITIES, Caveat, select_caveats
 from testbed.terminal.comparison_table import build_comparison_table, build_outage_table, build_score_table
-from testbed.terminal.console import Block, create_table
-from testbed.terminal.sweep_table import build_epoch_table, build_sweep_table
+from testbed.terminal.console import CONSOLE, Block, create_table
+from testbed.terminal.sweep_table import build_epoch_table, fit_sweep_tables
 
 MAX_CAVEATS = 3
 """Number of errors and warnings that are shown without `--verbose`."""
@@ -62,7 +62,7 @@ def format_answer(comparison: Comparison, verbose: bool = False, max_caveats: in
 def format_sweep_answer(sweep: SweepSummary, verbose: bool = False, max_caveats: int = MAX_CAVEATS) -> Iterator[Block]:
     """Yield the paragraphs and tables of a sweep's result. `verbose` adds the times per epoch and all caveats."""
     yield format_sweep_headline(sweep, brief=True)
-    yield build_sweep_table(sweep)
+    yield from fit_sweep_tables(sweep, CONSOLE.width)
     timed = (summary for _, summary in sweep.configs if summary.is_timing_only)
     yield from dict.fromkeys(f"{line}." for summary in timed for line in summary.program_usage)
     yield from filter(None, [build_epoch_table(sweep)] if verbose else [])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from rich.box import SIMPLE_HEAD
+from rich.cells import cell_len
 from rich.table import Table
 from rich.text import Text
 
@@ -24,6 +25,33 @@ def build_sweep_table(sweep: SweepSummary) -> Table:
     if sweep.bandwidth_curves:
         return _build_bandwidth_table(sweep.with_display_names())
     return _build_table(sweep, f"Time to {sweep.goal}", format_sweep_rows(sweep))
+
+
+def fit_sweep_tables(sweep: SweepSummary, width: int) -> list[Table]:
+    """Return the sweep's table, or if a column per algorithm exceeds `width`, a table of winners and one of times.
+
+    The latter has a row per algorithm, and is omitted if a column per configuration does not fit either.
+    """
+    if sweep.bandwidth_curves or sweep.winners_only or _fits(rows := format_sweep_rows(sweep), width):
+        return [build_sweep_table(sweep)]
+    winners = _build_table(sweep, f"Time to {sweep.goal}", format_sweep_rows(sweep, winners_only=True))
+    num_axes, columns = len(sweep.axes), [list(column) for column in zip(*rows, strict=True)]
+    headings = ["\n".join(cells) for cells in zip(*columns[:num_axes], strict=True)]
+    times = columns[num_axes : num_axes + len(sweep.algorithms)]
+    if not _fits([headings, *([max(name.split(), key=len), *cells] for name, *cells in times)], width):
+        return [winners]
+    table = create_table(headings[:1], headings[1:])
+    for column in table.columns[1:]:
+        column.no_wrap = True
+    for row in times:
+        table.add_row(*map(Text, row))
+    return [winners, table]
+
+
+def _fits(rows: list[list[str]], width: int) -> bool:
+    """Return whether a table fits without wrapping any cell."""
+    widths = [max(map(cell_len, "\n".join(column).split("\n"))) for column in zip(*rows, strict=True)]
+    return sum(widths) + 2 * (len(widths) - 1) <= width
 
 
 def build_epoch_table(sweep: SweepSummary) -> Table | None:

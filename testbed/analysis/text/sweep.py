@@ -55,13 +55,13 @@ def describe_sweep(sweep: SweepSummary) -> str:
     return headline + "".join(f" {caveat}." for caveat in select_caveats(sweep.caveats, headline=headline))
 
 
-def format_sweep_rows(sweep: SweepSummary) -> list[list[str]]:
+def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[list[str]]:
     """Return a heading row and a row per configuration: the times to target, the fastest algorithm and its speedup.
 
-    The speedup is over the second fastest. With many algorithms, only the fastest time is given.
+    The speedup is over the second fastest. With many algorithms or `winners_only`, only the fastest time is given.
     """
     sweep = sweep.with_display_names()
-    labels = [] if sweep.winners_only else sweep.algorithms
+    labels = [] if winners_only or sweep.winners_only else sweep.algorithms
     is_untuned = any(summary.is_untuned for _, summary in sweep.configs)
     rows = [[*sweep.axes, *(labels or ["Time"]), "Fastest", "Untuned speedup" if is_untuned else "Speedup", "95% CI"]]
     for values, summary in sweep.configs:

@@ -31,7 +31,7 @@ from testbed.spec.metric import ACCURACY
 from testbed.spec.run import RunSpec
 from testbed.spec.sweep import Sweep, load_sweep
 from testbed.terminal.console import render_plain
-from testbed.terminal.sweep_table import build_sweep_table
+from testbed.terminal.sweep_table import build_sweep_table, fit_sweep_tables
 from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 
@@ -174,6 +174,16 @@ def test_censored_time_shows_actual_limit() -> None:
     summary = replace(summary, algorithms=tuple(replace(item, limit=40.0) for item in summary.algorithms))
     text = render_plain(build_sweep_table(SweepSummary("x", (({"rate": "1"}, summary),))))
     assert "> 40 s" in text and "> 100 s" not in text
+
+
+def test_wide_table_has_a_row_per_algorithm() -> None:
+    times = {f"algorithm-{index}": 10.0 * index for index in range(1, 9)}
+    sweep = SweepSummary("x", tuple(({"rate": rate}, make_summary(**times)) for rate in ("slow", "fast")))
+    assert len(fit_sweep_tables(sweep, 200)) == 1
+    winners, table = map(render_plain, fit_sweep_tables(sweep, 80))
+    assert "algorithm-1" in winners and "algorithm-2" not in winners
+    rows = [line.split() for line in table.splitlines()]
+    assert rows[0] == ["rate", "slow", "fast"] and rows[-1] == ["algorithm-8", "80", "s", "80", "s"]
 
 
 def test_rank_agreement_counts_significant_pairs() -> None:
