@@ -14,6 +14,12 @@ claims:
       fedavg-published: [1.43, 2.79]
       fedasync-published: [1.43, 2.79]
 
+  - claim: "NBSync is 1.43 to 2.79 times faster than FedAvg, FedAsync, ESync and SSGD on IID data"
+    source: "Zhou et al., IEEE Transactions on Services Computing 2023, 10.1109/TSC.2023.3304312"
+    experiment: protocol/nbsync-iid.yaml
+    algorithm: nbsync
+    faster_than: {ssgd: [1.43, 2.79], fedavg: [1.43, 2.79], fedasync: [1.43, 2.79], esync: [1.43, 2.79]}
+
   - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link is slow at a time"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
     experiment: protocol/netmax-grid.yaml
@@ -24,3 +30,9 @@ claims:
       adpsgd: [1.9, 1.9]
       prague-published: [3.7, 3.7]
       adpsgd_pull: [1.9, 1.9]
+
+  - claim: "NetMax is 1.9 times faster than AD-PSGD if both use a bipartite graph"
+    source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
+    experiment: protocol/netmax-bipartite.yaml
+    algorithm: netmax
+    faster_than: {adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}

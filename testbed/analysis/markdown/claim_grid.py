@@ -18,7 +18,7 @@ no speedup is significant, and otherwise partly reproduced. Brackets give 95% co
 def combine_verdicts(verdicts: Iterable[str]) -> str:
     """Return the verdict over a grid, with the number of configurations that support it unless all agree."""
     verdicts = list(verdicts)
-    if set(verdicts) in ({REPRODUCED}, {NOT_REPRODUCED}):
+    if len(verdicts) == 1 or set(verdicts) in ({REPRODUCED}, {NOT_REPRODUCED}):
         return verdicts[0]
     num_faster = len(verdicts) - verdicts.count(NOT_REPRODUCED)
     return f"{PARTLY} (faster in {num_faster} of {len(verdicts)}, as claimed in {verdicts.count(REPRODUCED)})"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from statistics import median
 
 from testbed.analysis.markdown.claim_grid import evaluate_grid
@@ -17,9 +17,12 @@ FAST_LINK = 5e9
 
 
 def format_highlights(
-    predictions: Predictions, nbsync: Publication, netmax: Publication, link_speed: Publication
+    predictions: Predictions, link_speed: Publication, nbsync: Publication, *netmax: Publication
 ) -> str:
-    """Format one line each on real networks, NBSync's claim, NetMax's claim and socket buffers."""
+    """Format one line each on real networks, NBSync's claim, NetMax's claim and socket buffers.
+
+    `netmax` has a summary for each communication graph.
+    """
     errors = [error for item in predictions.sets for error in item.errors]
     worst = max((item.errors for item in predictions.sets), key=lambda items: median(map(abs, items)))
     utilisation = {
@@ -31,8 +34,8 @@ def format_highlights(
     lines = [
         f"Against {len(errors)} [measurements on real networks](docs/fidelity.md#real-networks), the median error is "
         f"{format_median(errors)}; in the worst setting, it is {format_median(worst)}.",
-        f"[NBSync](docs/claims.md#nbsync) as published is {_format_claim(nbsync, 'fedavg')}.",
-        f"[NetMax](docs/claims.md#netmax) as published is {_format_claim(netmax, 'adpsgd')}.",
+        f"[NBSync](docs/claims.md#nbsync) is {_format_claim([nbsync], 'fedavg', 'the network')}.",
+        f"[NetMax](docs/claims.md#netmax) is {_format_claim(netmax, 'adpsgd', 'the graph')}.",
         f"At {FAST_LINK / 1e9:g} Gbit/s and {LONG_PATH}, DiLoCo [computes](docs/link-speed.md) "
         f"{utilisation['CUBIC stock']:.0%} of the time with Linux's default TCP settings, and "
         f"{utilisation['BBR tuned']:.0%} with tuned ones.",
@@ -40,12 +43,15 @@ def format_highlights(
     return "\n".join(f"* {line}" for line in lines)
 
 
-def _format_claim(publication: Publication, baseline: str) -> str:
-    claim = find_claim(publication)
-    results = evaluate_grid(claim, [summary for _, summary in publication.sweep.configs])[baseline]
+def _format_claim(publications: Sequence[Publication], baseline: str, factor: str) -> str:
+    results = [
+        result
+        for item in publications
+        for result in evaluate_grid(find_claim(item), [summary for _, summary in item.sweep.configs])[baseline]
+    ]
     measured = format_speedup_range(result.speedup for result in results)
-    claimed = " to ".join(dict.fromkeys(f"{factor:g}" for factor in claim.faster_than[baseline]))
-    return f"{measured} times as fast as tuned {results[0].baseline} on our small task; its paper reports {claimed}"
+    claimed = " to ".join(dict.fromkeys(f"{speedup:g}" for speedup in results[0].claimed))
+    return f"{measured} times as fast as {results[0].baseline}, depending on {factor}; its paper reports {claimed}"
 
 
 def format_speedup_range(speedups: Iterable[Speedup | None]) -> str:
