@@ -1,4 +1,5 @@
-# Is NBSync still faster than FedAsync at 155 Mbit/s with workers up to 5x slower, on new seeds and after retuning?
+# At 155 Mbit/s with workers up to 5x slower, does a learning rate below the searched range help NBSync, and does its
+# variant stay ahead of a retuned FedAsync? These seeds are new.
 
 network:
   preset: star
@@ -16,11 +17,12 @@ compute: {step: 200 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 
 engine: sim
 
 algorithms:
-  - nbsync: {lr: 0.194, sgd_momentum: 0.5, server_lr: 0.707, n_max: 20}
-  - {use: fedasync, label: fedasync-published, lr: 0.107, sgd_momentum: 0.9, local_steps: 23, alpha: 0.8, proximal: 0.1}
+  - {use: nbsync, label: nbsync-extended, lr: 0.272, sgd_momentum: 0.5, server_lr: 0.469, n_max: 100}
+  - {use: nbsync, label: nbsync-low-lr, lr: 0.05, sgd_momentum: 0}
+  - {use: fedasync, label: fedasync-published, lr: 0.0644, sgd_momentum: 0.9, local_steps: 23, alpha: 0.8, proximal: 0.1}
   - {use: fedasync, label: fedasync-retuned, lr: 0.15, sgd_momentum: 0.8, local_steps: 35, alpha: 0.9, proximal: 0,
      power: 0.8}
 
 seeds: 11..15
 
-horizon: {time: 8 min, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}
+horizon: {time: 15 min, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}

@@ -16,7 +16,7 @@ engine: sim
 
 algorithms:
   - netmax: {lr: 0.127, sgd_momentum: 0.9, period: 2.37}
-  - prague: {lr: 0.535, sgd_momentum: 0.5, size: 7, lag: 1}
+  - prague: {lr: 0.272, sgd_momentum: 0.5, size: 2, lag: 11}
   - {use: prague, label: prague-retuned, lr: 0.2, sgd_momentum: 0.8, size: 8, lag: 1}
 
 seeds: 11..15

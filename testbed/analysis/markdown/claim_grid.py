@@ -35,6 +35,8 @@ def format_grid(
 ) -> str:
     """Format the speedups with a row per baseline and a column per configuration.
 
+    A configuration in which a baseline did not run does not count towards its verdict.
+
     Args:
         claim: The claim.
         grid: The configurations that decide the verdict, by column name.
@@ -42,10 +44,16 @@ def format_grid(
         per_epoch: Whether to compare the time per epoch instead of the time to target.
     """
     rows, get_name = [], next(iter(grid.values())).get_name
-    for baseline, findings in evaluate_grid(claim, [*grid.values(), *confirmations.values()]).items():
-        pairs = [(item.epoch, item.epoch_verdict) if per_epoch else (item.speedup, item.verdict) for item in findings]
-        cells = [(Bold if verdict == REPRODUCED else str)(format_speedup(ratio)) for ratio, verdict in pairs]
-        overall = combine_verdicts(verdict for _, verdict in pairs[: len(grid)])
+    summaries = [*grid.values(), *confirmations.values()]
+    for baseline, findings in evaluate_grid(claim, summaries).items():
+        cells, verdicts = [], []
+        for index, (item, summary) in enumerate(zip(findings, summaries, strict=True)):
+            ratio, verdict = (item.epoch, item.epoch_verdict) if per_epoch else (item.speedup, item.verdict)
+            has_run = any(result.algorithm == baseline for result in summary.algorithms)
+            cells.append((Bold if verdict == REPRODUCED else str)(format_speedup(ratio)) if has_run else "")
+            if has_run and index < len(grid):
+                verdicts.append(verdict)
+        overall = combine_verdicts(verdicts or [NOT_REPRODUCED])
         rows.append(
             [get_name(baseline), format_claimed(findings[0]), *cells[: len(grid)], overall, *cells[len(grid) :]]
         )

@@ -116,6 +116,21 @@ def format_speedups(publication: Publication, *confirmations: Publication, per_e
     return format_grid(find_claim(publication), _get_columns(publication), _get_confirmations(confirmations), per_epoch)
 
 
+def _get_graph_columns(complete: Publication, bipartite: Publication) -> dict[str, Summary]:
+    ((_, first),), ((_, second),) = complete.sweep.configs, bipartite.sweep.configs
+    return {"Complete graph": first, "Bipartite graph": second}
+
+
+def format_graph_times(*publications: Publication) -> str:
+    """Format the seconds to target on the complete and the bipartite graph."""
+    return format_time_table(_get_graph_columns(*publications))
+
+
+def format_graph_speedups(*publications: Publication, per_epoch: bool = False) -> str:
+    """Format the speedups and verdicts of the first summary's claim, on the complete and the bipartite graph."""
+    return format_grid(find_claim(publications[0]), _get_graph_columns(*publications), per_epoch=per_epoch)
+
+
 def format_targets(centralised: Publication, control: Publication) -> str:
     """Format the accuracies from which the targets are derived, and the best accuracies of the control."""
     rows = []
@@ -156,8 +171,10 @@ def _iter_epoch_times(publication: Publication) -> Iterator[tuple[tuple[str, str
 
 TABLES: Mapping[str, Callable[..., str]] = {
     "caption": format_caption,
-    "epoch-speedups": partial(format_speedups, per_epoch=True),
     "gallery": format_gallery_entry,
+    "graph-epoch-speedups": partial(format_graph_speedups, per_epoch=True),
+    "graph-speedups": format_graph_speedups,
+    "graph-times": format_graph_times,
     "headline": format_headline,
     "leads": format_leads,
     "results": format_results,

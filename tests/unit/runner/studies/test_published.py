@@ -100,6 +100,8 @@ def test_verdict_covers_the_grid_but_not_the_confirmation():
     _, claimed, near, far, verdict, again = row[2:-2].split(" | ")
     assert (claimed, near[:5], far[:7], again) == ("2x", "0.99x", "**2.00x", far)
     assert verdict == "partly reproduced (faster in 1 of 2, as claimed in 1)"
+    claim = claim.model_copy(update={"faster_than": {"gossip": [2.0, 2.0]}})
+    assert format_grid(claim, GRID).splitlines()[2][2:-2].split(" | ")[3:] == ["", "reproduced"]
     assert combine_verdicts(["partly reproduced"]) == "partly reproduced"
     assert combine_verdicts(["reproduced"] * 2) == "reproduced"
     assert combine_verdicts(["not reproduced"] * 2) == "not reproduced"
