@@ -26,7 +26,7 @@ help:
 	@echo 'make test-all                          also run the exhaustive, real-time, end-to-end and installation tests'
 	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
-	@echo 'make claims [QUICK=1]                  check published claims (an hour; minutes with QUICK=1)'
+	@echo 'make claims [QUICK=1]                  check published claims (two hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on six networks, for docs/atlas.md (two hours)'
 	@echo 'make studies                           rerun the published results that are out of date (all: seven hours)'
 	@echo 'make check-published                   list the published results that are out of date'
@@ -86,10 +86,10 @@ programs: setup
 	@for file in $(if $(filter file,$(origin EXPERIMENT)),experiments/programs/*.yaml,$(EXPERIMENT)); do \
 		PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/testbed run $$file || exit 1; done
 
-# Takes an hour on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
+# Takes two hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
 CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim grid grid-virtual))
-CLAIMS += referee-nbsync referee-nbsync-published referee-netmax referee-netmax-weight referee-allreduce
+CLAIMS += nbsync-iid netmax-bipartite referee-nbsync referee-netmax referee-allreduce
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif

@@ -44,19 +44,20 @@ def format_grid(
         per_epoch: Whether to compare the time per epoch instead of the time to target.
     """
     rows, get_name = [], next(iter(grid.values())).get_name
-    summaries = [*grid.values(), *confirmations.values()]
-    for baseline, findings in evaluate_grid(claim, summaries).items():
+    for baseline, claimed in claim.faster_than.items():
+        own = claim.model_copy(update={"faster_than": {baseline: claimed}})
         cells, verdicts = [], []
-        for index, (item, summary) in enumerate(zip(findings, summaries, strict=True)):
-            ratio, verdict = (item.epoch, item.epoch_verdict) if per_epoch else (item.speedup, item.verdict)
-            has_run = any(result.algorithm == baseline for result in summary.algorithms)
-            cells.append((Bold if verdict == REPRODUCED else str)(format_speedup(ratio)) if has_run else "")
-            if has_run and index < len(grid):
-                verdicts.append(verdict)
-        overall = combine_verdicts(verdicts or [NOT_REPRODUCED])
-        rows.append(
-            [get_name(baseline), format_claimed(findings[0]), *cells[: len(grid)], overall, *cells[len(grid) :]]
-        )
+        for summary in (*grid.values(), *confirmations.values()):
+            cell, verdict = "", ""
+            if any(result.algorithm == baseline for result in summary.algorithms):
+                (item,) = evaluate_claim(own, summary)
+                ratio, verdict = (item.epoch, item.epoch_verdict) if per_epoch else (item.speedup, item.verdict)
+                cell = (Bold if verdict == REPRODUCED else str)(format_speedup(ratio))
+            cells.append(cell)
+            verdicts.append(verdict)
+        overall = combine_verdicts(filter(None, verdicts[: len(grid)]))
+        expected = format_claimed(ClaimResult(baseline, claimed, None))
+        rows.append([get_name(baseline), expected, *cells[: len(grid)], overall, *cells[len(grid) :]])
     return format_text_table([f"{get_name(claim.algorithm)} vs", "Claimed", *grid, "Verdict", *confirmations], rows)
 
 

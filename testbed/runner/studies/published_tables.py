@@ -121,14 +121,17 @@ def _get_graph_columns(complete: Publication, bipartite: Publication) -> dict[st
     return {"Complete graph": first, "Bipartite graph": second}
 
 
-def format_graph_times(*publications: Publication) -> str:
+def format_graph_times(complete: Publication, bipartite: Publication) -> str:
     """Format the seconds to target on the complete and the bipartite graph."""
-    return format_time_table(_get_graph_columns(*publications))
+    return format_time_table(_get_graph_columns(complete, bipartite))
 
 
-def format_graph_speedups(*publications: Publication, per_epoch: bool = False) -> str:
+def format_graph_speedups(
+    complete: Publication, bipartite: Publication, *confirmations: Publication, per_epoch: bool = False
+) -> str:
     """Format the speedups and verdicts of the first summary's claim, on the complete and the bipartite graph."""
-    return format_grid(find_claim(publications[0]), _get_graph_columns(*publications), per_epoch=per_epoch)
+    confirmed = {f"Complete graph, {item.engine} engine": item.sweep.configs[0][1] for item in confirmations}
+    return format_grid(find_claim(complete), _get_graph_columns(complete, bipartite), confirmed, per_epoch)
 
 
 def format_targets(centralised: Publication, control: Publication) -> str:
