@@ -21,9 +21,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
-from textwrap import fill
 
-from testbed.analysis.markdown.gallery import WIDTH
 from testbed.errors import UserError
 from testbed.runner.studies import atlas_tables, link_speed_tables, published, published_tables
 from testbed.runner.studies.highlights import format_highlights
@@ -64,8 +62,8 @@ def render_block(match: re.Match[str]) -> str:
     if missing := [name for name in names if not (SUMMARIES / f"{name}.json").exists()]:
         return f"{marker}**Not measured:** {', '.join(missing)}.\n<!-- end -->"
     text = TABLES[kind](*map(load, names)).strip()
-    if changes := dict.fromkeys(change for name in names for change in list_changes(name)):
-        text += "\n\n" + fill(f"**Out of date:** {'; '.join(changes)}.", WIDTH)
+    if any(map(list_changes, names)):
+        text += "\n\n**Out of date:** see `make check-published`."
     return f"{marker}\n{text}\n\n<!-- end -->"
 
 
