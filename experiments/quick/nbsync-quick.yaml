@@ -37,6 +37,6 @@ tune:
 seeds: 1..3
 
 # NBSync never waits, so a limit on samples would stop it before the others.
-horizon: {time: 12 min, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}
+horizon: {time: 30 min, evaluate_every: 3 s, target: 82.5%, sustain: 3, until_target: true}
 
 engine: sim

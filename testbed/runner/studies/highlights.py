@@ -37,8 +37,8 @@ def format_highlights(
         f"[NBSync](docs/claims.md#nbsync) is {_format_claim([nbsync], 'fedavg', 'the network')}.",
         f"[NetMax](docs/claims.md#netmax) is {_format_claim(netmax, 'adpsgd', 'the graph')}.",
         f"At {FAST_LINK / 1e9:g} Gbit/s and {LONG_PATH}, DiLoCo [computes](docs/link-speed.md) "
-        f"{utilisation['CUBIC stock']:.0%} of the time with Linux's default TCP settings, and "
-        f"{utilisation['BBR tuned']:.0%} with tuned ones.",
+        f"{utilisation['CUBIC stock']:.1%} of the time with Linux's default TCP settings, and "
+        f"{utilisation['BBR tuned']:.1%} with tuned ones.",
     ]
     return "\n".join(f"* {line}" for line in lines)
 
@@ -58,7 +58,7 @@ def format_speedup_range(speedups: Iterable[Speedup | None]) -> str:
     """Format the range of speedups, which is open at an end where an algorithm missed the target."""
     known = [speedup for speedup in speedups if speedup is not None]
     bounds = {speedup.bound for speedup in known}
-    low, high = (f"{extreme(speedup.factor for speedup in known):.1f}" for extreme in (min, max))
+    low, high = (f"{extreme(speedup.factor for speedup in known):.2f}" for extreme in (min, max))
     if bounds >= {"<", ">"}:
         return f"less than {low} to more than {high}"
     if "<" in bounds:

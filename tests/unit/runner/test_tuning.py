@@ -118,7 +118,8 @@ def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
 
 def test_quick_claims_match_full_claims() -> None:
     quick = CLAIMS.with_name("claims-quick.yaml")
-    for full, short in zip(read_claims(CLAIMS).claims, read_claims(quick).claims, strict=True):
+    grids = [claim for claim in read_claims(CLAIMS).claims if claim.experiment.endswith("-grid.yaml")]
+    for full, short in zip(grids, read_claims(quick).claims, strict=True):
         excluded = {"experiment", "where", "why"}
         assert short.model_dump(exclude=excluded) == full.model_dump(exclude=excluded)
         parts = read_experiment(CLAIMS.parent / full.experiment, None).configs

@@ -35,10 +35,10 @@ def test_predictions_become_out_of_date_only_through_the_network(tmp_path):
 @pytest.mark.parametrize(
     ("speedups", "text"),
     [
-        ([Speedup(3.31), None, Speedup(0.59)], "0.6 to 3.3"),
-        ([Speedup(2.01), Speedup(1.99)], "2.0"),
-        ([Speedup(1.2), Speedup(0.5, "<")], "at most 1.2"),
-        ([Speedup(1.2), Speedup(4.0, ">")], "at least 1.2"),
+        ([Speedup(3.31), None, Speedup(0.59)], "0.59 to 3.31"),
+        ([Speedup(2.001), Speedup(1.999)], "2.00"),
+        ([Speedup(1.2), Speedup(0.5, "<")], "at most 1.20"),
+        ([Speedup(1.2), Speedup(4.0, ">")], "at least 1.20"),
     ],
 )
 def test_range_is_open_where_a_time_is_censored(speedups, text):
