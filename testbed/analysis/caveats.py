@@ -197,7 +197,7 @@ def check_network(comparison: Checked) -> Iterator[Caveat]:
     if (run := next(iter(results.specs.values()), None)) is None:
         return
     if _has_lossy_path(run.network) or _has_lossy_changes(results):
-        text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 58% below the one real measurement available"
+        text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 60% below the one real measurement available"
         yield Caveat("loss", "warning", text, action="treat the times as upper bounds")
     if results.changes.empty or not any(event.kind == "wandering" for event in run.events):
         return
