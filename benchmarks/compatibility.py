@@ -140,8 +140,7 @@ def install(name: str, prefix: Path) -> None:
         run(*pip, f"torch=={torch}")
         run(*pip, f"torch=={torch}", *PIP_PACKAGES)
         (site,) = prefix.glob("lib/python*/site-packages")
-        shutil.copy(PROGRAMS_DIR / "local_address.py", site)
-        (site / "local_address.pth").write_text("import local_address\n")
+        run(sys.executable, PROGRAMS_DIR / "local_address.py", site)
     stamp.write_text(packages)
 
 

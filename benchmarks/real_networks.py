@@ -287,6 +287,10 @@ def main() -> None:
     args = parser.parse_args()
     if unknown := [name for name in args.sets if name not in SETS]:
         parser.error(f"unknown set {unknown[0]}; choose from {', '.join(SETS)}")
+    if args.save and args.sets:
+        parser.error("--save stores the whole table; omit the sets")
+    if args.save and (args.save.is_dir() or not args.save.parent.is_dir()):
+        parser.error(f"--save: cannot write {args.save}; name a file in an existing directory")
     if missing := [name for name in ("iperf", "iperf3") if not shutil.which(name)]:
         parser.error(f"{missing[0]} is not installed; on Debian, run: sudo apt-get install iperf iperf3")
     checkpoint, sets = Checkpoint(args.output, args.budget), []

@@ -1,4 +1,4 @@
-# An NVFlare server and two clients with TLS, and a FedAvg job. Install local_address.py first.
+# An NVFlare server and two clients with TLS, and a FedAvg job. Run local_address.py first.
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 0 ms}}
 compute: {step: 100 ms}
 programs:

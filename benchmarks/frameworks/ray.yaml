@@ -1,4 +1,4 @@
-# A Ray cluster and a Ray Train job. Install local_address.py first.
+# A Ray cluster and a Ray Train job. Run local_address.py first.
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 0 ms}}
 compute: {step: 100 ms}
 programs:

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import accumulate, islice, permutations
+from itertools import accumulate, permutations
 from pathlib import Path
 from typing import Protocol
 
 from testbed.analysis.durations import format_duration
 from testbed.analysis.measures.activity import find_ring_pieces
-from testbed.analysis.measures.graphs import group_by_graph
+from testbed.analysis.measures.graphs import find_contended, group_by_graph
+from testbed.analysis.measures.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
 from testbed.analysis.measures.privacy import build_privacy_frame
 from testbed.analysis.measures.program_usage import find_usage_caveats, read_usage
 from testbed.analysis.measures.resilience import Incidents
@@ -25,8 +25,7 @@ from testbed.analysis.text.headline import format_number, format_seconds
 from testbed.analysis.text.tuning import count_configurations, describe_tuning
 from testbed.analysis.text.workload import describe_payload
 from testbed.api.datatypes import Severity
-from testbed.network.model import Network
-from testbed.network.routes import compute_rtt, get_channels, get_connection_rate
+from testbed.network.routes import compute_rtt, get_connection_rate
 from testbed.record.caveat import NOTE_PREFIX, SEVERITIES, Caveat, decode_caveat, select_caveats
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
@@ -47,10 +46,6 @@ MAX_EXCESS = 0.05
 """Warning threshold for excess traffic, as a fraction of the payload model's traffic."""
 MAX_EPSILON = 10
 """Epsilon above which a privacy guarantee is reported as too weak."""
-MAX_LOSS = 0.01
-"""Packet loss above which the testbed is slower than real networks; see docs/fidelity.md."""
-MAX_PATHS = 10_000
-"""Number of routes that are checked for loss, which covers all of them on up to 50 sites."""
 MAX_RAISED = 5
 """Maximum number of different caveats shown of those that an algorithm raised."""
 SIMILAR_KINDS = ("excluded", "delivery", "oversized", "graph", "privacy", *INCIDENT_KINDS)
@@ -196,7 +191,7 @@ def check_network(comparison: Checked) -> Iterator[Caveat]:
     results = comparison.results
     if (run := next(iter(results.specs.values()), None)) is None:
         return
-    if _has_lossy_path(run.network) or _has_lossy_changes(results):
+    if has_lossy_path(run.network) or has_lossy_changes(results):
         text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 60% below the one real measurement available"
         yield Caveat("loss", "warning", text, action="treat the times as upper bounds")
     if results.changes.empty or not any(event.kind == "wandering" for event in run.events):
@@ -292,6 +287,13 @@ def check_graphs(comparison: Checked) -> Iterator[Caveat]:
             yield Caveat("graph", "warning", text, tuple(graphs), 'give them the same "graph"')
 
 
+def check_contention(comparison: Checked) -> Iterator[Caveat]:
+    """Find AD-PSGD on graphs without passive workers, where its time depends on this implementation's locks."""
+    if labels := find_contended(comparison.results):
+        text = f"The exchanges of {_name(comparison, *labels)} wait for each other, as the graph is not bipartite"
+        yield Caveat("contention", "warning", text, labels, "use graph: bipartite, as its paper does")
+
+
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:
     """Find algorithms that are compared at their default hyperparameters and the shared learning rate.
 
@@ -347,7 +349,7 @@ def check_settings(comparison: Checked) -> Iterator[Caveat]:
 CHECKS = (
     check_simulation, check_runs, check_delivery, check_incidents, check_control, check_scaling, check_payload,
     check_programs, check_task, check_subsamples, check_algorithms, check_graphs, check_tuning, check_privacy,
-    check_network, check_replicas, check_saved_models, check_settings,
+    check_network, check_replicas, check_saved_models, check_contention, check_settings,
 )  # fmt: skip
 
 
@@ -476,34 +478,6 @@ def find_unevaluated(results: Results) -> list[str]:
         if not run.algorithm.programs and ends.get((label, seed), run.horizon.time) >= 2 * run.horizon.evaluate_every
     }
     return [label for label in dict.fromkeys(results.done["algorithm"]) if label in eligible & first - later]
-
-
-def _has_lossy_path(network: Network) -> bool:
-    """Return whether a route between the workers and the server loses more than `MAX_LOSS` of its packets."""
-    sites: dict[str, list[str]] = {}
-    for host in dict.fromkeys(filter(None, (network.server, *network.workers))):
-        sites.setdefault(network.get_site(host).name, []).append(host)
-    links = [channel for link in network.links for channel in (link.forward, link.backward)]
-    lans = [channel for site in network.sites for channel in (site.lan, site.uplink)]
-    if sum(channel.loss for channel in (*links, *lans)) <= MAX_LOSS:
-        return False
-    hosts = [host for own in sites.values() for host in own[:2]]
-    paths = (get_channels(network, *pair) for pair in islice(permutations(hosts, 2), MAX_PATHS))
-    return any(MAX_LOSS < round(1 - math.prod(1 - channel.loss for channel in path), 9) < 1 for path in paths)
-
-
-def _has_lossy_changes(results: Results) -> bool:
-    """Return whether events kept a port's loss above `MAX_LOSS` for at least half of a run."""
-    if not results.changes["loss"].between(MAX_LOSS, 1, inclusive="neither").any():
-        return False
-    ends = {key: run.horizon.time for key, run in results.specs.items()} | results.ends
-    for (label, seed, _), rows in results.changes.groupby(["algorithm", "seed", "port"], observed=True):
-        end = ends[str(label), int(str(seed))]
-        starts = rows["time"].clip(upper=end)
-        durations = starts.shift(-1, fill_value=end) - starts
-        if durations[rows["loss"].between(MAX_LOSS, 1, inclusive="neither")].sum() >= end / 2:
-            return True
-    return False
 
 
 def _get_model_size(results: Results) -> float:

@@ -22,9 +22,10 @@ from typing import Any
 import numpy as np
 
 from testbed.api import Message, PeerLostError, Vector
+from testbed.record.tables import BUSY_TAG, REQUEST_TAG
 
 # Tag values are stored in the `messages` table and must not change.
-REQUEST, REPLY, BUSY, FREE, CANCEL = "\0ask", "\0answer", "\0busy", "\0free", "\0withdrawn"
+REQUEST, REPLY, BUSY, FREE, CANCEL = REQUEST_TAG, "\0answer", BUSY_TAG, "\0free", "\0withdrawn"
 ANNOUNCE, SPECULATIVE_REPLY, CONFIRM = "\0coming", "\0early", "\0holds"
 """Full-duplex tags: request announcement, speculative reply, and confirmation that this reply is still valid."""
 PostFn = Callable[[str, str, Vector | None, int, dict[str, Any]], None]

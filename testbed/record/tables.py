@@ -79,6 +79,8 @@ METRIC_TABLES = ("metrics", "by_worker")
 EXIT_CODE = "exit code"
 """Name of the `notes` row that records a program's exit code and time."""
 
+REQUEST_TAG, BUSY_TAG = "\0ask", "\0busy"
+"""Tags of a request for a pairwise exchange, and of its rejection by a locked partner."""
 RING_TAGS = ("\0scatter", "\0gather")
 """In `messages`, the tag suffixes of ring collectives. The pieces of a shard share their tag and version."""
 

@@ -125,7 +125,7 @@ def draw_ranking(
     width, height = (72 * size / axes.figure.dpi for size in axes.get_window_extent().size)
     values = [value for row in rows for value in (row.value, *row.seeds) if math.isfinite(value)]
     low, high = min([0.0, *values]), max([0.0, *values])
-    cap = 2 * high if all(row.limit <= 2 * high for row in rows if row.seeds) else 1.1 * high  # for missed targets
+    cap = 2 * high  # for missed targets, whose limit could dwarf the other bars
     ends = [max(0.0, *(min(value, row.limit, cap) for value in (row.value, *row.seeds))) for row in rows]
     fractions = [max(0.3, 1 - (measure_text(row.text, NAME_SIZE, bold=True) + 10) / width) for row in rows]
     extent = max((end - low) / fraction for end, fraction in zip(ends, fractions, strict=True))

@@ -8,7 +8,11 @@ from contextlib import suppress
 from testbed.analysis.algorithm_names import load_builtin
 from testbed.api import GraphOptions
 from testbed.record.results import Results
+from testbed.record.tables import BUSY_TAG, REQUEST_TAG
 from testbed.spec.run import RunSpec
+
+MAX_REJECTED = 0.05
+"""Fraction of exchange requests that may find their partner locked."""
 
 
 def group_by_graph(results: Results) -> list[dict[str, str]]:
@@ -23,6 +27,17 @@ def group_by_graph(results: Results) -> list[dict[str, str]]:
             if graph := _identify_graph(run):
                 groups.setdefault(graph[1], {})[label] = graph[0]
     return list(groups.values())
+
+
+def find_contended(results: Results) -> tuple[str, ...]:
+    """Return the labels of AD-PSGD whose requests often found a locked partner, in runs without failures."""
+    runs = {label: run for (label, _), run in results.specs.items() if not (run.failures or run.algorithm.file)}
+    contended = []
+    for label in (label for label, run in runs.items() if run.algorithm.name == "adpsgd"):
+        counts = results.messages["tag"][results.messages["algorithm"] == label].value_counts()
+        if counts.get(BUSY_TAG, 0) > MAX_REJECTED * counts.get(REQUEST_TAG, 0):
+            contended.append(label)
+    return tuple(contended)
 
 
 def _identify_graph(run: RunSpec) -> tuple[str, Hashable] | None:

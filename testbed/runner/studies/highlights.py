@@ -34,8 +34,8 @@ def format_highlights(
     lines = [
         f"Against {len(errors)} [measurements on real networks](docs/fidelity.md#real-networks), the median error is "
         f"{format_median(errors)}; in the worst setting, it is {format_median(worst)}.",
-        f"[NBSync](docs/claims.md#nbsync) is {_format_claim([nbsync], 'fedavg', 'the network')}.",
-        f"[NetMax](docs/claims.md#netmax) is {_format_claim(netmax, 'adpsgd', 'the graph')}.",
+        f"On a small MLP, [NBSync](docs/claims.md#nbsync) is {_format_claim([nbsync], 'fedavg', 'the network')}.",
+        f"On the same task, [NetMax](docs/claims.md#netmax) is {_format_claim(netmax, 'adpsgd', 'the graph')}.",
         f"At {FAST_LINK / 1e9:g} Gbit/s and {LONG_PATH}, DiLoCo [computes](docs/link-speed.md) "
         f"{utilisation['CUBIC stock']:.1%} of the time with Linux's default TCP settings, and "
         f"{utilisation['BBR tuned']:.1%} with tuned ones.",

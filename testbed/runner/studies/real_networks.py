@@ -10,6 +10,7 @@ from statistics import median
 
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.atomic_write import write_atomically
+from testbed.errors import UserError
 from testbed.record.revisions import REVISION_LOG
 
 COMPONENTS = ("core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.pipeline")
@@ -47,8 +48,16 @@ class Predictions:
 
     @classmethod
     def read(cls, path: Path) -> Predictions:
-        content = json.loads(path.read_text())
-        return cls([MeasurementSet(**item) for item in content["sets"]], content["num_revisions"])
+        """Read stored predictions.
+
+        Raises:
+            UserError: If the file is missing or invalid.
+        """
+        try:
+            content = json.loads(path.read_text())
+            return cls([MeasurementSet(**item) for item in content["sets"]], int(content["num_revisions"]))
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            raise UserError(f"{path} is not a valid summary; restore it from git ({error})") from None
 
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self), indent=1) + "\n")

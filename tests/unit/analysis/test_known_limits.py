@@ -94,3 +94,10 @@ def test_algorithms_that_stall_after_a_crash(tmp_path):
         sorted(label for item in caveats if item.kind == "stall" and "w2" in item.text for label in item.subject)
         == names
     )
+
+
+def test_adpsgd_warns_only_without_passive_workers(tmp_path):
+    algorithms = [{"use": "adpsgd", "label": graph, "graph": graph} for graph in ("complete", "bipartite", "ring")]
+    assert list_subjects("contention", tmp_path, network=STAR | {"workers": 6}, algorithms=algorithms) == [
+        ("complete",)
+    ]
