@@ -209,8 +209,8 @@ def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch
 def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from testbed.network.planner import plan_network
 
-    def make_wrong_plan(*arguments: Any) -> Any:
-        original = plan_network(*arguments)
+    def make_wrong_plan(*arguments: Any, **options: Any) -> Any:
+        original = plan_network(*arguments, **options)
         wrong = tuple(dataclasses.replace(e, round_trip=e.round_trip + 0.001) for e in original.expectations)
         return dataclasses.replace(original, expectations=wrong)
 
