@@ -90,16 +90,19 @@ algorithms:
   - ssgd: {quorum: 2}
   - ssp
   - streaming_diloco
+  - {use: nbsync, label: nbsync-extended, quorum: 2}    # this project's variants
+  - {use: netmax, label: netmax-extended, unequal_rates: true}
   - local: {lr: 0.1, sgd_momentum: 0.5}    # protocol/control.yaml tunes the control
 
 tune:
   trials: 12
   effective_lr: {min: 0.1, max: 1.5}
   validation: 20%
-  extensions: true
   space:
     "*": {local_steps: {min: 2, max: 32}}    # the targets take about 100 steps
     netmax: {period: {min: 0.5, max: 10}}    # the runs are much shorter than its default period
+    netmax-extended: {period: {min: 0.5, max: 10}}
+    nbsync-extended: {server_lr: {min: 0.25, max: 2}, n_max: [0, 20, 100]}
     demo: {lr: {min: 0.0005, max: 0.02}}     # sign descent
   finalists: 5
   keep: [nbsync, netmax, fedavg, adpsgd, ssgd]
