@@ -30,10 +30,11 @@ matrix:
       workload.data: ./images.py:load
       workload.model: lenet
       workload.lr_warm_up: 12000                       # one epoch
-      workload.lr_drops: {120000: 0.3, 300000: 0.3}    # after 10 and 25 epochs
+      workload.lr_drops: {120000: 0.3, 240000: 0.3}    # after 10 and 20 epochs
       horizon.evaluate_every: 25 s
-      horizon.target: 85%
-      tune.target: 86%
+      horizon.samples: 480000
+      horizon.target: 84.5%
+      tune.target: 85%
 
 algorithms:
   - nbsync
@@ -53,6 +54,6 @@ tune:
 seeds: 1..5
 
 horizon:
-  {time: 1 h, samples: 720000, evaluate_every: 8 s, evaluation: adaptive, target: 82.5%, sustain: 3, until_target: true}
+  {time: 3 h, samples: 720000, evaluate_every: 8 s, evaluation: adaptive, target: 82.5%, sustain: 3, until_target: true}
 
 engine: sim
