@@ -58,6 +58,7 @@ def test_opens_with_the_answer_and_has_navigation(browser: Browser, report: Path
     assert tab.errors == []
 
 
+@pytest.mark.exhaustive
 def test_charts_share_the_legend(browser: Browser, report: Path) -> None:
     tab = open_report(browser, report, PHONE)
     page, button = tab.page, tab.page.locator("#legend button").first

@@ -59,6 +59,7 @@ def test_navigates_from_overview_to_comparison(browser: Browser, address: str, w
     assert tab.errors == []
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("width", [LAPTOP, PHONE])
 def test_sorts_runs_and_opens_one(browser: Browser, address: str, width: int) -> None:
     tab = MonitoredPage(browser, width)
@@ -97,6 +98,7 @@ def test_curve_crosses_target_at_expected_time(browser: Browser, address: str) -
     assert fraction == pytest.approx(24 / 120, abs=0.005)
 
 
+@pytest.mark.exhaustive
 def test_refresh_updates_runs_and_keeps_selection(browser: Browser, tmp_path: Path) -> None:
     FakeRun("ssgd", 1, [(10.0, 0.4), (50.0, 0.81)]).write(tmp_path)
     with serve_results(tmp_path) as address:
@@ -122,6 +124,7 @@ def _check_live_updates(page: Page, results: Path) -> None:
     assert page.get_by_label("Compare demo").is_checked()
 
 
+@pytest.mark.exhaustive
 def test_filters_work_without_javascript_in_dark_mode(browser: Browser, address: str) -> None:
     page = MonitoredPage(browser, PHONE, java_script_enabled=False, color_scheme="dark").page
     page.goto(address)

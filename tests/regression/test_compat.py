@@ -23,6 +23,7 @@ def test_every_old_name_resolves_to_its_replacement():
         assert importlib.import_module(module).__name__ == module
 
 
+@pytest.mark.exhaustive
 def test_warnings_point_to_the_caller():
     code = "from testbed.whole_file import write_whole\nimport testbed.browse.digest as module; print(module.__name__)"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=True)

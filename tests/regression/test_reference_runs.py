@@ -12,6 +12,11 @@ from testbed.record import revisions
 from tests.regression import reference
 from tests.regression.cases import CASES, UNGUARDED, build_run
 from tests.regression.update import update_references
+from tests.support.marks import mark_exhaustive
+
+QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(("virtual.", "model.resnet"))}
+QUICK_CASES.add("virtual.fedavg")
+"""Cases that `make test` runs: every algorithm and most features, but not their variants, and one emulated run."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -19,7 +24,7 @@ def preload_torch() -> None:
     start_server([build_run("model.cnn")])
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("name", mark_exhaustive(CASES, keep=QUICK_CASES))
 def test_output_matches_the_reference(name: str, tmp_path: Path) -> None:
     if missing := reference.find_missing_requirement(name):
         pytest.skip(missing)

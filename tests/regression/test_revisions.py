@@ -63,6 +63,7 @@ def test_new_component_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest
     assert [run for run, _ in find_pending_runs(runs, tmp_path, rerun_stale=True)] == runs[:1]
 
 
+@pytest.mark.exhaustive
 def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
     for directory in ("testbed", "algorithms", "tests/regression"):
         shutil.copytree(ROOT / directory, tmp_path / directory)

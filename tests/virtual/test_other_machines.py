@@ -6,6 +6,8 @@ import json
 import sysconfig
 from pathlib import Path
 
+import pytest
+
 from testbed.engines.virtual.checks import check_boot
 from tests.support.cli import run_without_report
 
@@ -29,6 +31,7 @@ def test_boots_with_a_library_path_that_exceeds_the_kernel_command_line(kernel, 
     assert check.passed, check.detail
 
 
+@pytest.mark.exhaustive
 def test_falls_back_if_the_guest_cannot_boot(tmp_path):
     broken = tmp_path / "linux"
     broken.write_text("#!/bin/sh\necho 'check_sysemu: missing'\n")
@@ -41,6 +44,7 @@ def test_falls_back_if_the_guest_cannot_boot(tmp_path):
     assert run_without_report(tmp_path, "x.yaml", "--engine", "virtual", TESTBED_KERNEL=str(broken)).returncode == 2
 
 
+@pytest.mark.exhaustive
 def test_goodput_that_acks_limit_is_not_out_of_tolerance(kernel, tmp_path):
     """100 kbit/s carry 189 ACKs of 66 bytes per second. Each covers two segments, which allows 4.39 Mbit/s."""
     (tmp_path / "x.yaml").write_text(EXPERIMENT)

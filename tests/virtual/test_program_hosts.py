@@ -164,6 +164,7 @@ def test_hosts_are_isolated(tmp_path: Path) -> None:
     assert (tmp_path / "from-w2").exists() and not list(Path("/tmp").glob(f"{name}-*"))
 
 
+@pytest.mark.exhaustive
 def test_busy_polling_starves_nothing(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK)
     (tmp_path / "poll.py").write_text(POLLING)
@@ -196,6 +197,7 @@ def test_warm_start_equals_cold_start(tmp_path: Path, module: str, draw: str) ->
     assert all(len(set(values)) == 3 for values in zip(warm["random"], other["random"], cold["random"], strict=True))
 
 
+@pytest.mark.exhaustive
 def test_mpi_ranks_replace_host_ranks(tmp_path: Path) -> None:
     # The variables with which Open MPI and MPICH start the fourth of six ranks, two per host.
     (tmp_path / "net.yaml").write_text(NETWORK)
@@ -209,6 +211,7 @@ def test_mpi_ranks_replace_host_ranks(tmp_path: Path) -> None:
     assert reports["w1"] == reports["w3"] == [[3, 6, 1, 1], [3, 6, 1, 1], [5, 3, 0, 1]]
 
 
+@pytest.mark.exhaustive
 def test_warns_about_discarded_output(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK)
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
@@ -225,6 +228,7 @@ def test_warns_about_discarded_checkpoint(tmp_path: Path) -> None:
     assert result.stderr.startswith("warning: /var/tmp/wan-testbed-model.pt is private to this host and was discarded")
 
 
+@pytest.mark.exhaustive
 def test_shell_syntax(tmp_path: Path) -> None:
     programs = """
 programs:
@@ -235,6 +239,7 @@ programs:
     assert execute(tmp_path) == {"w1": [[0, 7, 2]], "w3": [[1, 7, 2]]}
 
 
+@pytest.mark.exhaustive
 def test_reports_out_of_memory(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK + "fidelity: {memory: 280 MB}")
     code = "import sys, time; data = [b'x' * 10**7 for _ in range(40 * int(sys.argv[1]))]; time.sleep(1)"
@@ -243,6 +248,7 @@ def test_reports_out_of_memory(tmp_path: Path) -> None:
     assert "failed: w2 (out of memory)" in result.stderr and "fidelity: {memory: " in result.stderr
 
 
+@pytest.mark.exhaustive
 def test_date_placeholders_cache_and_failed_service(tmp_path: Path) -> None:
     (tmp_path / "w1.sh").write_text(
         "#!/bin/sh\nsleep 2; date -u +%s; echo $TORCH_EXTENSIONS_DIR; od -N8 /dev/urandom; date +%N; echo end >&2\n"
@@ -261,6 +267,7 @@ def test_date_placeholders_cache_and_failed_service(tmp_path: Path) -> None:
     assert runs[0].stderr.index("this service exited with code 1") < runs[0].stderr.index("| end")
 
 
+@pytest.mark.exhaustive
 def test_program_without_metrics_is_not_ranked(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(
         NETWORK + "horizon: {time: 10 s, target: 80%}\nfidelity: {flows: 0}\nprograms:\n"

@@ -52,6 +52,7 @@ def test_runs_repeat_exactly(tmp_path: Path, kernel: Path) -> None:
     assert time_messages(tmp_path, 0.008) == time_messages(tmp_path, 0.008)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.skipif(not shutil.which("iperf3"), reason="iperf3 is not installed")
 @pytest.mark.parametrize(
     ("tcp", "options"), [("{}", ""), ("{buffer: default}", ""), ("{congestion: bbr}", ""), ("{}", "-w 32K")]
@@ -70,11 +71,13 @@ def test_bulk_stream_keeps_its_goodput(tmp_path: Path, kernel: Path, tcp: str, o
         assert goodputs[1] == pytest.approx(50e6 * 1448 / 1514, rel=0.05)
 
 
+@pytest.mark.exhaustive
 def test_lossy_path_delivers_every_message_no_sooner(tmp_path: Path, kernel: Path) -> None:
     times = time_messages(tmp_path, 0.008, loss="1%")
     assert min(times[name][0] for name in ("spaced", "dense", "parallel")) >= LATENCY + 0.008 * 31 / 32
 
 
+@pytest.mark.exhaustive
 def test_probes_and_background_traffic_do_not_pay(tmp_path: Path, kernel: Path) -> None:
     """The cost exceeds the length of the run, so traffic that paid it would never leave."""
     (tmp_path / "x.yaml").write_text("""

@@ -75,6 +75,7 @@ def test_transfer_time_matches_link(run: Run, tmp_path: Path) -> None:
     assert result.stdout == run("--on", "w1,w2", "--", "python3", "send.py", "{rank}").stdout
 
 
+@pytest.mark.exhaustive
 def test_polling_advances_virtual_time(run: Run, tmp_path: Path) -> None:
     # The datagram is sent at 5 s and crosses two links with 20 ms latency each.
     (tmp_path / "poll.py").write_text(POLL)
@@ -82,6 +83,7 @@ def test_polling_advances_virtual_time(run: Run, tmp_path: Path) -> None:
     assert re.fullmatch(r"w1 \| at last 5\.04\d?\n", result.stdout), result.stdout + result.stderr
 
 
+@pytest.mark.exhaustive
 def test_exit_status_and_timeouts(run: Run) -> None:
     failed = run("--on", "w1,w2", "--", "sh", "-c", "[ $RANK = 0 ] || kill -SEGV $$; exit 3")
     assert (failed.returncode, failed.stdout) == (1, "")
@@ -98,6 +100,7 @@ def test_exit_status_and_timeouts(run: Run) -> None:
     assert (daemon.returncode, daemon.stdout) == (0, "started\n")
 
 
+@pytest.mark.exhaustive
 def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
     template = (
         "import socket, time; t = time.monotonic()\ntry: {}\nexcept OSError as e: print(e, time.monotonic() - t < 0.1)"
@@ -109,8 +112,9 @@ def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
     assert address.stdout.endswith("Network is unreachable True\n")
 
 
+@pytest.mark.exhaustive
 def test_truncates_excessive_output(run: Run) -> None:
-    result = run("--on", "w1", "--", "sh", "-c", "yes | head -c 100000000; echo end >&2")
+    result = run("--on", "w1", "--", "sh", "-c", "yes | head -c 20000000; echo end >&2")
     assert result.returncode == 0 and result.stderr.startswith("end\n")
     assert len(result.stdout) < 11_000_000 and result.stdout.endswith("write to a file instead)\n")
 

@@ -20,6 +20,7 @@ from tests.support.small_runs import make_small_run, run_virtual
 pytestmark = pytest.mark.skipif(check_sdn_dependencies() is not None, reason=str(check_sdn_dependencies()))
 
 
+@pytest.mark.exhaustive
 def test_looped_topology_matches_specification(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     result = run_in_guest(SCRIPTS / "measure_network.py", write_plan(tmp_path, small_networks.make_triangle()))
     assert len(result["trips"]) == 4 * 3

@@ -15,6 +15,7 @@ from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.workload.objective import Objective
 from testbed.workload.partition.iid_sampling import BatchSampler
+from tests.support.marks import mark_exhaustive
 from tests.support.pytorch_reference import PERIOD, RANK, SETTINGS, STEPS, WARM_UP, WORKERS
 
 BATCH, SEED = 16, 1
@@ -47,7 +48,7 @@ def assert_matches(expected: np.ndarray, name: str, settings: str, **hyper: Any)
 
 
 @pytest.mark.parametrize("settings", SETTINGS)
-@pytest.mark.parametrize("name", ["allreduce", "ssgd", "sharded_ssgd", "lb_bsp", "hips"])
+@pytest.mark.parametrize("name", mark_exhaustive(["allreduce", "ssgd", "sharded_ssgd", "lb_bsp", "hips"]))
 def test_synchronous_algorithms_match_ddp(pytorch: Trajectories, name: str, settings: str) -> None:
     assert_matches(pytorch[f"ddp {settings}"], name, settings)
 

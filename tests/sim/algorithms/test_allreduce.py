@@ -24,6 +24,7 @@ class EveryReplica(Allreduce):
         node.rank = rank
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("workers", "chunks", "horizon"), [(2, 1, 4.0), (3, 4, 4.0), (5, 3, 4.0), (3, 700, 1.0)])
 def test_replicas_are_bitwise_identical(workers: int, chunks: int, horizon: float) -> None:
     """Includes a case with more chunks than the model's 650 parameters."""

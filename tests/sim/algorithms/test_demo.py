@@ -43,6 +43,7 @@ def test_matches_reference(k: int) -> None:
         np.testing.assert_allclose(history[version], model, atol=1e-5)
 
 
+@pytest.mark.exhaustive
 def test_reduces_to_sign_sgd_without_compression_or_momentum() -> None:
     result, problem = solve(DeMo, Hyper(coefficients=4096, decay=0.0, side=8))
     history, model = get_models(result, "w1"), problem.initial.astype(np.float64)

@@ -54,6 +54,7 @@ def test_dense_global_momentum_is_heavy_ball() -> None:
         np.testing.assert_allclose(get_models(result, "w1")[step], x, rtol=0, atol=1e-5)
 
 
+@pytest.mark.exhaustive
 def test_global_momentum_reduces_non_iid_bias() -> None:
     """Reproduces the main claim of the GMC paper."""
     problem, error = Quadratic(4, curvature=(0.5, 1.5)), {}

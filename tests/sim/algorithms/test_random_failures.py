@@ -9,7 +9,7 @@ import pytest
 from testbed.spec.run import AlgorithmConfig
 from tests.support.random_failures import check_simulation, generate_run, list_seeds
 
-SEEDS = [pytest.param(seed, marks=[pytest.mark.exhaustive] * (seed >= 16)) for seed in list_seeds(range(110))]
+SEEDS = [pytest.param(seed, marks=[pytest.mark.exhaustive] * (seed >= 6)) for seed in list_seeds(range(110))]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

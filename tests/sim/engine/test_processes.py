@@ -18,6 +18,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, TorchConfig, Workload
+from tests.support.marks import mark_exhaustive
 from tests.support.small_runs import make_small_run
 
 MODELS = """
@@ -85,7 +86,9 @@ DILOCO = AlgorithmConfig("diloco", "diloco", {"local_steps": 3})
 """Its workers keep the state of their optimisers between jobs."""
 
 
-@pytest.mark.parametrize("algorithm", [ADPSGD, DILOCO], ids=lambda algorithm: algorithm.name)
+@pytest.mark.parametrize(
+    "algorithm", mark_exhaustive([ADPSGD, DILOCO], keep=[ADPSGD]), ids=lambda algorithm: algorithm.name
+)
 def test_results_do_not_depend_on_the_number_of_processes(tmp_path: Path, algorithm: AlgorithmConfig) -> None:
     alone, steps_alone, _ = execute(tmp_path, "Slow", algorithm, 1, score="workers", evaluation="adaptive")
     tables, steps, evaluations = execute(tmp_path, "Slow", algorithm, 3, score="workers", evaluation="adaptive")

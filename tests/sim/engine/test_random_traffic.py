@@ -6,6 +6,7 @@ from functools import cache
 from typing import Any
 
 import numpy as np
+import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
@@ -90,6 +91,7 @@ def run_traffic(links: list[tuple[Channel, Channel]], seed: int, **changes: Any)
     )
 
 
+@pytest.mark.exhaustive
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @example([(UNSHAPED, UNSHAPED)] * 3 + [(Channel(8e3), UNSHAPED)], Tcp(slow_start_after_idle=False), True, 458)
 @given(networks, tcp_settings, st.booleans(), st.integers(0, 1000))

@@ -102,12 +102,14 @@ def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
     assert not (tmp_path / "results").exists()
 
 
+@pytest.mark.exhaustive
 def test_slow_and_blocking_algorithms_pass(tmp_path: Path) -> None:
     write_experiment(tmp_path, busy=BUSY_LOOP, waits=BLOCKING, long_running=LONG_RUNNING)
     result = run_cli(tmp_path, "check", "x.yaml")
     assert (result.returncode, result.stderr) == (0, "")
 
 
+@pytest.mark.exhaustive
 def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
     write_experiment(tmp_path, broken_handler=BROKEN_HANDLER)
     with (tmp_path / "x.yaml").open("a") as file:
@@ -115,6 +117,7 @@ def test_configured_failures_are_not_injected(tmp_path: Path) -> None:
     assert run_cli(tmp_path, "check", "x.yaml").returncode == 0
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("call", "message"),
     [

@@ -77,6 +77,7 @@ def test_replicas_that_use_different_rates(tmp_path):
     assert list_subjects("replicas", tmp_path / "results", algorithms=algorithms, **sections) == [("early",)]
 
 
+@pytest.mark.exhaustive
 def test_recurring_slowdown_that_misses_the_traffic(tmp_path):
     """In a mesh, SSGD uses only the server's links, and all-reduce uses the ring of workers."""
     events = [{"every": "1 s", "slowdown": [2, 10], "between": ["site2", "site3"]}]
@@ -86,6 +87,7 @@ def test_recurring_slowdown_that_misses_the_traffic(tmp_path):
     assert any("recurring slowdown" in line for line in load_summary(tmp_path / "x", (), "").warnings)
 
 
+@pytest.mark.exhaustive
 def test_algorithms_that_stall_after_a_crash(tmp_path):
     names = ["pipeline", "splitfed", "streamed_aggregation"]
     sections = {"workload": WORKLOAD | {"model": "mlp"}, "failures": {"w2": "1.5 s"}, "algorithms": names}
@@ -96,6 +98,7 @@ def test_algorithms_that_stall_after_a_crash(tmp_path):
     )
 
 
+@pytest.mark.exhaustive
 def test_adpsgd_warns_only_without_passive_workers(tmp_path):
     algorithms = [{"use": "adpsgd", "label": graph, "graph": graph} for graph in ("complete", "bipartite", "ring")]
     assert list_subjects("contention", tmp_path, network=STAR | {"workers": 6}, algorithms=algorithms) == [

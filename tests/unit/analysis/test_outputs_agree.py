@@ -54,6 +54,7 @@ def read_html(path: Path) -> str:
     return flatten(html.unescape(re.sub(r"<[^>]*>", " ", page)))
 
 
+@pytest.mark.exhaustive
 def test_paper_tables_warn_about_message_sizes(tmp_path: Path) -> None:
     _, *tables = export(simulate(tmp_path, algorithms=["powersgd"]).records, tmp_path / "paper")
     for table in tables:
@@ -69,6 +70,7 @@ def test_sweep_table_has_the_caveats_of_its_configurations(tmp_path: Path) -> No
     assert text.count("No model was delivered") == text.count("Not calibrated") == 1
 
 
+@pytest.mark.exhaustive
 def test_baseline_is_the_slowest_algorithm_even_if_it_misses_the_target(tmp_path: Path) -> None:
     """FedAvg takes 22 s, SSGD 55 s and `never` more than 120 s: 120 / 22 = 5.45."""
     write_demo_results(tmp_path)
@@ -188,6 +190,7 @@ def test_sweep_reports_configurations_without_a_finished_run(tmp_path: Path) -> 
     assert "Not shown: 1 of 2 configurations have no finished run, e.g. case=b" in flatten(str(tb.load(tmp_path)))
 
 
+@pytest.mark.exhaustive
 def test_summarises_once_per_configuration_and_target(sweep_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     calls: Counter[tuple[str, str, float]] = Counter()
 
@@ -230,6 +233,7 @@ class Complaining(tb.Algorithm):
                 node.warn(f"round {version} was late")
 
 
+@pytest.mark.exhaustive
 def test_algorithm_raises_caveats_that_are_stored_with_the_run(tmp_path: Path) -> None:
     folder = simulate(tmp_path, algorithms=[{"use": Complaining, "label": "mine"}]).folder
     results = load_results(tmp_path, folder.name)

@@ -95,6 +95,7 @@ def test_sweep_counts_combinations_solved_by_control(tmp_path):
     assert "alone" not in results.answer
 
 
+@pytest.mark.exhaustive
 def test_control_only_experiment_has_no_winner(tmp_path):
     assert run(tmp_path, algorithms=["local"]).answer.startswith("Only the control has finished runs")
 

@@ -151,6 +151,7 @@ def test_figure_of_a_program(tmp_path):
     assert '2 workers, topology "sites", ' in figure.caption
 
 
+@pytest.mark.exhaustive
 def test_unequal_tuning(tmp_path):
     """The experiment fixes everything but the local steps of one FedAvg. The control and `chosen` need no search."""
     chosen = {"use": "fedavg", "label": "chosen", "local_steps": 3, "lr": 0.2, "sgd_momentum": 0}

@@ -78,6 +78,7 @@ def test_engine_suffix_is_added_only_for_overrides(tmp_path: Path) -> None:
     assert (run.experiment, run.engine) == ("y-sim", "sim")
 
 
+@pytest.mark.exhaustive
 def test_algorithms_lists_summaries_and_details(tmp_path: Path) -> None:
     result = run_cli(tmp_path, "algorithms")
     assert (result.returncode, result.stderr) == (0, "")
@@ -89,6 +90,7 @@ def test_algorithms_lists_summaries_and_details(tmp_path: Path) -> None:
     assert names == list_algorithm_names()
 
 
+@pytest.mark.exhaustive
 def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
     result = run_cli(tmp_path, "new", "algorithm", "idea")
     assert (result.returncode, result.stderr) == (0, "")
@@ -178,6 +180,7 @@ def test_report_does_not_choose_between_engines(tmp_path: Path) -> None:
     assert stderr == f"{prefix}, or run it first: testbed run x.yaml\n"
 
 
+@pytest.mark.exhaustive
 def test_report_rejects_unwritable_output(tmp_path: Path) -> None:
     write_demo_results(tmp_path / "results")
     (tmp_path / "results" / "demo" / "report.html").mkdir()
@@ -195,6 +198,7 @@ def test_trace_does_not_overwrite_other_files(tmp_path: Path) -> None:
     assert [run_cli(tmp_path, "trace", "results/demo").returncode for _ in range(2)] == [0, 0]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.skipif(os.getuid() != 0, reason="chown requires root")
 def test_sudo_results_are_owned_by_caller(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("1..3", "1"))

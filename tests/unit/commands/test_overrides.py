@@ -109,6 +109,7 @@ def test_named_variant_is_run_checked_and_reported(tmp_path: Path) -> None:
     assert run_cli(tmp_path, "report", "results/fast-sim", "--baseline", "netmax").returncode == 2
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("first", "second"), [("rate", "bandwidth"), ("bandwidth", "rate")])
 def test_sweep_resumes_under_its_stored_spelling(tmp_path: Path, first: str, second: str) -> None:
     file, root = tmp_path / "x.yaml", tmp_path / "results" / "x"

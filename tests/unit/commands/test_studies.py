@@ -121,6 +121,7 @@ def test_claims_replaces_page_with_legacy_title(folder: Path) -> None:
     assert "## Experiments" in page.read_text() and "what comes out here" not in page.read_text()
 
 
+@pytest.mark.exhaustive
 def test_atlas_replaces_page_with_legacy_title(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(SMALL + "matrix: {network.links.rate: [5 Mbit/s, 10 Mbit/s]}\n")
     (tmp_path / "page.md").write_text("# Which algorithm on which network?\n\nOutdated.\n")
@@ -158,6 +159,7 @@ def test_gallery_requires_runs(tmp_path: Path) -> None:
     assert expect_error(tmp_path, "gallery", "x.yaml") == "results/x does not exist; run it first: testbed run x.yaml\n"
 
 
+@pytest.mark.exhaustive
 def test_corrupt_trial_blocks_learning_rate_selection(folder: Path) -> None:
     (folder / TRIAL / "metrics.parquet").write_text("rubbish")
     message = expect_error(folder, "report", "x.yaml")
@@ -166,6 +168,7 @@ def test_corrupt_trial_blocks_learning_rate_selection(folder: Path) -> None:
     assert run_cli(folder, "run", "x.yaml").returncode == 0
 
 
+@pytest.mark.exhaustive
 def test_claims_omits_discussion_with_engine_override(folder: Path) -> None:
     (folder / "c.yaml").write_text(CLAIM.replace("}}]", "}, why: Because of the rain.}]"))
     assert run_cli(folder, "claims", "c.yaml").returncode == 0

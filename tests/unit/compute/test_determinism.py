@@ -28,6 +28,7 @@ from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, TorchConfig, Wor
 HAS_AVX2 = " avx2 " in Path("/proc/cpuinfo").read_text()
 
 
+@pytest.mark.exhaustive
 def test_convolutions_use_only_avx2() -> None:
     """Check the instruction set and convolution kernels in oneDNN's verbose log."""
     if not HAS_AVX2:

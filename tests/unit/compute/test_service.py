@@ -163,6 +163,7 @@ def test_slots_are_disjoint_and_page_aligned(tmp_path: Path, size: int, stateful
         assert layout.get_offset(index) % PAGE_SIZE == 0
 
 
+@pytest.mark.exhaustive
 def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: Path) -> None:
     """The custom model raises an exception in eval mode."""
     (tmp_path / "broken.py").write_text(

@@ -16,6 +16,7 @@ from testbed.spec.expand import expand
 from tests.support.small_experiment import FILE, load
 
 
+@pytest.mark.exhaustive
 def test_larger_batch_takes_longer() -> None:
     small, large = measure_steps("mlp", "digits", (8, 4096), duration=0.2).values()
     assert 0 < small.p5 <= small.median <= small.p95
@@ -45,6 +46,7 @@ def test_profile_round_trip(tmp_path: Path) -> None:
     assert run.compute.profile.startswith("mlp on ")
 
 
+@pytest.mark.exhaustive
 def test_profile_throughputs_apply_unless_overridden(tmp_path: Path) -> None:
     measured = measure_throughputs()
     StepProfile("mlp", "digits", {32: StepTiming(1e-3, 1e-3, 1e-3, 9, 1.0)}, measured).write(tmp_path / "cpu.yaml")

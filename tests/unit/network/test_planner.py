@@ -64,6 +64,7 @@ def trace_route(net_plan: Plan, source: str, target: str) -> list[str]:
     return names
 
 
+@pytest.mark.exhaustive
 @settings(max_examples=150)
 @given(networks())
 def test_routes_match_expected_rtt_and_bandwidth(network: Network) -> None:

@@ -36,6 +36,7 @@ def test_short_on_periods_preserve_duty_cycle(on: float) -> None:
     assert sizes.sum() == pytest.approx(8e6 * 5000 * on / 8 / 2, rel=0.06)
 
 
+@pytest.mark.exhaustive
 def test_pareto_size_distribution() -> None:
     """For alpha = 1.5, the minimum is a third of the mean and the median is 2^(1/1.5) times the minimum."""
     times, sizes = sample_transfers(Traffic("a", "b", 8e6, size=1e5), 1e5).T

@@ -31,6 +31,7 @@ def test_sweep_uses_the_baseline_where_it_has_finished(tmp_path: Path) -> None:
         with_baseline(sweep, "netmax")
 
 
+@pytest.mark.exhaustive
 def test_read_only_results_are_compared_with_the_current_target(tmp_path: Path) -> None:
     mount = 'mount --bind results results && mount -o remount,ro,bind results && exec "$@"'
     read_only = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, "sh"]

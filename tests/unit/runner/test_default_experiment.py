@@ -84,6 +84,7 @@ def test_ranking_holds_when_the_hosts_are_renamed(tmp_path):
     assert [(first, second) for first, second in leads if times[first] >= times[second]] == []
 
 
+@pytest.mark.exhaustive
 def test_results_of_the_former_default_move_aside_and_stay_usable(tmp_path):
     results, current = tmp_path / "results", SMALL.replace("softmax", "mlp")
     for name, text in (("default", SMALL), ("default", current), ("four-regions", SMALL)):

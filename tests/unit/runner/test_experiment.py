@@ -77,6 +77,7 @@ def test_trials_and_runs_have_separate_locks(held: str, num_trials: int, tmp_pat
         pass
 
 
+@pytest.mark.exhaustive
 def test_logs_events_only_with_log_level(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     default = run_cli(tmp_path, "run", "x.yaml", "--dry-run")

@@ -51,6 +51,7 @@ def test_says_that_the_disk_is_full_and_resumes(tmp_path):
     assert 0 < first.count(": done") < 3 and first.count(": done") + second.count(": done") == 3
 
 
+@pytest.mark.exhaustive
 def test_removes_the_socket_directory_of_a_killed_command(tmp_path_factory):
     root = tmp_path_factory.mktemp("k")  # socket paths are limited to 107 bytes
     (root / "long.yaml").write_text(EXPERIMENT % "10 h")

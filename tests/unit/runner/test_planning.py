@@ -132,6 +132,7 @@ def test_diverging_algorithm_is_eliminated_until_fixed(project: Path) -> None:
     assert load(project / "results" / "tuned").algorithms == ["mine", "ssgd"]
 
 
+@pytest.mark.exhaustive
 def test_new_seed_reruns_stale_runs(project: Path) -> None:
     fake_old_numpy(project)
     dry_run = run_without_report(project, "x.yaml", "--dry-run")
@@ -153,6 +154,7 @@ def test_conflict_error_lists_changed_settings(project: Path) -> None:
         assert result.returncode == 2 and "(2 in total); workload.lr: 0.1 -> 0.05; " in result.stderr
 
 
+@pytest.mark.exhaustive
 def test_check_warns_about_conflicting_results(project: Path) -> None:
     assert run_cli(project, "check", "x.yaml").stderr == ""
     edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
@@ -168,6 +170,7 @@ def test_reruns_stale_runs_on_request(project: Path) -> None:
     assert result.stderr.startswith("results/x: repeating 2 runs ") and result.stderr.endswith(")\n")
 
 
+@pytest.mark.exhaustive
 def test_changed_target_needs_no_rerun(project: Path) -> None:
     edit(project / "x.yaml", "60%", "50%")
     result = run_without_report(project, "x.yaml")

@@ -87,6 +87,7 @@ def downgrade_specs(folder: Path) -> None:
         spec.write_text("".join(line for line in lines if not line.startswith("  validation:")))
 
 
+@pytest.mark.exhaustive
 def test_legacy_trials_are_reused_with_warning(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "old")
     downgrade_specs(tmp_path / "old")
@@ -129,6 +130,7 @@ def test_quick_claims_match_full_claims() -> None:
             assert getattr(actual, section) == getattr(expected, section), section
 
 
+@pytest.mark.exhaustive
 def test_adding_a_worse_rate_keeps_finished_runs(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "more")
     file = tmp_path / "more" / "x.yaml"
@@ -203,6 +205,7 @@ def test_trials_stop_at_target_and_are_shared_by_engines(finished: Path) -> None
     assert len(reached) and (last[reached.index] == reached).all() and reached.min() < 10  # the horizon is 10 s
 
 
+@pytest.mark.exhaustive
 def test_diverging_rate_is_not_selected(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
         EXPERIMENT.replace("1..3", "[1]").replace("softmax", "mlp") + TUNE.replace("0.01", "1e6")
@@ -219,6 +222,7 @@ def test_diverging_rate_is_not_selected(tmp_path: Path) -> None:
     assert rerun.stdout.startswith("0 runs, ")  # diverged trials count as complete
 
 
+@pytest.mark.exhaustive
 def test_tuning_can_differ_between_combinations(tmp_path: Path) -> None:
     matrix = "matrix: {how: {known: {workload.lr: 0.2}, found: {tune.lr: [0.0001, 0.3], tune.seeds: [1001]}}}\n"
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("1..3", "[1]") + matrix)
@@ -228,6 +232,7 @@ def test_tuning_can_differ_between_combinations(tmp_path: Path) -> None:
     assert table.groupby("how")["lr"].agg(set).to_dict() == {"known": {0.2}, "found": {0.3}}
 
 
+@pytest.mark.exhaustive
 def test_final_score_tolerance_is_two_percent(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "judged")
     folder = tmp_path / "judged"
@@ -258,6 +263,7 @@ endings:
         assert (failure.returncode, failure.stdout) == (2, "") and message in failure.stderr
 
 
+@pytest.mark.exhaustive
 def test_rejects_claim_about_eliminated_algorithm(finished: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(finished, tmp_path / "judged")
     file = folder / "x.yaml"

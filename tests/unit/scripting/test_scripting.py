@@ -200,6 +200,7 @@ def test_yaml_round_trip(tmp_path: Path) -> None:
     assert [run.seed for run in parse_experiment(experiment).runs] == [1, 2, 3]
 
 
+@pytest.mark.exhaustive
 def test_script_works_without_main_guard(tmp_path: Path) -> None:
     """Child processes must not re-import the script, which would start the experiment recursively."""
     experiment = f"""

@@ -179,6 +179,7 @@ EDGE_CASES = st.sampled_from(
 )
 
 
+@pytest.mark.exhaustive
 @given(st.floats(min_value=0, allow_infinity=False), st.integers(0, 2**63), EDGE_CASES | st.text(max_size=20))
 def test_arbitrary_scalars_round_trip(
     tmp_path_factory: pytest.TempPathFactory, number: float, seed: int, string: str

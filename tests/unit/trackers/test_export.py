@@ -150,6 +150,7 @@ def test_missing_package_error_shows_install_command(monkeypatch: pytest.MonkeyP
         TRACKERS["wandb"].require_packages()
 
 
+@pytest.mark.exhaustive
 def test_skips_algorithms_removed_from_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     for run in read_experiment(tmp_path / "x.yaml").runs:

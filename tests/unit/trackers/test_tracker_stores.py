@@ -34,6 +34,7 @@ def test_tensorboard_schema_covers_all_runs_of_all_exports(tmp_path: Path) -> No
     assert {info["name"]["tag"] for info in schema["metricInfos"]} >= {"results/time_to_target", "results/final_loss"}
 
 
+@pytest.mark.exhaustive
 def test_mlflow_export_after_the_experiment_was_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
     monkeypatch.chdir(tmp_path)

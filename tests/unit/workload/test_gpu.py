@@ -135,6 +135,7 @@ def test_lazy_layers_follow_the_seed(code: Path) -> None:
     assert np.array_equal(first, second) and not np.array_equal(first, other)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.skipif(torch.cuda.is_available(), reason="requires a machine without a GPU")
 def test_client_of_a_cluster_needs_no_gpu() -> None:
     run = replace(make_small_run("fedavg", engine="sim"), torch=TorchConfig("cuda"))

@@ -362,6 +362,7 @@ def test_tells_leaks_from_coincidence(tmp_path, container):
         assert message in warnings and bool(warnings) == bool(message)
 
 
+@pytest.mark.exhaustive
 def test_commands_describe_the_task_and_keep_its_caveats(tmp_path):
     rng = np.random.default_rng(0)
     frame = pd.DataFrame(

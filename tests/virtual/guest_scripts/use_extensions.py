@@ -5,6 +5,7 @@ import errno
 import json
 import mmap
 import os
+import re
 import time
 from pathlib import Path
 
@@ -23,7 +24,11 @@ MB = 1_000_000
 
 
 def get_free_memory():
-    return 1024 * int(Path("/proc/meminfo").read_text().partition("MemFree:")[2].split()[0])
+    """Return MemFree plus the pages on the per-CPU free lists, which it omits."""
+    num_cached = sum(map(int, re.findall(r"count: +(\d+)", Path("/proc/zoneinfo").read_text())))
+    return (
+        1024 * int(Path("/proc/meminfo").read_text().partition("MemFree:")[2].split()[0]) + mmap.PAGESIZE * num_cached
+    )
 
 
 def open_connection(port):

@@ -40,6 +40,7 @@ from tests.support.result_factory import FakeRun, build_star, make_run_spec, wri
 UNTUNED = "Hyperparameters are untuned; add tune: {trials: 12} before quoting speedups"
 
 
+@pytest.mark.exhaustive
 def test_output_is_reproducible(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")

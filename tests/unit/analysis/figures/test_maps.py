@@ -52,6 +52,7 @@ def test_report_draws_saturated_links_around_the_server_and_labels_them() -> Non
     assert heatmap is not None and heatmap.data[0].y == ("east &gt; west (10 Mbit/s)", "west &gt; east (10 Mbit/s)")
 
 
+@pytest.mark.exhaustive
 def test_figures_of_many_workers_have_a_bounded_size(tmp_path: Path) -> None:
     spans = [(f"w{rank}", "compute", 0.0, 30.0 if rank % 2 else 90.0) for rank in range(160)]
     FakeRun("fedavg", 1, [(10.0, 0.9)], spans=spans).write(tmp_path, build_star((1e6,) * 160))

@@ -33,6 +33,7 @@ def test_straggler(tmp_path):
     assert describe_bottleneck(comparison, "ssgd", brief=True) == "straggler w2"
 
 
+@pytest.mark.exhaustive
 def test_pipeline_bubble_is_not_straggling(tmp_path):
     """With S = 3 stages and M = 2 micro-batches, stages idle for (S - 1) / (M + S - 1) of the time."""
     comparison = compare(tmp_path, algorithms=[{"pipeline": {"layers": 3, "activation_bytes": 1, "micro_batches": 2}}])
@@ -56,12 +57,14 @@ def test_slow_link_is_not_mistaken_for_a_straggler(tmp_path, scale):
     assert describe_bottleneck(comparison, "ssgd") == expected
 
 
+@pytest.mark.exhaustive
 def test_workers_that_are_not_sampled_do_not_wait(tmp_path):
     """One of three equal workers trains at a time, on fast links."""
     comparison = compare(tmp_path, algorithms=[{"fedavg": {"fraction": 0.3, "local_steps": 2}}])
     assert comparison.bottlenecks["fedavg"].cause == "samples"  # it misses the target of 100%
 
 
+@pytest.mark.exhaustive
 def test_latency(tmp_path):
     """A step of 100 ms is followed by a round trip of 300 ms. The ring's path crosses two such links."""
     comparison = compare(tmp_path, {"bandwidth": "1 Gbit/s", "rtt": "300 ms"}, algorithms=["ssgd", "allreduce"])
@@ -70,12 +73,14 @@ def test_latency(tmp_path):
     assert phrases == ["latency (300 ms round trip)", "latency (600 ms round trip)"]
 
 
+@pytest.mark.exhaustive
 def test_reports_the_bandwidth_after_a_link_change(tmp_path):
     events = [{"at": "1 s", "between": ["site1", "hub"], "slowdown": 1000}]
     item = compare(tmp_path, network={"events": events}, workload={"payload": "100 kB"}).bottlenecks["ssgd"]
     assert (item.cause, set(item.subject.split(">")), item.value) == ("bandwidth", {"site1", "hub"}, 1e6)
 
 
+@pytest.mark.exhaustive
 def test_sample_efficiency_and_compute(tmp_path):
     """Neither waits, and a fifth of the learning rate needs several times as many samples."""
     algorithms = [{"ssgd": {"lr": 0.1}}, {"use": "ssgd", "label": "timid", "lr": 0.02}]
@@ -86,6 +91,7 @@ def test_sample_efficiency_and_compute(tmp_path):
     assert slow.value == pytest.approx(comparison.ranking["ssgd"].speedup.factor, rel=0.1)
 
 
+@pytest.mark.exhaustive
 def test_instant_messages_within_a_site_do_not_hide_the_slow_link(tmp_path):
     """The workers are equally fast, and 500 kB take 2 s between the sites."""
     (tmp_path / "sites.csv").write_text("from,to,RTT (ms),Mbit/s\na,b,2,2\n")
@@ -103,6 +109,7 @@ def test_instant_messages_within_a_site_do_not_hide_the_slow_link(tmp_path):
     assert item.fraction == pytest.approx(1 - (spans["end"] - spans["start"]).sum() / (4 * 30), abs=0.04)
 
 
+@pytest.mark.exhaustive
 def test_equally_fast_workers_are_not_stragglers(tmp_path):
     """Rounds last one local epoch, and the workers have different amounts of data."""
     algorithms, workload = [{"fedavg": {"local_epochs": 1}}], {"partition": {"quantity": 1.5}, "batch_size": 16}

@@ -54,6 +54,7 @@ def test_includes_server_with_power_model(results: Results) -> None:
     assert totals == pytest.approx([291, 291 + 22 * 60 + 4])
 
 
+@pytest.mark.exhaustive
 def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
     """The medians are 291 J and 370 J, and the per-seed ratios 1.27, 1.28 and 1.38."""
     expected = "FedAvg uses the least energy, 291 J; SSGD uses 370 J."
@@ -73,6 +74,7 @@ def test_fastest_algorithm_can_use_more_energy(results: Results) -> None:
     assert "SSGD uses the least energy, 370 J; FedAvg uses 1.17 kJ" in format_headline(summarise(high_power))
 
 
+@pytest.mark.exhaustive
 def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> None:
     write_power(tmp_path / "demo", {})
     assert not (tmp_path / "demo" / FILE).exists()

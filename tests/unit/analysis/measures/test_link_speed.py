@@ -117,6 +117,7 @@ def test_bandwidth_interval_over_seeds() -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.exhaustive
 def test_bandwidth_sweep(tmp_path: Path) -> None:
     """Ring all-reduce over four workers sends six chunks in sequence, with 1,514 wire bytes per 1,448 of payload.
 

@@ -54,6 +54,7 @@ def test_large_traffic_axis_uses_gigabytes() -> None:
     assert max(max(line.get_xdata()) for line in right.lines) == 12
 
 
+@pytest.mark.exhaustive
 def test_every_output_of_a_scaled_run_is_at_full_size(tmp_path: Path) -> None:
     """Each of two workers sends 100 MB in each of five rounds: 1,000 MB in total, and each byte crosses two links."""
     (tmp_path / "x.yaml").write_text(SCALED)

@@ -64,6 +64,7 @@ def test_writes_report_to_target_subdirectory(tmp_path: Path) -> None:
     assert spec.read_text() == before and not (tmp_path / "results/demo/report.html").exists()
 
 
+@pytest.mark.exhaustive
 def test_accepts_decreasing_metric(tmp_path: Path) -> None:
     # The loss is 1 throughout, and e^1 = 2.72.
     FakeRun("a", 1, [(10.0, 0.5), (20.0, 0.6)]).write(tmp_path / "results")
@@ -71,6 +72,7 @@ def test_accepts_decreasing_metric(tmp_path: Path) -> None:
     assert "a reaches perplexity 3 in 10 s" in " ".join(process.stdout.split())
 
 
+@pytest.mark.exhaustive
 def test_invalid_target_writes_no_files(tmp_path: Path) -> None:
     write_demo_results(tmp_path / "results")
     for target, message in (("75", '75 has no unit; expected a percentage such as "80%".'),

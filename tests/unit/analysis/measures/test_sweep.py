@@ -200,6 +200,7 @@ def test_rank_agreement_counts_significant_pairs() -> None:
     assert result == Agreement(num_winners=2, same_winner=1, num_pairs=5, same_order=4)
 
 
+@pytest.mark.exhaustive
 def test_axis_names_may_collide_with_columns(tmp_path: Path) -> None:
     """Axes named `lr` and `time` keep their values through running, plotting and loading."""
     matrix = "matrix: {workload.lr: [0.05, 0.1], horizon.time: [5 s, 10 s]}\n"

@@ -37,6 +37,7 @@ def write_experiment(directory: Path, links: str, scale: str = "1/100", tcp: str
     return read_experiment(directory / "x.yaml")
 
 
+@pytest.mark.exhaustive
 def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     """10 kB fit in the initial window: 0.5 round trips. 1 MB need seven windows: 6.5. The error is 0.5 / 6.5 - 1."""
     write_experiment(tmp_path, "rate: 100 Gbit/s, rtt: 200 ms")
@@ -72,6 +73,7 @@ def test_small_estimate_of_the_flow_model_is_not_trusted_with_large_windows(tmp_
     assert "loss recovery" in preview_scale_warning(read_experiment(file), tmp_path)
 
 
+@pytest.mark.exhaustive
 def test_scaling_away_queue_overflow_is_reported(tmp_path: Path) -> None:
     """On the virtual engine, this run takes half as long as at full size."""
     (tmp_path / "x.yaml").write_text(

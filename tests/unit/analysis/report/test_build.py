@@ -150,6 +150,7 @@ def test_report_without_finished_runs(tmp_path: Path) -> None:
         assert any("no memory" in reason for reason in page.texts["li"])
 
 
+@pytest.mark.exhaustive
 def test_describes_builtin_algorithms(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     comparison = compare_experiment(tmp_path / "demo")
@@ -221,6 +222,7 @@ def test_many_seeds_have_a_range_and_a_confidence_interval(tmp_path: Path) -> No
     assert rows[1].startswith("FedAvg 40 s 10 to 70 s")
 
 
+@pytest.mark.exhaustive
 def test_sweep_has_a_report_and_a_latex_table(tmp_path: Path) -> None:
     for rate, time in ((5, 200.0), (50, 15.0)):  # the horizon is 120 s
         for label, reached in (("fedavg", 30.0), ("ssgd", time)):

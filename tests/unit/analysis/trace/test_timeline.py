@@ -122,6 +122,7 @@ spans = st.tuples(st.sampled_from(["w0", "w1", "ps"]), st.sampled_from(["compute
 messages = st.tuples(st.sampled_from([("w0", "ps"), ("ps", "w1"), ("w1", "w0")]), times, st.integers(1, 9))
 
 
+@pytest.mark.exhaustive
 @given(st.lists(spans, max_size=12), st.lists(messages, max_size=8))
 def test_random_activity_yields_valid_trace(
     span_rows: list[tuple[str, str, int, int]], message_rows: list[tuple[tuple[str, str], int, int]]

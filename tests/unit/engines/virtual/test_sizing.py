@@ -43,6 +43,7 @@ def test_parallel_runs_must_fit_together() -> None:
         require_memory(runs, 4)
 
 
+@pytest.mark.exhaustive
 def test_oversized_run_is_rejected(tmp_path: Path) -> None:
     """100 workers x 100 GB, plus a quarter, are 12.5 TB. A quarter of that is stored."""
     (tmp_path / "x.yaml").write_text(

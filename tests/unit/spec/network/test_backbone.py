@@ -113,6 +113,7 @@ def great_circle(a: tuple[float, float], b: tuple[float, float]) -> float:
     return 6371 * math.acos(cosine)
 
 
+@pytest.mark.exhaustive
 def test_loads_all_topozoo_and_sndlib_networks() -> None:
     names = [name for name in list_topohub_names() if name.startswith(("topozoo/", "sndlib/"))]
     assert len(names) > 200

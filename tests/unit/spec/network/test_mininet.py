@@ -346,6 +346,7 @@ def test_commands_report_notes_and_errors(tmp_path: Path) -> None:
     assert (result.returncode, result.stderr) == (2, 'topo.py: "U" is not a topology in this file. Choices: T.\n')
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("model", ["packet", "flow"])
 def test_unshaped_links_are_simulated_and_edits_are_noticed(tmp_path: Path, model: str) -> None:
     load("class T(LinearTopo): pass")

@@ -72,6 +72,7 @@ def test_suggests_thousands_and_decimal_forms() -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.exhaustive
 def test_limits_nesting_and_alias_expansion() -> None:
     for text in ("[" * 10_000, "[" * 900 + "]" * 900, "{a: " * 10_000, "- " * 10_000):
         with pytest.raises(SpecError, match=r"^x: maximum nesting depth exceeded\.$"):
@@ -156,6 +157,7 @@ def test_fuzzed_text_raises_only_spec_error(text: str) -> None:
         assert str(error).startswith("x")
 
 
+@pytest.mark.exhaustive
 def test_parses_large_file_within_limits(tmp_path: Path) -> None:
     """A parser with quadratic cost, or one that keeps a tree of tokens, would exceed these limits many times over."""
     (tmp_path / "x.yaml").write_text("sites:\n" + "".join(f"  s{n}: {{hosts: [w{n}]}}\n" for n in range(40_000)))

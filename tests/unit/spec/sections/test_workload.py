@@ -146,6 +146,7 @@ def test_invalid_workload_exits_without_output(
     assert line.split(": ")[1].endswith(location) and expected in line, line
 
 
+@pytest.mark.exhaustive
 @pytest.mark.skipif(torch.cuda.is_available(), reason="requires a machine without a GPU")
 def test_rejects_unavailable_device(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -121,6 +121,7 @@ def test_rejects_invalid_model(model_file: Path, function: str, message: str) ->
     assert not list(model_file.parent.glob("wan-testbed/layouts/*"))
 
 
+@pytest.mark.exhaustive
 def test_subprocess_reports_same_error(model_file: Path) -> None:
     code = f"import sys; from testbed.workload.checks import {check_model.__name__} as check;"
     code += "print(check(*sys.argv[1:]), 'torch' in sys.modules)"

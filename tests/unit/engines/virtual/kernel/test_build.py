@@ -174,6 +174,7 @@ def test_explicit_source_overrides_bundled_kernel_which_overrides_cache(installe
     assert lookup.read_metadata(kernel)["source"] == "mine.tar.gz"
 
 
+@pytest.mark.exhaustive
 def test_timeout_applies_to_idle_time_only(tmp_path: Path) -> None:
     with (tmp_path / "lock").open("w") as lock:
         commands = CommandRunner(tmp_path, tmp_path / "log", timeout=1.0, lock=lock.fileno())
