@@ -70,9 +70,10 @@ class FakeRun:
     engine: str = "virtual"
     flow_model: str = ""
 
-    def write(self, results: Path, network: Network | None = None) -> RunDir:
+    def write(self, results: Path, network: Network | None = None, algorithm: AlgorithmConfig | None = None) -> RunDir:
         """Write a finished run directory. Model versions start at 1, with 320 samples per version."""
         spec = replace(make_run_spec(self.label, self.seed, self.experiment, network), engine=self.engine)
+        spec = replace(spec, algorithm=algorithm or spec.algorithm)
         run_dir = RunDir.for_run(results, spec)
         run_dir.begin(spec, {"flow_model": self.flow_model} if self.flow_model else {})
         for table, rows in self.build_rows().items():

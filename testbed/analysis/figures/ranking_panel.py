@@ -115,7 +115,16 @@ def _describe_lost_runs(results: Results, label: str) -> str:
 
 def measure_names(rows: Sequence[Row], styles: Mapping[str, Style], max_width: float) -> float:
     """Return the width in inches that the names need to the left of the axes."""
-    return min(max_width, max(measure_text(styles[row.label].name, NAME_SIZE, bold=True) for row in rows) / 72)
+    lines = [line for row in rows for line in _wrap_name(row, styles[row.label], 72 * max_width)]
+    return min(max_width, max(measure_text(line, NAME_SIZE, bold=True) for line in lines) / 72)
+
+
+def _wrap_name(row: Row, style: Style, max_width: float) -> list[str]:
+    """Return the lines of a name. If it is too wide, a variant's description in parentheses gets a second line."""
+    label, separator, variant = style.name.partition(" (")
+    if separator and not row.is_compact and measure_text(style.name, NAME_SIZE, bold=True) > max_width:
+        return [label, f"({variant}"]
+    return [style.name]
 
 
 def draw_ranking(
@@ -139,7 +148,7 @@ def draw_ranking(
         thickness = min(MAX_BAR_HEIGHT, 0.72 * (room - (0 if row.is_compact else 1.3 * NOTE_SIZE)))
         y, top = top + (room - note_height) / 2, top + room
         _draw_bar(axes, row, styles[row.label], y, thickness, end)
-        _draw_name(axes, styles[row.label], y, 72 * name_width + 1)
+        _draw_name(axes, row, styles[row.label], y, 72 * name_width + 1)
         text: dict[str, Any] = {"textcoords": "offset points", "annotation_clip": False}
         colour = BLACK if row.seeds else RED
         axes.annotate(row.text, (end, y), (7, 0), va="center", size=NAME_SIZE, weight="bold", color=colour, **text)
@@ -174,14 +183,12 @@ def _draw_bar(axes: Axes, row: Row, style: Style, y: float, thickness: float, en
         axes.plot(end, y, ">", ms=6, color=BLACK, mfc="white", zorder=3)
 
 
-def _draw_name(axes: Axes, style: Style, y: float, max_width: float) -> None:
+def _draw_name(axes: Axes, row: Row, style: Style, y: float, max_width: float) -> None:
     """Write a name, followed by a sample of its line and marker, so that the chart is the legend of the curves."""
     figure, anchor = axes.figure.figure, axes.get_yaxis_transform()
     point = figure.dpi / 72 / axes.get_window_extent().width
     line = {**style.line, "linewidth": 1.6, "markersize": 5.5, "markevery": [1]}
     axes.plot(point * np.array([-23, -13, -3]), [y] * 3, transform=anchor, clip_on=False, **line)
-    name, transform = (
-        elide(style.name, NAME_SIZE, max_width, bold=True),
-        offset_copy(anchor, figure, -26, units="points"),
-    )
+    name = "\n".join(elide(part, NAME_SIZE, max_width, bold=True) for part in _wrap_name(row, style, max_width))
+    transform = offset_copy(anchor, figure, -26, units="points")
     axes.text(0, y, name, transform=transform, ha="right", va="center", size=NAME_SIZE, weight="bold", color=BLACK)

@@ -32,7 +32,7 @@ from testbed.network.model import Channel, Network, Site
 from testbed.record import load_results
 from testbed.record.caveat import Caveat
 from testbed.record.run_dir import RunDir
-from testbed.spec.run import Compute, Jitter, SpeedChange, Stragglers
+from testbed.spec.run import AlgorithmConfig, Compute, Jitter, SpeedChange, Stragglers
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
 from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
@@ -130,6 +130,12 @@ def test_labels_do_not_overlap_or_leave_the_figure(count: int, tmp_path: Path) -
     for text in (text for owner in (*figure.axes, *figure.subfigs) for text in owner.texts):
         assert all(figure.bbox.contains(*corner) for corner in text.get_window_extent().corners()), text
     assert "\n" not in figure.subfigs[0].texts[0].get_text()
+
+
+def test_long_name_of_a_variant_takes_two_lines(tmp_path: Path) -> None:
+    run = FakeRun("nbsync-slow", 1, [(1.0, 0.1), (20.0, 0.9)])
+    run.write(tmp_path, algorithm=AlgorithmConfig("nbsync", "nbsync-slow", {"n_max": 5}))
+    assert "nbsync-slow\n(NBSync + n max)" in read_texts(plot_time_to_accuracy(load_results(tmp_path, "demo")).axes[2])
 
 
 def test_missing_messages_or_evaluations(tmp_path: Path) -> None:
