@@ -249,6 +249,15 @@ def test_reports_out_of_memory(tmp_path: Path) -> None:
 
 
 @pytest.mark.exhaustive
+def test_reads_thousands_of_directories_without_waiting(tmp_path: Path) -> None:
+    """Each listing maps 18 pages into the kernel's process on the host, which allows 65,530 mappings by default."""
+    (tmp_path / "net.yaml").write_text(NETWORK)
+    code = "import os; print(sum('net.yaml' in os.listdir() for _ in range(6000)))"
+    result = run_cli(tmp_path, "exec", "net.yaml", "--hosts", "w1", "--", sys.executable, "-Sc", code)
+    assert (result.returncode, result.stdout) == (0, "6000\n"), result.stderr
+
+
+@pytest.mark.exhaustive
 def test_date_placeholders_cache_and_failed_service(tmp_path: Path) -> None:
     (tmp_path / "w1.sh").write_text(
         "#!/bin/sh\nsleep 2; date -u +%s; echo $TORCH_EXTENSIONS_DIR; od -N8 /dev/urandom; date +%N; echo end >&2\n"
