@@ -25,6 +25,14 @@ def atlas(
     page: OutputPage = Path("atlas.md"),
     jobs: Jobs = None,
     timeout: Timeout = 3600,
+    only: Annotated[
+        list[str] | None,
+        typer.Option(
+            rich_help_panel=EXPERIMENT,
+            metavar="AXIS=VALUE",
+            help="Use only these configurations; repeatable. The built-in atlas defaults to task=digits.",
+        ),
+    ] = None,
 ) -> None:
     """Write a page that ranks algorithms by network.
 
@@ -36,7 +44,7 @@ def atlas(
     from testbed.terminal.listener import ProgressListener
 
     if add is None:
-        write_atlas(file, results, page, engine)
+        write_atlas(file, results, page, engine, only or ())
         echo_unwrapped(str(page))
         return
     if not add.strip():
@@ -46,6 +54,6 @@ def atlas(
     from testbed.analysis.text.sweep import describe_rank
 
     with handle_interrupt():
-        standings = add_to_atlas(add, file, results, Options(jobs, timeout), ProgressListener())
+        standings = add_to_atlas(add, file, results, Options(jobs, timeout), ProgressListener(), only or ())
     for standing in standings:
         echo(f"{', '.join(standing.values.values())}: {describe_rank(standing)}")

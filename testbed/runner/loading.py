@@ -52,7 +52,7 @@ def read_experiment(
         _check_lr_override(sweep)
     options = {"--engine": [engine], "--name": [name], "--set": settings, "--only": only}
     words = (word for option, values in options.items() for value in values if value for word in (option, str(value)))
-    sweep = _select_configs(replace(sweep, arguments=(str(file), *words)), only)
+    sweep = select_configs(replace(sweep, arguments=(str(file), *words)), only)
     return sweep if results is None else match_stored_axes(sweep, results)
 
 
@@ -105,7 +105,8 @@ def match_stored_axes(sweep: Sweep, results: Path) -> Sweep:
     return sweep
 
 
-def _select_configs(sweep: Sweep, only: Sequence[str]) -> Sweep:
+def select_configs(sweep: Sweep, only: Sequence[str]) -> Sweep:
+    """Keep the configurations that match `only`; see `read_experiment`."""
     from testbed.spec.parsing.diagnostics import format_unknown
     from testbed.spec.parsing.key_aliases import find_spelling
 
@@ -123,7 +124,7 @@ def _select_configs(sweep: Sweep, only: Sequence[str]) -> Sweep:
             raise UserError(f"--only: {format_unknown(value, f'a value of {axis}', values)}")
         selected.setdefault(key, set()).add(value)
     configs = [item for item in sweep.configs if all(item.values[key] in values for key, values in selected.items())]
-    return replace(sweep, configs=tuple(configs))
+    return replace(sweep, configs=tuple(configs), only=tuple(only))
 
 
 def read_document(document: Document, file: Path, engine: str | None = None) -> Sweep:
@@ -182,9 +183,10 @@ def require_single(sweep: Sweep, file: Path) -> tuple[Experiment, list[RunSpec]]
     return sweep.first, sweep.runs
 
 
-def format_run_command(file: Path, engine: str | None, results: Path) -> str:
+def format_run_command(file: Path, engine: str | None, results: Path, only: Sequence[str] = ()) -> str:
     """Format the shell command that runs an experiment file."""
     options = ["--engine", engine] if engine else []
+    options += [word for selection in only for word in ("--only", selection)]
     options += ["--results", str(results)] if str(results) != "results" else []
     return shlex.join(["testbed", "run", str(file), *options])
 
@@ -208,7 +210,7 @@ def find_only_engine(sweep: Sweep, results: Path) -> str | None:
 
 def build_no_results_error(sweep: Sweep, file: Path, engine: str | None, results: Path) -> UserError:
     """Build the error for an experiment without results, pointing to results on another engine if there are any."""
-    root, command = results / sweep.name, format_run_command(file, engine, results)
+    root, command = results / sweep.name, format_run_command(file, engine, results, sweep.only)
     if {"--name", "--set"} & set(sweep.arguments):
         command = format_rerun_command(sweep, results)
     candidates = {"omit --engine": sweep.tuning_dir}

@@ -43,6 +43,8 @@ class Sweep:
     """Whether to estimate the error of `workload.scale`; False for preliminary runs whose times are not reported."""
     axis_spellings: Sequence[tuple[str, ...]] = field(default=(), compare=False)
     """Names of the axes under each choice of key aliases, such as ("bandwidth",) and ("rate",)."""
+    only: tuple[str, ...] = field(default=(), compare=False)
+    """`--only` selections that `configs` is limited to."""
 
     @property
     def first(self) -> Experiment:

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
+from testbed.paths import EXPERIMENTS
 from testbed.runner.comparison import compare
 from testbed.runner.experiment import Options, run_experiment
-from testbed.runner.loading import format_run_command, match_stored_axes, read_document, read_experiment
+from testbed.runner.loading import (
+    find_builtin_experiment,
+    format_run_command,
+    match_stored_axes,
+    read_document,
+    read_experiment,
+    select_configs,
+)
 from testbed.runner.studies.common import require_finished, shorten_path, write_markdown
 from testbed.runner.studies.subsets import build_subset
 from testbed.spec.catalogue import is_path
@@ -19,8 +28,13 @@ if TYPE_CHECKING:
     from testbed.runner.events import Listener
     from testbed.spec.sweep import Sweep
 
+PUBLISHED = ("task=digits",)
+"""Configurations of the built-in atlas that have stored results."""
 
-def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, listener: Listener) -> list[RankEntry]:
+
+def add_to_atlas(
+    algorithm: str, file: Path, results: Path, options: Options, listener: Listener, only: Sequence[str] = ()
+) -> list[RankEntry]:
     """Run an algorithm in every configuration of a suite and return its rank in each.
 
     `algorithm` is a built-in name or a path, with or without ".py". The baseline is the CSV file next to the suite, a
@@ -34,11 +48,12 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
     from testbed.spec.experiment import derive_name
     from testbed.spec.parsing.yaml_loader import Document, read_yaml
 
-    configs, table = [config.values for config in _read_suite(file).configs], file.with_suffix(".csv")
+    file = find_builtin_experiment(file) or file
+    suite, table = _read_suite(file, None, only), file.with_suffix(".csv")
     if not table.is_file():
         raise UserError(f"{table} does not exist; run {file} and copy its sweep.csv to that path")
     try:
-        baseline = read_reference_times(table, configs)
+        baseline = read_reference_times(table, [config.values for config in suite.configs])
     except ValueError as error:
         raise UserError(f"{table} {error}; run {file} and copy its sweep.csv to that path") from None
     if algorithm not in list_algorithm_names() and Path(f"{algorithm}.py").is_file():
@@ -53,21 +68,24 @@ def add_to_atlas(algorithm: str, file: Path, results: Path, options: Options, li
         sweep = build_subset(sections, lambda content: read_document(Document(name, dict(content)), file))
     except SpecError as error:  # the other sections are already validated
         raise UserError("\n".join(f"--add: {item.message}" for item in error.diagnostics)) from None
-    comparison = run_experiment(sweep, results, options, listener).comparison
+    comparison = run_experiment(select_configs(sweep, suite.only), results, options, listener).comparison
     if comparison is None:
         raise UserError(f"no run of {algorithm} finished; see {results / name}")
     return compute_ranks(comparison.sweep, baseline)
 
 
-def _read_suite(file: Path, engine: str | None = None) -> Sweep:
-    """Read an experiment file, which must have a matrix."""
-    sweep = read_experiment(file, engine)
+def _read_suite(file: Path, engine: str | None, only: Sequence[str]) -> Sweep:
+    """Read an experiment file, which must have a matrix. The built-in atlas defaults to its published task."""
+    if (find_builtin_experiment(file) or file).resolve() == (EXPERIMENTS / "atlas.yaml").resolve():
+        axes = {selection.partition("=")[0].strip() for selection in only}
+        only = [*only, *(selection for selection in PUBLISHED if selection.partition("=")[0] not in axes)]
+    sweep = read_experiment(file, engine, only)
     if not sweep.has_matrix:
         raise UserError(f"{file} has no matrix; compare its algorithms with: testbed run {file}")
     return sweep
 
 
-def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None) -> None:
+def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None, only: Sequence[str] = ()) -> None:
     """Write a Markdown page with the fastest algorithm in each configuration of a suite.
 
     Raises:
@@ -78,14 +96,14 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     from testbed.analysis.markdown.atlas import TITLE, render_atlas
     from testbed.spec.parsing.encoding import read_text
 
-    suite, display_path = match_stored_axes(_read_suite(file, engine), results), shorten_path(file)
+    suite, display_path = match_stored_axes(_read_suite(file, engine, only), results), shorten_path(file)
     sweep, figure_file = require_finished(display_path, suite, results, engine)
     comparison = compare(sweep, results)
     assert comparison is not None
     figure, profile = f"{page.stem}/winners.png", f"{page.stem}/profile.png"
     with convert_write_errors():
         profile_file, _ = save_figure(plot_performance_profile(comparison.sweep), figure_file.parent, "profile")
-    command = format_run_command(display_path, engine, Path("results"))  # the page always shows the default directory
+    command = format_run_command(display_path, engine, Path("results"), suite.only)  # always the default directory
     limits = file.with_suffix(".limits.md")
     limitations = read_text(limits) if limits.is_file() else ""
     sections = render_atlas(comparison.sweep, suite, figure, command, limitations, profile)

@@ -47,7 +47,7 @@ def require_finished(file: Path, sweep: Sweep, results: Path, engine: str | None
     Raises:
         UserError: If runs are unfinished or have different settings, or the figure is missing or stale.
     """
-    command, root = format_run_command(file, engine, results), results / sweep.name
+    command, root = format_run_command(file, engine, results, sweep.only), results / sweep.name
     if not root.is_dir():
         raise build_no_results_error(sweep, file, engine, results)
     sweep = apply_tuning(sweep, results)

@@ -169,6 +169,26 @@ def test_add_ranks_custom_algorithm(suite: Path) -> None:
     assert thick.startswith("thick links, short: ")
 
 
+def test_only_limits_the_page_and_the_ranking(suite: Path) -> None:
+    only = ("--only", "network=thick links")
+    result = run_cli(suite, "atlas", "small.yaml", "--output", "thick.md", *only)
+    assert result.returncode == 0, result.stderr
+    page = (suite / "thick.md").read_text()
+    assert "testbed run small.yaml --only 'network=thick links'" in page and "### Thin links" not in page
+    result = run_cli(suite, "atlas", "small.yaml", "--add", "asgd", *only)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.splitlines()[-1].startswith("thick links, short: ")
+    assert [path.name for path in (suite / "results/small-asgd").glob("network=*")] == [
+        "network=thick-links,training=short"
+    ]
+
+
+def test_builtin_atlas_defaults_to_the_configurations_with_stored_times(tmp_path: Path) -> None:
+    assert pd.read_csv("experiments/atlas.csv").query("task == 'digits'")["network"].nunique() == 6
+    result = run_cli(tmp_path, "atlas")
+    assert result.returncode == 2 and "atlas.yaml --only task=digits" in " ".join(result.stderr.split())
+
+
 @pytest.mark.parametrize(
     ("args", "expected"),
     [
