@@ -12,7 +12,7 @@ nav:
   - "Reference: algorithms": [algorithms.md, baselines.md, stages.md, node.md]
   - "Reference: running": [commands.md, python.md, api.md, clusters.md, results.md, troubleshooting.md]
   - "Reference: design": [architecture.md, engines.md, packet-model.md, fidelity.md]
-  - Studies: [default-experiment.md, gallery.md, claims.md, atlas.md, link-speed.md, methodology.md, artefact.md]
+  - Studies: [default-experiment.md, gallery.md, claims.md, atlas.md, transfer.md, link-speed.md, methodology.md, artefact.md]
 theme:
   name: material
   language: en
