@@ -27,7 +27,7 @@ help:
 	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
 	@echo 'make claims [QUICK=1]                  check published claims (two hours; minutes with QUICK=1)'
-	@echo 'make atlas                             compare all algorithms on six networks, for docs/atlas.md (two hours)'
+	@echo 'make atlas                             compare all algorithms on six networks, for docs/atlas.md (one hour)'
 	@echo 'make studies                           rerun the published results that are out of date (all: seven hours)'
 	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
@@ -105,7 +105,7 @@ endif
 
 # experiments/atlas.csv is the baseline for `testbed atlas --add`.
 atlas: setup
-	@$(BIN)/python docs/generate_results.py rerun atlas referee-atlas referee-atlas-settings
+	@$(BIN)/python docs/generate_results.py rerun atlas referee-atlas referee-atlas-task
 	@$(BIN)/python docs/generate_figures.py
 	@$(BIN)/testbed atlas --output results/atlas/atlas.md
 	@cp results/atlas/sweep.csv experiments/atlas.csv

@@ -1,9 +1,10 @@
 # Which algorithm reaches its target first on which network?
 #
-#   make atlas                     takes hours on two cores; resumes if interrupted
+#   make atlas                     takes an hour on two cores; resumes if interrupted
 #   testbed atlas --add my_idea    takes minutes; ranks my_idea.py against the others
 #
 # Six networks and two tasks, under the protocol in docs/methodology.md. Messages have the size of the trained model.
+# docs/atlas.md and both commands cover `--only task=digits`; the other task has no published results.
 
 network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 

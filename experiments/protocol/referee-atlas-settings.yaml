@@ -1,6 +1,6 @@
 # How much do further settings change the times of the atlas on `fashion-softmax`?
 #
-# This extends referee-atlas.yaml with the other settings that ran on seeds 11 to 15. They were also chosen on seed 7.
+# Superseded by ../protocol/referee-atlas-task.yaml: these settings were chosen by test accuracy, with unequal budgets.
 
 network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 

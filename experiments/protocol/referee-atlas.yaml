@@ -1,8 +1,8 @@
-# Do three leaders of the atlas stay ahead on new seeds, against retuned challengers?
+# Do the atlas's leaders on three networks stay ahead on new seeds, and against settings outside its search space?
 #
-# The first algorithm of each configuration is the leader, with the settings that the atlas selected. The challengers
-# were chosen from about ten settings per configuration, by test accuracy on seed 7. Their settings lie outside the
-# search space of the atlas. The leaders received no such search, except for one setting of SSGD.
+# Entries without a label have the settings that the atlas selected. `ssgd-backup` drops its two slowest workers.
+# `dgc-global` is this project's variant with global momentum, tuned for the moving slow link.
+# `sparseloco-retuned` was chosen there from about ten settings, by test accuracy on seed 7, which favours it.
 
 network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 
@@ -18,36 +18,32 @@ engine: sim
 
 matrix:
   configuration:
-    LAN with stragglers, fashion-softmax:
+    LAN with stragglers:
       network: {preset: star, workers: 8, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}, lan: {bandwidth: 1 Gbit/s}}
       compute.slowdown: [1, 1, 1, 1, 2, 2, 3, 4]
-      workload: {data: fashion-mnist-small, model: softmax, batch_size: 128, lr: 0.1, partition: {dirichlet: 0.3}}
-      horizon.evaluate_every: 125 ms
-      horizon.target: 80%
       algorithms:
-        - lb_bsp: {lr: 0.107, sgd_momentum: 0.9}
-        - {use: ssgd, label: ssgd-retuned, lr: 0.25, sgd_momentum: 0.85, quorum: 2}
-        - {use: ssgd, label: ssgd-backup, lr: 0.2, sgd_momentum: 0.87, quorum: 6, timeout: 0}
-    slow WAN, fashion-softmax:
+        - asgd: {lr: 0.07, sgd_momentum: 0.5, step: whole}
+        - gssp: {lr: 1.07, sgd_momentum: 0, bound: 20}
+        - ssp: {lr: 1.07, sgd_momentum: 0, bound: 20}
+        - {use: ssgd, label: ssgd-backup, lr: 0.762, sgd_momentum: 0, quorum: 6, timeout: 0}
+    slow WAN:
       network: {preset: star, workers: 8, links: {bandwidth: 2 Mbit/s, rtt: 60 ms}, lan: {bandwidth: 8 Mbit/s}}
-      workload: {data: fashion-mnist-small, model: softmax, batch_size: 128, lr: 0.1, partition: {dirichlet: 0.3}}
-      horizon.evaluate_every: 125 ms
-      horizon.target: 80%
       algorithms:
-        - ssgd: {lr: 0.107, sgd_momentum: 0.9, quorum: 2}
-        - {use: ssgd, label: ssgd-retuned, lr: 0.25, sgd_momentum: 0.85, quorum: 2}
-        - {use: sparseloco, label: sparseloco-retuned, lr: 0.2, sgd_momentum: 0.85,
-           local_steps: 1, entries: 600, outer_lr: 1.0, mean: all, decay: 1}
-    moving slow link, digits:
+        - dgc: &dgc {lr: 1.07, sgd_momentum: 0, share: 0.0562, beta: 0}
+        - sparseloco: &sparseloco {lr: 0.138, sgd_momentum: 0.5, local_steps: 5, entries: 139, outer_lr: 1.17}
+        - fedavg: {lr: 0.322, sgd_momentum: 0.5, local_steps: 19}
+        - &global {use: dgc, label: dgc-global, lr: 0.644, sgd_momentum: 0, share: 0.0422, beta: 0.5, momentum: global}
+    moving slow link:
       network:
         preset: mesh
         workers: 8
         link: {bandwidth: 10 Mbit/s, rtt: 10 ms}
         lan: {bandwidth: 40 Mbit/s}
         events: [{every: 1 s, slowdown: [2, 100]}]
-      workload.data: digits
       algorithms:
-        - dgc: {lr: 0.644, sgd_momentum: 0.0, share: 0.0422, beta: 0.5, momentum: global}
+        - dgc: *dgc
+        - sparseloco: *sparseloco
+        - *global
         - {use: sparseloco, label: sparseloco-retuned, lr: 0.4, sgd_momentum: 0.5,
            local_steps: 2, entries: 400, outer_lr: 2.2, mean: all}
 
