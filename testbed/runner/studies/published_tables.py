@@ -32,7 +32,7 @@ def _get_columns(publication: Publication, suffix: str = "") -> dict[str, Summar
     axes = axes or list(publication.sweep.axes)
     names = publication.sweep.display_names  # these cover the extensions of all configurations
     return {
-        ", ".join(values[axis] for axis in axes) + suffix: replace(summary, display_names=names)
+        (", ".join(values[axis] for axis in axes) or "Median") + suffix: replace(summary, display_names=names)
         for values, summary in publication.sweep.configs
     }
 
