@@ -39,6 +39,9 @@ class Platform(ComputeProvider):
     def begin_phase(self) -> None:
         """Make the next phase of the run independent of earlier setup work, if the kernel supports it."""
 
+    def prepare_training(self) -> None:
+        """Make packet times independent of the participants' memory layout, if the kernel supports it."""
+
     def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         """Fork a participant from this warmed-up process into its host's network namespace."""
         enter_host = partial(enter_netns, get_namespace_fd(net[placement.host]))

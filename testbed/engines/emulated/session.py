@@ -86,6 +86,7 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
         if run.traffic:
             participants.add(_fork_traffic(run, net))
         report_stage("ready")
+        platform.prepare_training()
         platform.begin_phase()
         start = np.ceil(time.monotonic() + 1.0)
         participants.broadcast(repr(float(start)))

@@ -22,6 +22,7 @@ from testbed.engines.programs.isolation import (
 )
 from testbed.engines.programs.launch_env import HOSTFILE, MASTER_PORT, Process, build_rank_env
 from testbed.engines.virtual.containers import NAMESPACE_DIR, get_namespaces, start_containers
+from testbed.engines.virtual.reproducibility import prioritise_softirqs
 from testbed.network.model import Network
 from testbed.network.plan import Plan
 from testbed.network.script import Script
@@ -110,7 +111,7 @@ def set_up_hosts(net: Any, plan: Plan, workers: Sequence[str], image: str | None
         for name in (host.name, host.address):
             (ensure_dir("ssh") / name).write_text(_build_login_script(host.name, workers))
     if is_virtual_time():
-        _prioritise_softirqs()
+        prioritise_softirqs(PRIORITY + 1)
 
 
 def can_delay_messages() -> bool:
@@ -160,13 +161,6 @@ def _build_login_script(host: str, workers: Sequence[str]) -> str:
     if host in workers:
         lines += [f"export {name}={value}" for name, value in build_rank_env(workers.index(host), len(workers)).items()]
     return "".join(f"{line}\n" for line in lines)
-
-
-def _prioritise_softirqs() -> None:
-    """Run deferred packet processing ahead of programs. Its thread would otherwise wait until all of them block."""
-    for comm in Path("/proc").glob("[0-9]*/comm"):
-        if comm.read_text().startswith("ksoftirqd"):
-            os.sched_setscheduler(int(comm.parent.name), os.SCHED_FIFO, os.sched_param(PRIORITY + 1))
 
 
 def get_state_dir(host: str) -> Path:

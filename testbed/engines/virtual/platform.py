@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Any
 
 from testbed.compute.client import DoorbellChannel, read_host_clock
@@ -13,7 +14,7 @@ from testbed.engines.emulated.platform import Platform
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.engines.virtual.container_workers import start_workers
 from testbed.engines.virtual.installed_containers import InstalledContainers
-from testbed.engines.virtual.reproducibility import align_clock_and_rng
+from testbed.engines.virtual.reproducibility import align_clock_and_rng, prioritise_softirqs
 from testbed.network.plan import Plan
 from testbed.node.participant import RunContext
 from testbed.node.placement import NodePlacement
@@ -40,6 +41,10 @@ class GuestPlatform(GuestComputeProvider, Platform):
 
     def begin_phase(self) -> None:
         align_clock_and_rng()
+
+    def prepare_training(self) -> None:
+        if priority := os.sched_getparam(0).sched_priority:  # 0 in real time, where the CPU is shared fairly
+            prioritise_softirqs(priority + 1)
 
     def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
         if context.run.container is None or placement.role != "worker":

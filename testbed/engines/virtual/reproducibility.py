@@ -6,7 +6,10 @@ their paths. TCP can amplify the resulting sub-microsecond offsets into differen
 
 import ctypes
 import fcntl
+import os
 import time
+from contextlib import suppress
+from pathlib import Path
 
 RNDRESEEDCRNG = 0x5207
 TIMER_ABSTIME = 1
@@ -18,3 +21,15 @@ def align_clock_and_rng() -> None:
     ctypes.CDLL(None).clock_nanosleep(time.CLOCK_MONOTONIC, TIMER_ABSTIME, deadline, None)
     with open("/dev/urandom", "rb") as device:
         fcntl.ioctl(device, RNDRESEEDCRNG)
+
+
+def prioritise_softirqs(priority: int) -> None:
+    """Give ksoftirqd a SCHED_FIFO priority, so that deferred packets do not wait until all processes block.
+
+    Linux defers all packets while that thread is runnable. Unrelated work can wake it, such as a change to a process's
+    memory mappings, at moments that depend on the installation.
+    """
+    for comm in Path("/proc").glob("[0-9]*/comm"):
+        with suppress(FileNotFoundError, ProcessLookupError):  # the process has exited
+            if comm.read_text().startswith("ksoftirqd"):
+                os.sched_setscheduler(int(comm.parent.name), os.SCHED_FIFO, os.sched_param(priority))
