@@ -28,8 +28,8 @@ help:
 	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
 	@echo 'make claims [QUICK=1]                  check published claims (two hours; minutes with QUICK=1)'
-	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (one hour)'
-	@echo 'make studies                           rerun the published results that are out of date (all: seven hours)'
+	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (30 minutes)'
+	@echo 'make studies                           rerun the published results that are out of date (all: four hours)'
 	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
 	@echo 'make docs                              build the documentation in site/; fails on broken links'
@@ -93,7 +93,7 @@ programs: setup
 # Takes two hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
 CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim grid grid-virtual))
-CLAIMS += nbsync-authors nbsync-authors-average esync-cluster netmax-bipartite
+CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster netmax-bipartite
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif
