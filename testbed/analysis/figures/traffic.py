@@ -20,6 +20,7 @@ from testbed.analysis.figures.styles import BLACK, RED
 from testbed.analysis.figures.worker_groups import group_workers
 from testbed.analysis.measures.activity import sort_nodes
 from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.port_states import drop_repeated_readings
 from testbed.record.results import Results
 
 MAX_PORTS = 24
@@ -98,6 +99,7 @@ def compute_utilisation(run: Results) -> pd.DataFrame:
     links = run.links[~run.links["port"].str.endswith(" (openflow)")]  # exclude switch counters
     if links.empty:
         return pd.DataFrame()
+    links = drop_repeated_readings(links)
     rates = get_port_rates(run, get_run_spec(run))
     if links["utilisation"].notna().any():
         recorded = links.pivot(index="port", columns="time", values="utilisation")

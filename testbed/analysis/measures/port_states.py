@@ -21,6 +21,11 @@ PortPath: TypeAlias = list[tuple[str, Channel]]
 """The name and the initial configuration of each port between two hosts."""
 
 
+def drop_repeated_readings(links: pd.DataFrame) -> pd.DataFrame:
+    """Keep one run's last reading of each port at each time. A run that ends at a sampling time has two."""
+    return links.drop_duplicates(["time", "port"], keep="last")
+
+
 class PortStates:
     """Lookups in the `links` and `changes` tables of one run."""
 

@@ -16,6 +16,7 @@ import pandas as pd
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.epochs import RunKey
 from testbed.analysis.measures.outages import RunView, get_host, iter_runs
+from testbed.analysis.measures.port_states import drop_repeated_readings
 from testbed.analysis.measures.replicas import is_averaged_by_server
 from testbed.analysis.measures.time_intervals import NO_INTERVALS, Intervals, merge_intervals
 from testbed.record.results import Results
@@ -218,7 +219,7 @@ def _get_open_waits(run: RunView) -> pd.DataFrame:
 
 def _is_transferring(run: RunView, since: float) -> bool:
     """Return whether the network has stayed busy from `since` until the end, as it does during a long transfer."""
-    totals = run.links.groupby("time")["bytes"].sum()
+    totals = drop_repeated_readings(run.links).groupby("time")["bytes"].sum()
     if len(totals) < 2 or run.spec.traffic or since >= totals.index[-1]:
         return False
     times, sent = totals.index.to_numpy(float), totals.to_numpy(float)

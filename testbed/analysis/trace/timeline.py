@@ -17,6 +17,7 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.measures.port_states import drop_repeated_readings
 from testbed.analysis.trace.format import Tracks, format_event
 from testbed.analysis.trace.nodes import emit_node_events
 from testbed.analysis.trace.outages import emit_failure_events
@@ -114,7 +115,7 @@ def _emit_evaluations(metrics: pd.DataFrame, metric: Metric, tracks: Tracks) -> 
 def _emit_port_counters(links: pd.DataFrame, tracks: Tracks) -> Iterator[str]:
     """Yield throughput and queue length counters for each port."""
     pid = tracks.get_pid("link ports")
-    for port, rows in links.groupby("port"):
+    for port, rows in drop_repeated_readings(links).groupby("port"):
         rates = 8 * np.diff(rows["bytes"]) / np.diff(rows["time"])  # bits per microsecond, which is Mbit/s
         columns = rows["time"].tolist(), [*rates.tolist(), 0.0], rows["queue"].tolist()
         for time, rate, queue in zip(*columns, strict=True):

@@ -104,6 +104,13 @@ def test_derives_utilisation_from_counters_and_bandwidth() -> None:
     np.testing.assert_array_equal(np.ma.filled(cells, 0), [[0, 0], [2, 0]])  # ps, w0
 
 
+def test_final_reading_replaces_one_at_the_same_time() -> None:
+    """625 kB in one second is half of 10 Mbit/s."""
+    counters = [(0.0, "s0>centre", 0), (1.0, "s0>centre", 500_000), (1.0, "s0>centre", 625_000)]
+    results = make_run_results(RUN, links=counters)
+    assert compute_utilisation(results).loc["s0>centre"].tolist() == pytest.approx([0.5])
+
+
 def test_map_shows_utilisation_and_changed_links() -> None:
     # The capacity per minute is 75 MB and then 7.5 MB, so 15 MB is 20% and 6 MB is 80%.
     counters = [(0.0, "s0>centre", 0), (60.0, "s0>centre", 15_000_000), (120.0, "s0>centre", 21_000_000)]
