@@ -42,7 +42,7 @@ algorithms:
   - fedavg
   - adpsgd: {graph: bipartite}
   - ssgd
-  - local: {lr: 0.1, sgd_momentum: 0.5, max_seeds: 3}
+  - local: {lr: 0.1, sgd_momentum: 0.5}
 
 tune:
   trials: 12

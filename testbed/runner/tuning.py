@@ -79,7 +79,9 @@ def apply_winners(sweep: Sweep, searches: Mapping[str, SearchState]) -> Sweep:
     for name, state in searches.items():
         winners = {label: state.select_winner(label).algorithm for label in state.select_finalists()}
         advancing = [config for config in state.experiment.algorithms if config.programs or config.label in winners]
-        changes: dict[str, object] = {"algorithms": tuple(winners.get(config.label, config) for config in advancing)}
+        # Trials ignore max_seeds, but the reported runs do not.
+        algorithms = (replace(winners.get(config.label, config), max_seeds=config.max_seeds) for config in advancing)
+        changes: dict[str, object] = {"algorithms": tuple(algorithms)}
         if any(is_legacy_trial(run_dir) for run_dir in _iter_run_dirs(state)):
             problem = f"{sweep.name}: an earlier version tuned these learning rates on the test set"
             warn_once(f"{problem}; to tune on a validation split, use another --results directory")

@@ -168,3 +168,13 @@ def test_resumed_experiment_ends_with_the_same_runs(tmp_path: Path) -> None:
     assert results[0].summary.equals(results[1].summary) and list(results[0].summary["runs"]) == [6, 6]
     assert "uncertain after 6 seeds, the maximum" in results[0].answer == tb.load(tmp_path / "a/x").answer
     assert "max_seeds: 12, margin: 0%" in " ".join(str(results[0]).split())
+
+
+@pytest.mark.parametrize("tune", ["{trials: 2}", "{lr: [0.1, 0.2]}"])
+def test_max_seeds_applies_after_tuning(tmp_path, tune):
+    (tmp_path / "x.yaml").write_text(f"{EXPERIMENT}tune: {tune}\n")
+    result = run_cli(tmp_path, "run", "x.yaml", "--only", "fedavg,local")
+    assert result.returncode == 0, result.stderr
+    results = tmp_path / "results" / "x"
+    runs = sorted(str(path.relative_to(results)) for path in results.glob("*/seed=*"))
+    assert runs == ["fedavg/seed=11", "fedavg/seed=12", "local/seed=11"]
