@@ -110,7 +110,7 @@ endif
 
 # Also updates experiments/atlas.csv, the baseline for `testbed atlas --add`.
 atlas: setup
-	@$(BIN)/python docs/generate_results.py rerun atlas
+	@$(BIN)/python docs/generate_results.py rerun atlas atlas-sim
 	@$(BIN)/python docs/generate_figures.py
 	@$(BIN)/testbed atlas --output results/atlas/atlas.md
 
