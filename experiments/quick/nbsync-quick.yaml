@@ -25,7 +25,7 @@ algorithms:
   - {use: fedavg, label: fedavg-published, local_steps: 23}
   - {use: fedasync, label: fedasync-published, local_steps: 23, alpha: 0.8, proximal: 0.1}
   - {use: nbsync, label: nbsync-extended}    # this project's variant
-  - local: {lr: 0.1, sgd_momentum: 0.5, max_seeds: 3}
+  - local: {lr: 0.1, sgd_momentum: 0.5}
 
 tune:
   trials: 4
