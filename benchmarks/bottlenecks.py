@@ -23,9 +23,9 @@ import pandas as pd
 from bottleneck_cases import CAUSES, Case, generate_case, get_planted_cause
 from checkpoint import Checkpoint, make_parser
 
+from testbed.analysis.bottleneck.bottleneck import Bottleneck
+from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.bottleneck import Bottleneck
-from testbed.analysis.measures.causes import UNKNOWN_CAUSES
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.compute.final_model import FinalModel
 from testbed.engines.preflight import require_kernel

@@ -18,8 +18,8 @@ from dataclasses import asdict, replace
 import numpy as np
 from checkpoint import Checkpoint, make_parser
 
-from testbed.calibration.differential import Case, generate_case
-from testbed.runner.differential import Measurement, measure_case
+from testbed.tools.calibrate.differential import Case, generate_case
+from testbed.tools.calibrate.differential_runs import Measurement, measure_case
 
 UNLIMITED_QUEUE = 2_000_000_000
 """Queue size in bytes that holds all traffic of a case."""

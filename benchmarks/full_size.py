@@ -20,10 +20,10 @@ from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
 from testbed.paths import NETWORKS
 from testbed.record.json_file import read_json
 from testbed.record.tables import read_rows
-from testbed.runner.differential import run_in_temp_dir
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.run import RunSpec
+from testbed.tools.calibrate.differential_runs import run_in_temp_dir
 
 DELAY_ONLY_NETWORKS = ("aws13", "ibm10")
 ALGORITHMS = ("fedavg", "allreduce")

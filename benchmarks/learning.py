@@ -17,9 +17,9 @@ from pathlib import Path
 import yaml
 
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
-from testbed.manual.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
 from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
+from testbed.tools.studies.manual.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
 
 ROOT = Path(__file__).resolve().parents[1]
 REFERENCE = ROOT / "benchmarks" / "reference"

@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pandas as pd
 
-from testbed.calibration.plan import select_probe
 from testbed.engines.emulated.engine import Timeouts
 from testbed.engines.preflight import require_kernel
 from testbed.engines.sim.engine import SimEngine
@@ -26,6 +25,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, FidelityConfig, RunSpec, Workload
+from testbed.tools.calibrate.plan import select_probe
 
 HEADER_SIZE = 48
 """Size of a message header in bytes."""

@@ -27,12 +27,12 @@ import yaml
 from checkpoint import Checkpoint, make_parser
 
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
-from testbed.manual.real_networks import MeasurementSet, Predictions, format_predictions
 from testbed.network.model import FRAME_SIZE, MSS
 from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
-from testbed.runner.differential import TIMEOUT, run_in_temp_dir
 from testbed.runner.loading import read_single
+from testbed.tools.calibrate.differential_runs import TIMEOUT, run_in_temp_dir
+from testbed.tools.studies.manual.real_networks import MeasurementSet, Predictions, format_predictions
 
 REFERENCE = Path(__file__).resolve().with_name("reference")
 DATA = yaml.safe_load((REFERENCE / "measurements.yaml").read_text())

@@ -6,17 +6,17 @@ from pathlib import Path
 
 from matplotlib.figure import Figure
 
-from testbed.analysis.figures.claims import plot_claim
 from testbed.analysis.figures.link_speed import draw_panels
 from testbed.analysis.figures.paper_layout import PAGE_WIDTH
-from testbed.analysis.figures.performance_profile import plot_performance_profile
 from testbed.analysis.figures.screen_layout import SMALL_SIZE, TITLE_SIZE
 from testbed.analysis.figures.styles import GREY
 from testbed.analysis.figures.winners import GRID_KEY, draw_winners, get_grid_height
 from testbed.analysis.measures.sweep import SweepSummary
-from testbed.manual.link_speed_tables import group_by_path
-from testbed.manual.published_tables import find_claim, get_columns
-from testbed.runner.studies.published import read_publication
+from testbed.tools.studies.claims_figure import plot_claim
+from testbed.tools.studies.manual.link_speed_tables import group_by_path
+from testbed.tools.studies.manual.published_tables import find_claim, get_columns
+from testbed.tools.studies.profile_figure import plot_performance_profile
+from testbed.tools.studies.published import read_publication
 
 DOCS = Path(__file__).resolve().parent
 SUMMARIES = DOCS.parent / "results" / "published"

@@ -25,11 +25,11 @@ from pathlib import Path
 import pandas as pd
 
 from testbed.errors import UserError
-from testbed.manual import atlas_tables, link_speed_tables, published_tables
-from testbed.manual.highlights import format_highlights
-from testbed.manual.learning import LearningResults, format_frameworks, format_mnist
-from testbed.manual.real_networks import Predictions, format_prediction_groups, format_predictions
-from testbed.runner.studies import published
+from testbed.tools.studies import published
+from testbed.tools.studies.manual import atlas_tables, link_speed_tables, published_tables
+from testbed.tools.studies.manual.highlights import format_highlights
+from testbed.tools.studies.manual.learning import LearningResults, format_frameworks, format_mnist
+from testbed.tools.studies.manual.real_networks import Predictions, format_prediction_groups, format_predictions
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARIES = ROOT / "results" / "published"

@@ -28,7 +28,7 @@ LONGEST_FILES = (
     "distributions/test_conda_python.py",
     "distributions/test_stock_kernel.py",
     "virtual/test_program_runs.py",
-    "unit/runner/studies/test_atlas.py",
+    "unit/tools/studies/test_atlas.py",
     "virtual/test_programs.py",
     "browser/test_serve.py",
     "virtual/test_default_experiment.py",

@@ -8,12 +8,12 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Protocol
 
+from testbed.analysis.bottleneck.bottleneck import Bottleneck
 from testbed.analysis.buffer_caveats import find_buffer_caveats
 from testbed.analysis.control import check_control, check_sites
 from testbed.analysis.durations import format_duration
 from testbed.analysis.fairness import check_handicap, check_score_kinds, check_weighting
 from testbed.analysis.learning import Ranked, check_learning
-from testbed.analysis.measures.bottleneck import Bottleneck
 from testbed.analysis.measures.controller import find_controller_caveats
 from testbed.analysis.measures.delivery import (
     estimate_transfer_time,

@@ -14,11 +14,11 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
+from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck, find_bottleneck, find_step_bottleneck
 from testbed.analysis.buffer_caveats import may_need_tuned_buffers
 from testbed.analysis.caveats import find_caveats, format_cell
 from testbed.analysis.learning import check_learning
 from testbed.analysis.measures import confidence_intervals as stats
-from testbed.analysis.measures.bottleneck import MIN_SLOWDOWN, Bottleneck, find_bottleneck, find_step_bottleneck
 from testbed.analysis.measures.contributions import list_counted_runs
 from testbed.analysis.measures.curves import (
     RUN_KEY,

@@ -52,10 +52,10 @@ def advise(
     """
     from testbed.runner.events import Listener
     from testbed.runner.experiment import Options
-    from testbed.runner.studies.advice import advise as find_fastest
-    from testbed.runner.studies.advice import build_sections, derive_results_name, describe_stages, read_sections
     from testbed.terminal.listener import ProgressListener, TerminalListener
     from testbed.terminal.status_line import StatusLine
+    from testbed.tools.studies.advice import advise as find_fastest
+    from testbed.tools.studies.advice import build_sections, derive_results_name, describe_stages, read_sections
 
     entries = [name.strip() for name in algorithms.split(",") if name.strip()]
     names = [str(Path(name).resolve()) if is_path(name) else name for name in entries]

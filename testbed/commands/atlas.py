@@ -40,8 +40,8 @@ def atlas(
     its rank instead.
     """
     from testbed.runner.experiment import Options
-    from testbed.runner.studies.atlas import add_to_atlas, write_atlas
     from testbed.terminal.listener import ProgressListener
+    from testbed.tools.studies.atlas import add_to_atlas, write_atlas
 
     if add is None:
         write_atlas(file, results, page, engine, only or ())

@@ -16,13 +16,13 @@ def calibrate(file: File, results: ResultsDir = Path("results"), jobs: Jobs = No
 
     Runs the experiment's first seed and a set of network probes on both the sim and virtual engines.
     """
-    from testbed.runner.calibration import calibrate as run_calibration
     from testbed.terminal.listener import TerminalListener
+    from testbed.tools.calibrate.run import calibrate as run_calibration
 
     with handle_interrupt():
         outcome = run_calibration(file, results, jobs, timeout, TerminalListener())
     if outcome.calibration is not None:
-        from testbed.terminal.calibration_table import build_calibration_table
+        from testbed.tools.calibrate.terminal import build_calibration_table
 
         show(build_calibration_table(outcome.calibration))
         echo(f"{outcome.caption}.")

@@ -21,7 +21,7 @@ def claims(
 
     Writes the verdicts to a Markdown page in the results directory, named after the claims file.
     """
-    from testbed.runner.studies.claims import evaluate_claims
+    from testbed.tools.studies.claims import evaluate_claims
 
     evaluation = evaluate_claims(file, results, engine)
     for line in evaluation.verdicts:

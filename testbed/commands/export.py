@@ -13,12 +13,12 @@ from testbed.errors import UserError
 from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:
-    from testbed.trackers.catalogue import Tracker
+    from testbed.tools.trackers.catalogue import Tracker
 
 
 def _get_tracker(name: str) -> Tracker:
     from testbed.spec.parsing.diagnostics import format_unknown
-    from testbed.trackers.catalogue import TRACKERS
+    from testbed.tools.trackers.catalogue import TRACKERS
 
     if name not in TRACKERS:
         raise typer.BadParameter(format_unknown(name, "a tracker", TRACKERS), param_hint="'--to'")
@@ -45,7 +45,7 @@ def export(
     tracker.require_packages()
     from testbed.runner.comparison import compare, compare_directory
     from testbed.runner.experiment import read_with_results
-    from testbed.trackers.tracked_run import build_tracked_runs
+    from testbed.tools.trackers.tracked_run import build_tracked_runs
 
     if source.is_dir():
         reject_engine_option(source, engine)

@@ -22,7 +22,7 @@ def gallery(
     Each section opens with the first paragraph of the experiment file's header comment. Existing sections on other
     experiments are kept.
     """
-    from testbed.runner.studies.gallery import write_gallery
+    from testbed.tools.studies.gallery import write_gallery
 
     write_gallery(files, results, page, engine)
     echo_unwrapped(str(page))

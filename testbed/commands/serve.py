@@ -38,8 +38,8 @@ def serve(
     with _listen(host, port) as listener:
         from uvicorn import Config, Server
 
-        from testbed.web.host_check import ANY_ADDRESS
-        from testbed.web.server import LOOPBACK, create_app
+        from testbed.tools.dashboard.host_check import ANY_ADDRESS
+        from testbed.tools.dashboard.server import LOOPBACK, create_app
 
         address, bound_port = listener.getsockname()[:2]
         loopback = ip_address(address).is_loopback

@@ -28,7 +28,7 @@ def trace(
 
     The trace shows when each node computes, sends and receives, and all messages and links.
     """
-    from testbed.analysis.trace.timeline import write_trace
+    from testbed.tools.trace.timeline import write_trace
 
     if os.path.isdir(output) or not os.path.isdir(output.parent):  # Path.is_dir raises on overlong names
         raise UserError(f"{output} cannot be written; --output must be a file in an existing directory")

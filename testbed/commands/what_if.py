@@ -27,8 +27,8 @@ from testbed.commands.run import handle_interrupt
 from testbed.terminal.console import echo, echo_unwrapped, show_blocks
 
 if TYPE_CHECKING:
-    from testbed.analysis.measures.what_if import Findings
     from testbed.spec.sweep import Sweep
+    from testbed.tools.what_if.findings import Findings
 
 _option = partial(typer.Option, rich_help_panel=EXPERIMENT)
 
@@ -58,9 +58,9 @@ def what_if(
     """
     from testbed.runner.experiment import Options
     from testbed.runner.loading import read_experiment
-    from testbed.runner.what_if.outputs import write_outputs
-    from testbed.runner.what_if.profiler import Request, find_gains
-    from testbed.terminal.what_if import CountingListener, format_findings
+    from testbed.tools.what_if.outputs import write_outputs
+    from testbed.tools.what_if.profiler import Request, find_gains
+    from testbed.tools.what_if.terminal import CountingListener, format_findings
 
     request = Request(factor, seeds, confirm, engine.value if engine else None)
     options = Options(jobs, timeout, keep_going, rerun_stale, cluster)

@@ -11,7 +11,7 @@ from pathlib import Path
 from testbed.network.model import Network
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
-from testbed.spec.importers.mininet_version import LATEST_VERSION, use_default_version
+from testbed.spec.importers.mininet.version import LATEST_VERSION, use_default_version
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sweep import Sweep
 

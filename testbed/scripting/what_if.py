@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.figure import Figure
 
-    from testbed.analysis.measures.what_if import Findings
     from testbed.runner.events import Listener
+    from testbed.tools.what_if.findings import Findings
 
 
 class WhatIf:
@@ -41,12 +41,12 @@ class WhatIf:
         Returns:
             A Matplotlib figure with one panel per algorithm.
         """
-        from testbed.analysis.figures.what_if import plot_gains
+        from testbed.tools.what_if.figure import plot_gains
 
         return plot_gains(self._findings)
 
     def __repr__(self) -> str:
-        from testbed.analysis.text.what_if import describe_gains, list_remarks
+        from testbed.tools.what_if.text import describe_gains, list_remarks
 
         paragraphs = []
         for algorithm in self._findings.algorithms:
@@ -102,9 +102,9 @@ def what_if(
     from testbed.runner.events import Listener
     from testbed.runner.experiment import Options
     from testbed.runner.loading import open_results, select_configs
-    from testbed.runner.what_if.outputs import write_outputs
-    from testbed.runner.what_if.profiler import Request, find_gains
     from testbed.scripting.progress import create_listener
+    from testbed.tools.what_if.outputs import write_outputs
+    from testbed.tools.what_if.profiler import Request, find_gains
 
     request = Request(factor, seeds, confirm, engine)
     options = Options(jobs, timeout, keep_going, rerun_stale, cluster)

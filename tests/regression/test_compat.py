@@ -27,7 +27,7 @@ def test_every_old_name_resolves_to_its_replacement():
 def test_warnings_point_to_the_caller():
     code = "from testbed.whole_file import write_whole\nimport testbed.browse.digest as module; print(module.__name__)"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=True)
-    assert result.stdout == "testbed.web.summary\n"
+    assert result.stdout == "testbed.tools.dashboard.summary\n"
     assert result.stderr.splitlines()[:2] == [
         "<string>:1: DeprecationWarning: testbed.whole_file is deprecated; use testbed.atomic_write",
         "<string>:1: DeprecationWarning: testbed.atomic_write.write_whole is deprecated; "

@@ -11,7 +11,6 @@ import pytest
 from pydantic import ValidationError
 
 from testbed.analysis.measures.ordering import find_hashed_routes, find_tied_routes
-from testbed.calibration.unsupported import list_unsupported
 from testbed.engines.sim.simulate import simulate
 from testbed.network.ecmp import MAX_TABLE_SIZE, build_next_hop_tables
 from testbed.network.gso import get_gso_max_segs
@@ -25,6 +24,7 @@ from testbed.spec.network.topology import parse_topology
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.sim_limits import list_unsupported
 from testbed.workload.objective import Objective
 from tests.support.multipath import DIAMOND, FAT_TREE, make_section, make_topology
 

@@ -18,7 +18,7 @@ from testbed.runner.loading import read_document
 from testbed.spec.model_size import list_assumed_shapes
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document
-from testbed.web.overview import ResultIndex
+from testbed.tools.dashboard.overview import ResultIndex
 from tests.regression.cases import merge
 from tests.support.cli import call_without_report
 

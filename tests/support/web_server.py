@@ -11,7 +11,7 @@ from socket import create_server
 
 from uvicorn import Config, Server
 
-from testbed.web.server import LOOPBACK, create_app
+from testbed.tools.dashboard.server import LOOPBACK, create_app
 
 
 @contextmanager

@@ -143,7 +143,10 @@ def test_every_command_is_documented(name: str, options: set[str]) -> None:
 def iter_sections(base: type[Section] = Section) -> Iterator[type[Section]]:
     """Yield all section classes of experiment and network files."""
     for subclass in base.__subclasses__():
-        if subclass.__module__.startswith("testbed.spec") and subclass.__module__ != "testbed.spec.claim":
+        if (
+            subclass.__module__.startswith("testbed.spec")
+            and subclass.__module__ != "testbed.tools.studies.claim_schema"
+        ):
             yield subclass
             yield from iter_sections(subclass)
 

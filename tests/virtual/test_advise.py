@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.runner.studies.advice import build_sections, read_sections
+from testbed.tools.studies.advice import build_sections, read_sections
 from tests.support.cli import run_cli
 
 pytestmark = pytest.mark.exhaustive

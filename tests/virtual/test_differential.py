@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from testbed.calibration.differential import generate_case
-from testbed.runner.differential import measure_case
+from testbed.tools.calibrate.differential import generate_case
+from testbed.tools.calibrate.differential_runs import measure_case
 
 pytestmark = pytest.mark.exhaustive
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from testbed.record.tables import read_rows
-from testbed.runner.differential import run_in_temp_dir
+from testbed.tools.calibrate.differential_runs import run_in_temp_dir
 from tests.support.random_failures import check_run, generate_run, list_seeds
 
 

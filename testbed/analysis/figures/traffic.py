@@ -10,6 +10,7 @@ from matplotlib.axes import Axes
 from matplotlib.colors import Normalize
 from matplotlib.ticker import PercentFormatter
 
+from testbed.analysis.bottleneck.port_states import drop_repeated_readings
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text, sanitise_text, shorten_site
@@ -20,7 +21,6 @@ from testbed.analysis.figures.styles import BLACK, RED
 from testbed.analysis.figures.worker_groups import group_workers
 from testbed.analysis.measures.activity import sort_nodes
 from testbed.analysis.measures.network_bytes import get_network_messages
-from testbed.analysis.measures.port_states import drop_repeated_readings
 from testbed.record.results import Results
 
 MAX_PORTS = 24

@@ -9,12 +9,12 @@ from functools import partial
 from pathlib import Path
 
 from testbed.analysis.text.formatting import capitalise, format_signed_percent
-from testbed.calibration.unsupported import DISPLAY_NAMES, LOSS, PACKETS, UNSUPPORTED_KEY, list_packet_level_settings
 from testbed.network.plan import MAX_SITES
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.spec.sim_limits import DISPLAY_NAMES, LOSS, PACKETS, UNSUPPORTED_KEY, list_packet_level_settings
 
 MAX_ERROR = 0.05
 """Measured error of the simulator above which it is a warning."""

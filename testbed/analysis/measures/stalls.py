@@ -13,10 +13,10 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.bottleneck.port_states import drop_repeated_readings
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.epochs import RunKey
 from testbed.analysis.measures.outages import RunView, get_host, iter_runs
-from testbed.analysis.measures.port_states import drop_repeated_readings
 from testbed.analysis.measures.replicas import is_averaged_by_server
 from testbed.analysis.measures.time_intervals import NO_INTERVALS, Intervals, merge_intervals
 from testbed.record.results import Results

@@ -39,7 +39,6 @@ from testbed.analysis.report.plotly_helpers import DASH_NAMES, get_line_styles, 
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.report.sweep import format_configuration, list_plotted, plot_sweep
 from testbed.analysis.report.timelines import build_timelines
-from testbed.analysis.report.what_if import build_what_if
 from testbed.analysis.text.caption import format_setup_line
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table
@@ -49,6 +48,7 @@ from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.atomic_write import write_atomically
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.results import Results
+from testbed.tools.what_if.report import build_what_if
 
 MAX_EXPLAINED = 100
 """Number of rows of a sweep's table above which bottlenecks are omitted, as each takes a fraction of a second."""

@@ -22,7 +22,6 @@ from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.formatting import capitalise, format_count, format_label, join_names, join_truncated
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_model_size, describe_partition, describe_training, strip_directory
-from testbed.calibration.unsupported import BUFFER
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import compute_rtt
 from testbed.network.scaling import scale_event, scale_network
@@ -36,6 +35,7 @@ from testbed.spec.horizon import AVERAGE, CONSENSUS, SCORES
 from testbed.spec.network.presets import PRESETS
 from testbed.spec.parsing.units import DURATION, FLOP_RATE, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
 from testbed.spec.run import Compute, RunSpec
+from testbed.spec.sim_limits import BUFFER
 
 ENGINE_CAPTIONS = {
     "virtual": "virtual time: emulated network, Linux TCP",

@@ -6,9 +6,9 @@ import math
 from collections.abc import Mapping
 from dataclasses import replace
 
+from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck
+from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.bottleneck import MIN_SLOWDOWN, Bottleneck
-from testbed.analysis.measures.causes import UNKNOWN_CAUSES
 from testbed.analysis.measures.outages import has_failures
 from testbed.analysis.measures.stragglers import StragglerStats
 from testbed.analysis.text.headline import format_factor, format_number

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from collections import Counter
 
-from testbed.analysis.measures.leaderboard import RankEntry
 from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, Verdict, compute_speedup
 from testbed.analysis.measures.sweep import SweepSummary, find_winner, group_by_leader
@@ -22,6 +21,7 @@ from testbed.analysis.text.headline import (
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.record.caveat import select_quoted_caveats
+from testbed.tools.studies.leaderboard import RankEntry
 
 MAX_NAMED = 3
 """Maximum number of algorithms named in the headline of a sweep with many algorithms."""

@@ -10,7 +10,6 @@ from dataclasses import replace
 from types import ModuleType
 from typing import Any
 
-from testbed.calibration.unsupported import UNSUPPORTED_KEY, list_unsupported
 from testbed.compute.device import list_gpus
 from testbed.engines.host.resources import get_free_memory
 from testbed.engines.host.signals import defer_signals
@@ -32,6 +31,7 @@ from testbed.record.progress import Progress
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
+from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
 from testbed.workload.layout import get_model_bytes
 
 GRACE_PERIOD = 30.0

@@ -25,10 +25,10 @@ from pydantic import Field, PlainValidator, ValidationInfo, model_validator
 from testbed.network.model import TX_QUEUE_SIZE, Channel, Link, Network, Site
 from testbed.network.script import ImportCaveat, Script
 from testbed.spec.importers.columns import format_names, pluralise
-from testbed.spec.importers.mininet_notes import Notes
-from testbed.spec.importers.mininet_queues import Egress
-from testbed.spec.importers.mininet_topo import Topo, is_topo_reference, load_topo, split_reference
-from testbed.spec.importers.mininet_version import LATEST_VERSION, get_default_version
+from testbed.spec.importers.mininet.notes import Notes
+from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.importers.mininet.topo import Topo, is_topo_reference, load_topo, split_reference
+from testbed.spec.importers.mininet.version import LATEST_VERSION, get_default_version
 from testbed.spec.importers.site_names import MAX_SITE_NAME, clean_name
 from testbed.spec.network.events import DiurnalCycle, Event, Events, RandomSlowdown, TimedEvent
 from testbed.spec.network.presets import MAX_WORKERS, Preset, check_worker_count

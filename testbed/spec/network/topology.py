@@ -15,7 +15,7 @@ from testbed.network.traffic import Traffic
 from testbed.paths import NETWORKS
 from testbed.spec.importers.graph_file import SUFFIXES as GRAPHS
 from testbed.spec.importers.mapping import command_line_hints
-from testbed.spec.importers.mininet_topo import is_topo_reference
+from testbed.spec.importers.mininet.topo import is_topo_reference
 from testbed.spec.importers.topohub import looks_like_topohub
 from testbed.spec.network.backbone import BackboneSection, GraphSection, MatrixSection, TopohubSection
 from testbed.spec.network.events import Trace

@@ -11,7 +11,7 @@ from testbed.record.run_dir import RunDir
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
-from testbed.web.summary import load_summary
+from testbed.tools.dashboard.summary import load_summary
 
 LINKS = {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}
 STAR = {"preset": "star", "workers": 3, "links": LINKS}

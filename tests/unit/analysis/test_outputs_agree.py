@@ -19,7 +19,6 @@ from testbed.analysis.figures.render import EXPERIMENT_PLOTS
 from testbed.analysis.figures.speedups import plot_speedups
 from testbed.analysis.figures.sweep import plot_sweep
 from testbed.analysis.figures.timeline import timeline
-from testbed.analysis.markdown.claims import StudySummary, render_experiments
 from testbed.analysis.report.build import write_report
 from testbed.analysis.text.sweep import describe_sweep
 from testbed.record import load_results
@@ -27,8 +26,9 @@ from testbed.record.caveat import PROBLEMS, SEVERITIES, encode_caveat
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.comparison import compare_directory, retarget_comparison
-from testbed.trackers.tracked_run import build_tracked_runs
-from testbed.web.summary import load_summary
+from testbed.tools.dashboard.summary import load_summary
+from testbed.tools.studies.pages.claims import StudySummary, render_experiments
+from testbed.tools.trackers.tracked_run import build_tracked_runs
 from tests.support.cli import call_without_report
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 

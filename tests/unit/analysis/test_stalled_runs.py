@@ -17,14 +17,14 @@ from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.report.build import write_report
 from testbed.analysis.report.failures import plot_schedule
 from testbed.analysis.text.sweep import format_sweep_headline
-from testbed.analysis.trace.timeline import write_trace
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import Failure
 from testbed.terminal.answer import format_sweep_answer
 from testbed.terminal.console import render_blocks
-from testbed.trackers.tracked_run import build_tracked_runs
-from testbed.web.chart import assign_line_styles, plot_curves
-from testbed.web.summary import load_summary
+from testbed.tools.dashboard.chart import assign_line_styles, plot_curves
+from testbed.tools.dashboard.summary import load_summary
+from testbed.tools.trace.timeline import write_trace
+from testbed.tools.trackers.tracked_run import build_tracked_runs
 from tests.support.failure_runs import END, RoundLog
 
 STALL = "stalled at 12 s waiting for w2"

@@ -17,10 +17,10 @@ from testbed.node.algorithm_loader import make_algorithm
 from testbed.paths import EXPERIMENTS, NETWORKS, PROJECT
 from testbed.record.results import load_results
 from testbed.runner.loading import read_experiment, read_single
-from testbed.runner.studies.published import read_publication
 from testbed.setup import preview
 from testbed.spec.expand import list_container_warnings
 from testbed.spec.sections.tuning import apply_point
+from testbed.tools.studies.published import read_publication
 from tests.support.cli import run_without_report
 
 SMALL = """

@@ -6,7 +6,7 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.text.tuning import describe_tuning
-from testbed.web.overview import ResultIndex
+from testbed.tools.dashboard.overview import ResultIndex
 from tests.support.cli import print_comparison, run_without_report
 
 EXPERIMENT = """

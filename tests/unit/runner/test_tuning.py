@@ -11,7 +11,6 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
-from testbed.analysis.markdown.claims import ClaimResult, describe_validation, render_overview
 from testbed.analysis.measures.speedup import Speedup
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.paths import EXPERIMENTS
@@ -22,8 +21,9 @@ from testbed.runner.planning import Plan
 from testbed.runner.search import build_trial_runs
 from testbed.runner.tuning import apply_tuning, apply_winners, check_sweep_conflicts
 from testbed.runner.tuning_trials import TrialResult, select_best
-from testbed.spec.claim import read_claims
 from testbed.spec.sweep import Sweep
+from testbed.tools.studies.claim_schema import read_claims
+from testbed.tools.studies.pages.claims import ClaimResult, describe_validation, render_overview
 from tests.support.cli import run_cli, run_without_report
 from tests.support.cli_cases import EXPERIMENT
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from testbed.errors import UserError
-from testbed.runner.what_if.candidates import format_relax
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.sections.relax import Relaxation
+from testbed.tools.what_if.candidates import format_relax
 
 FILE = """
 network:

@@ -12,12 +12,12 @@ from matplotlib.axes import Axes
 from matplotlib.colors import same_color
 from matplotlib.text import Annotation
 
+from testbed.analysis.bottleneck.bottleneck import Bottleneck, Cause
 from testbed.analysis.comparison import Comparison, summarise
 from testbed.analysis.exports import export
 from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comparison
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import RED
-from testbed.analysis.measures.bottleneck import Bottleneck, Cause
 from testbed.analysis.text.caption import (
     describe_compute,
     describe_network,

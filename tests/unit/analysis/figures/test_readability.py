@@ -10,7 +10,6 @@ import pytest
 from matplotlib.figure import Figure
 
 from testbed.analysis.comparison import Comparison, summarise_sweep
-from testbed.analysis.figures.claims import plot_claim
 from testbed.analysis.figures.comparison import plot_time_to_accuracy
 from testbed.analysis.figures.layout import finalise_layout
 from testbed.analysis.figures.metric_axis import get_score_limits
@@ -24,11 +23,12 @@ from testbed.analysis.report import bars as report_bars
 from testbed.analysis.text.caption import format_setup_line
 from testbed.analysis.text.scores import describe_winner_score
 from testbed.record import load_results
-from testbed.spec.claim import Claim
 from testbed.spec.horizon import WORKERS
 from testbed.spec.metric import ACCURACY
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
+from testbed.tools.studies.claim_schema import Claim
+from testbed.tools.studies.claims_figure import plot_claim
 from tests.support.result_factory import FakeRun
 
 

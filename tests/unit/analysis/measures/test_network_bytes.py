@@ -15,11 +15,11 @@ from testbed.analysis.exports import export
 from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.text.caption import format_subtitle
-from testbed.analysis.trace.timeline import write_trace
 from testbed.record.progress_file import read_report
 from testbed.record.results import load_results
 from testbed.record.run_dir import RunDir
 from testbed.terminal.progress import format_traffic
+from testbed.tools.trace.timeline import write_trace
 from tests.support.cli import run_cli
 from tests.support.frame_factory import make_run_results
 from tests.support.result_factory import make_run_spec

@@ -16,7 +16,6 @@ import testbed
 from testbed.analysis.exports import escape_formulas
 from testbed.analysis.figures.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
 from testbed.analysis.figures.winners import draw_winners, get_grid_height
-from testbed.analysis.measures.rank_agreement import Agreement, compute_agreement
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
 from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.text.formatting import unescape_formula
@@ -32,6 +31,7 @@ from testbed.spec.run import RunSpec
 from testbed.spec.sweep import Sweep, load_sweep
 from testbed.terminal.console import render_plain
 from testbed.terminal.sweep_table import build_sweep_table, fit_sweep_tables
+from testbed.tools.studies.rank_agreement import Agreement, compute_agreement
 from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 

@@ -13,7 +13,6 @@ from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.exports import export
 from testbed.analysis.figures.sweep import plot_sweep_screen
 from testbed.analysis.text.caption import format_buffers, list_warnings
-from testbed.analysis.trace.timeline import write_trace
 from testbed.network.sysctl import build_sysctls
 from testbed.record.results import load_results
 from testbed.runner.loading import read_experiment
@@ -23,7 +22,8 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sweep import Sweep
 from testbed.terminal.answer import format_sweep_answer
 from testbed.terminal.console import render_blocks
-from testbed.trackers.tracked_run import build_tracked_runs
+from testbed.tools.trace.timeline import write_trace
+from testbed.tools.trackers.tracked_run import build_tracked_runs
 from tests.support.cli import run_cli
 from tests.support.result_factory import FakeRun
 

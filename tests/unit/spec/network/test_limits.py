@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.text.network import describe_topology
-from testbed.calibration.unsupported import list_unsupported
 from testbed.network import routes
 from testbed.network.gso import get_bulk_min_segs, get_gso_max_segs
 from testbed.network.model import Network, Processing
@@ -17,6 +16,7 @@ from testbed.runner.loading import read_document
 from testbed.spec.ineffective_settings import iter_network_warnings
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.sim_limits import list_unsupported
 from tests.support.cli import run_cli
 from tests.support.exchange import make_pair
 from tests.support.network_files import TOPOLOGIES, collect_errors, parse_network

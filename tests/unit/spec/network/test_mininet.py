@@ -12,10 +12,10 @@ import pytest
 from testbed.analysis.text.caption import describe_network
 from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
-from testbed.runner.studies.advice import build_sections
-from testbed.spec.importers import mininet_topo
+from testbed.spec.importers.mininet import topo as mininet_topo
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.parsing.diagnostics import SpecError
+from testbed.tools.studies.advice import build_sections
 from tests.support.cli import run_cli, run_without_report
 
 HEADER = """\

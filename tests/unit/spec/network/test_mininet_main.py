@@ -14,8 +14,8 @@ import testbed as tb
 from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
 from testbed.runner.loading import read_experiment
-from testbed.spec.importers.mininet_queues import Egress
-from testbed.spec.importers.mininet_tc import TcError, TcTree
+from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.importers.mininet.tc import TcError, TcTree
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml

@@ -1,0 +1,186 @@
+"""Attribution of sampled instants of a run to causes, both in the workers' time and on their critical paths."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from itertools import islice
+
+import numpy as np
+import pandas as pd
+
+from testbed.analysis.bottleneck.causes import Attribution
+from testbed.analysis.bottleneck.counter_limits import CounterLimits
+from testbed.analysis.bottleneck.critical_path import MAX_REACTION_TIME, EventGraph, Segment
+from testbed.analysis.bottleneck.port_states import PortStates
+from testbed.analysis.bottleneck.transfer_limits import Transfers
+from testbed.record.results import Results
+
+MAX_CHAIN = 2000
+"""Maximum number of messages and steps followed to reach one instant."""
+MAX_PATHS = 12
+"""Maximum number of workers whose critical paths are sampled."""
+MIN_COVERAGE = 0.8
+"""Fraction of a run from which the path to a worker's last step stands for all of it."""
+_GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
+
+
+class RunSampler:
+    """Samples the first `end` seconds of one run."""
+
+    def __init__(self, results: Results, label: str, seed: int, end: float) -> None:
+        def select(frame: pd.DataFrame) -> pd.DataFrame:
+            return frame[(frame["algorithm"] == label) & (frame["seed"] == seed)]
+
+        self.spec = results.specs[label, seed]
+        self._end = end
+        spans = select(results.spans)
+        messages = select(results.messages)
+        ports = PortStates(self.spec.network, select(results.links), select(results.changes))
+        self._transfers = Transfers(self.spec, messages, ports)
+        self._counters = CounterLimits(self.spec, ports)
+        hyper = self.spec.algorithm.hyper
+        self._cipher_time = hyper.get("encryption_time", 0) + hyper.get("decryption_time", 0)  # it records no spans
+        self._graph = EventGraph(spans, self._transfers, hyper.get("timeout"))
+        self._from_server = messages[messages["source"] == self.spec.network.server]
+        self.has_messages = not messages.empty
+        self.has_stages = bool(messages["tag"].eq("activations").any())
+
+    def sample_workers(self, count: int) -> Iterator[Attribution]:
+        """Attribute `count` instants of the workers' time. A wait for another node's step has the cause `straggler`."""
+        if not self._graph.workers:
+            return
+        for index, instant in enumerate(self._list_instants(count)):
+            workers, round_end = self._find_round(instant) or (self._graph.workers, None)
+            worker = workers[index * len(workers) // count]
+            if self._graph.is_computing(worker, instant):
+                yield Attribution("compute", worker)
+                continue
+            for part in self._attribute_wait(worker, instant, round_end):
+                yield part._replace(cause="straggler") if part.cause == "compute" else part
+
+    def sample_critical_paths(self, count: int) -> Iterator[Attribution]:
+        """Attribute `count` instants on the paths that lead to the workers' last steps.
+
+        Each worker counts in proportion to its steps, since one that takes few contributes little progress.
+        """
+        workers = self._graph.workers
+        if not workers:
+            return
+        steps = np.array([self._graph.get_steps(worker)[0].searchsorted(self._end) for worker in workers])
+        order = steps.argsort(kind="stable")
+        quantiles = steps.sum() * (np.arange(MAX_PATHS) + 0.5) / MAX_PATHS
+        chosen = order[steps[order].cumsum().searchsorted(quantiles)]
+        owners = chosen[np.arange(count) * MAX_PATHS // count]
+        instants = self._list_instants(count)
+        for index in np.unique(owners):
+            yield from self._sample_path(workers[index], np.sort(instants[owners == index])[::-1])
+
+    def compute_busy_times(self) -> dict[str, float]:
+        """Return the seconds for which each worker computes."""
+        seconds = {}
+        for worker in self._graph.workers:
+            starts, ends = np.minimum(self._graph.get_steps(worker), self._end)
+            seconds[worker] = float((ends - starts).sum())
+        return seconds
+
+    def compute_link_times(self) -> dict[str, float]:
+        """Return the seconds for which messages keep each port busy."""
+        return self._transfers.compute_link_times(0.0, self._end)
+
+    def _list_instants(self, count: int) -> np.ndarray:
+        """Return a low-discrepancy sequence of times, with which rounds do not alias."""
+        fractions = (np.arange(count) + 0.5) * _GOLDEN_RATIO % 1
+        return np.asarray(self._end * fractions)
+
+    def _sample_path(self, worker: str, instants: np.ndarray) -> Iterator[Attribution]:
+        """Attribute instants, in descending order, on a worker's critical path."""
+        _, ends = self._graph.get_steps(worker)
+        last = min(ends[min(int(ends.searchsorted(self._end)), len(ends) - 1)], self.spec.horizon.time)
+        if MIN_COVERAGE * self._end < last < self._end:  # messages that did not arrive have no record
+            instants = instants * last / self._end
+        path = self._graph.trace(worker, last)
+        segment = Segment("gap", worker, math.inf, math.inf)
+        for instant in instants:
+            if instant >= last:
+                yield from self._attribute_unfinished(worker, instant)
+                continue
+            while segment.start > instant:
+                segment = next(path)
+            if segment.kind == "gap" and segment.node not in self._graph.workers:
+                # A monitor's timer would absorb the rest of the path, although workers do not depend on it.
+                path = self._graph.trace(worker, min(last, ends[ends.searchsorted(instant, "right")]))
+                segment = next(segment for segment in path if segment.start <= instant)
+            yield from self._attribute_segment(segment, instant)
+
+    def _find_round(self, instant: float) -> tuple[list[str], tuple[str, float]] | None:
+        """With client sampling, return the workers of the current round, and the node and time that start the next.
+
+        The other workers are idle by design.
+        """
+        if self.spec.algorithm.hyper.get("fraction", 1) == 1 or self._from_server.empty:
+            return None
+        sent = self._from_server["sent"].to_numpy()
+        versions = self._from_server["version"].to_numpy()
+        version = versions[sent <= instant].max(initial=versions.min())
+        round_end = sent[versions > version].min(initial=self.spec.horizon.time)
+        workers = sorted(set(self._from_server["target"][versions == version]))
+        return workers, (self.spec.network.server or "", float(round_end))
+
+    def _attribute_wait(self, worker: str, instant: float, round_end: tuple[str, float] | None) -> list[Attribution]:
+        """Follow the chain that ends a worker's wait back to an instant."""
+        starts, _ = self._graph.get_steps(worker)
+        following = starts.searchsorted(instant, "right")
+        node = worker
+        time = float(starts[following]) if following < len(starts) else math.inf
+        if round_end and round_end[1] < time:
+            node, time = round_end
+        if self.has_messages and time < self.spec.horizon.time:
+            for segment in islice(self._graph.trace(node, time), MAX_CHAIN):
+                if segment.start <= instant:
+                    return self._attribute_segment(segment, instant)
+        return self._attribute_unfinished(worker, instant)
+
+    def _attribute_segment(self, segment: Segment, instant: float) -> list[Attribution]:
+        if segment.kind == "gap" or instant > segment.end:
+            return self._attribute_gap(segment, instant)
+        if segment.kind == "transfer":
+            return self._transfers.attribute(segment.message)
+        return [Attribution(segment.kind, segment.node)]
+
+    def _attribute_gap(self, gap: Segment, instant: float) -> list[Attribution]:
+        """Attribute a wait that neither a span nor an arrival ends."""
+        if self._cipher_time and gap.end - gap.start <= self._cipher_time + MAX_REACTION_TIME:
+            return [Attribution("encrypt")]
+        transfers = self._transfers
+        flying = transfers.find_in_flight(instant, instant)
+        outgoing = flying[(transfers.source[flying] == gap.node) & np.isfinite(transfers.arrived[flying])]
+        if len(outgoing):  # a send blocks while the socket buffer is full
+            return transfers.attribute(outgoing[-1])
+        return [Attribution("idle")]
+
+    def _attribute_unfinished(self, worker: str, instant: float) -> list[Attribution]:
+        """Attribute a wait without a chain to the worker's own messages, or else to any message, step or port."""
+        transfers = self._transfers
+        flying = transfers.find_in_flight(instant, instant)
+        own = flying[(transfers.source[flying] == worker) | (transfers.target[flying] == worker)]
+        if len(own):
+            return transfers.attribute(own[-1])
+        if len(flying) and not self.spec.failures:
+            return transfers.attribute(flying[-1])
+        if busy := self._graph.list_computing(instant):
+            return [Attribution("compute", node, weight=1 / len(busy)) for node in busy]
+        if not self.has_messages and self._waits_for_recovery(instant):  # heartbeats would count as latency
+            return [Attribution("idle")]
+        parts = self._counters.attribute(instant)
+        if self._cipher_time and parts[0].cause == "idle" and not self.spec.failures:
+            return [Attribution("encrypt")]
+        return parts
+
+    def _waits_for_recovery(self, instant: float) -> bool:
+        """Return whether a host is down, and no worker starts a step before it recovers."""
+        next_step = math.inf
+        for worker in self._graph.workers:
+            starts, _ = self._graph.get_steps(worker)
+            next_step = starts[starts > instant].min(initial=next_step)
+        return any(failure.time <= instant < failure.end <= next_step for failure in self.spec.failures)

@@ -1,5 +1,0 @@
-"""Calibration of the sim engine against emulation, using paired runs and probes of the flow model's weak points.
-
-This package defines the runs. `testbed.analysis.measures.calibration` compares their results, and
-`testbed.record.calibration` stores the comparison.
-"""

@@ -1,0 +1,187 @@
+"""Conversion of the options and tc commands of a Mininet interface to one direction of a link.
+
+`TCLink` shapes the egress of each end with htb and, below it, netem. Its options are converted as follows:
+
+    bw                Mbit/s
+    delay, jitter     times as tc reads them; jitter j is uniform in [-j, j], so its standard deviation is j / sqrt(3)
+    loss              percent
+    max_queue_size    packets that are queued or in flight; see `queues.py`
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from decimal import Decimal
+from typing import Any
+
+from testbed.network.model import Channel
+from testbed.spec.importers.mininet.notes import Notes
+from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.importers.mininet.tc import TcError, TcTree
+from testbed.spec.parsing.diagnostics import format_expected
+
+SETUP_TIME = 10
+"""Seconds of sleep after which a script is taken to have finished setting up its links."""
+TBF_BURST = 15_000
+"""Size in bytes of the bucket of `use_tbf`."""
+ECN_THRESHOLD = 32_500
+"""Queue length in bytes halfway between the RED thresholds of `enable_ecn`."""
+_USE_EVENTS = 'describe changes over time in "events"'
+_NUMBER = r"(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?"
+_UNIT = r"[mun]?s(?:ecs?)?"
+_TIME = re.compile(rf"({_NUMBER})({_UNIT})?")
+_NETEM_ARGUMENT = re.compile(rf"{_NUMBER}%?|distribution|reorder|duplicate|corrupt|loss|rate|limit|gap|slot")
+_EXPONENTS = {"s": 0, "m": -3, "u": -6, "n": -9}
+_SHAPING = ("bw", "delay", "jitter", "loss", "max_queue_size", "speedup", "enable_red", "enable_ecn")
+
+
+def read_egress(interface: Mapping[str, Any], notes: Notes, link: str, version: int) -> Egress:
+    """Return the initial state of one end of a link, after the script's calls of `config` and tc.
+
+    Raises:
+        ValueError: If an option is invalid.
+    """
+    egress = _read_interface(interface, notes, link, version)
+    tree: TcTree | None = None
+    previous: Mapping[str, Any] = {}
+    has_failed = False
+    for index, step in enumerate(interface.get("steps", ())):
+        if step.get("is_fallback") and not has_failed:
+            continue
+        if "options" in step and not _reshapes(step["options"], interface["is_shaped"]):
+            _read_interface({**interface, **step}, notes, link, version)  # for its notes
+            continue
+        line = f"line {step['line']}"
+        if egress != Egress() and _is_later_change(step, previous):
+            notes.add(f"kept the initial state of links that change later ({line})", link, _USE_EVENTS)
+            break
+        if index and (step["num_workloads"] or step["time"] >= SETUP_TIME):
+            notes.add(f"applied from the start the shaping that follows a wait or a program ({line})", link)
+        previous = {**step, "is_creation": index == 0}
+        if "options" in step:
+            egress = _read_interface({**interface, **step}, notes, link, version)
+            tree = None
+            continue
+        edited = tree or TcTree(egress, lambda option: notes.ignore(option, link))
+        try:
+            edited.apply(step["tc"])
+        except TcError as error:
+            has_failed = True
+            if not any(following.get("is_fallback") for following in interface["steps"][index + 1 : index + 2]):
+                notes.add(f"ignored the tc command on {line} ({error})", interface["name"])
+        else:
+            has_failed = False
+            tree = edited
+            egress = tree.to_egress()
+    if tree and tree.lacks_default_class:
+        notes.add("htb has no default class, so it does not shape", interface["name"], 'add "default" to the qdisc')
+    return egress
+
+
+def _reshapes(options: Mapping[str, Any], is_shaped: bool) -> bool:
+    """Return whether `config` replaces the qdiscs of an interface."""
+    return is_shaped and any(key in options for key in ("bw", "delay", "loss", "max_queue_size"))
+
+
+def _is_later_change(step: Mapping[str, Any], previous: Mapping[str, Any]) -> bool:
+    """Return whether the script has used a shaped link before this step, which therefore is not part of its setup."""
+    if "add" in step.get("tc", ()):
+        return False
+    if step["num_workloads"] > previous["num_workloads"]:
+        return True
+    pause = float(step["time"] - previous["time"])
+    return pause >= SETUP_TIME if previous["is_creation"] else pause > 0
+
+
+def _read_interface(interface: Mapping[str, Any], notes: Notes, link: str, version: int) -> Egress:
+    """Convert the options of one end of a link.
+
+    Raises:
+        ValueError: If an option is invalid.
+    """
+    options = interface["options"]
+    known = [*_SHAPING, "use_htb"]
+    if version > 1:
+        known += ["use_tbf", "latency_ms"]
+    for key, value in options.items():
+        if key not in known and (value or key in ("txo", "rxo", "up")):
+            notes.ignore(key, link)
+    if not interface["is_shaped"]:
+        if options.keys() & _SHAPING:
+            notes.add("unshaped, as in Mininet, because the link's class is not TCLink", link, "pass cls=TCLink")
+        return Egress()
+    bandwidth = _read_number(options, "bw", "a bandwidth in Mbit/s such as 10")
+    if bandwidth == 0:
+        notes.add("read bw=0 as unlimited", link)
+    elif bandwidth and bandwidth > 1000:
+        notes.add("applied bw above 1000, which stock Mininet ignores, so goodput is lower here", link)
+    if bandwidth and interface["node"].startswith("s"):
+        bandwidth = _read_number(options, "speedup", "a bandwidth in Mbit/s such as 10") or bandwidth
+    loss = _read_number(options, "loss", "a percentage from 0 to 100 such as 0.5", maximum=100) or 0
+    limit = _read_number(options, "max_queue_size", "a number of packets such as 100", minimum=1)
+    delay, jitter = _read_delay(options, notes, link)
+    rate = float(Decimal(str(bandwidth)).scaleb(6)) if bandwidth else None
+    channel = Channel(rate, delay, None, float(Decimal(str(loss)).scaleb(-2)), jitter)
+    egress = Egress(channel, "delay" in options, None if limit is None else int(limit))
+    if options.get("enable_ecn") and version > 1:
+        notes.add(
+            "enable_ecn makes hosts use ECN, so the loaded RTT can be lower than in Mininet without tcp_ecn=1", link
+        )
+        return replace(egress, channel=replace(channel, ecn=True, ecn_threshold=ECN_THRESHOLD))
+    if options.get("enable_red") or options.get("enable_ecn"):
+        notes.add('approximated RED by "qdisc: red", which drops from 12 kB rather than 30 kB, and more gently', link)
+        if options.get("enable_ecn"):
+            notes.ignore("enable_ecn", link)
+        return replace(egress, channel=replace(channel, discipline="red"))
+    if rate and options.get("use_tbf") and version > 1:
+        egress = replace(egress, shaper="tbf", burst=TBF_BURST)
+        if not (egress.has_delay or loss or limit):  # otherwise, netem replaces the queue of tbf
+            latency = _read_number(options, "latency_ms", "a number of milliseconds such as 50")
+            waiting = TBF_BURST if latency is None else round(rate / 8 * latency / 1000)
+            egress = replace(egress, byte_limit=TBF_BURST + waiting)
+    return egress
+
+
+def _read_number(
+    options: Mapping[str, Any], key: str, expected: str, minimum: float = 0, maximum: float = sys.float_info.max
+) -> float | None:
+    value = options.get(key)
+    if value is not None and (type(value) not in (int, float) or not minimum <= value <= maximum):
+        raise ValueError(f"{key}: {format_expected(expected, value)}")
+    return value
+
+
+def _read_delay(options: Mapping[str, Any], notes: Notes, link: str) -> tuple[float, float]:
+    """Return the delay and its standard deviation in seconds.
+
+    Mininet passes both strings to tc, so either may continue with further arguments, as in "2ms distribution normal".
+    """
+    text = f"{options.get('delay', 0)} {options.get('jitter', '')}".lower()
+    text, num_spaces = re.subn(rf"(?<=[\d.])\s+(?={_UNIT}\b)", "", text)
+    if num_spaces:
+        notes.add("accepted a space before a unit of time, which tc rejects", link)
+    words, times = text.split(), list[float]()
+    while words and len(times) < 2 and (match := _TIME.fullmatch(words[0])):
+        times.append(float(Decimal(match[1]).scaleb(_EXPONENTS[(match[2] or "u")[0]])))
+        if times[-1] and not match[2]:
+            notes.add("read times without a unit as microseconds, as tc does", link)
+        del words[0]
+    is_valid = math.isfinite(sum(times)) and (not words or _NETEM_ARGUMENT.fullmatch(words[0]))
+    if len(times) < 1 + ("jitter" in options) or not is_valid:
+        key = "jitter" if times and "jitter" in options else "delay"
+        raise ValueError(f"{key}: " + format_expected("a time such as '5ms', '100us' or '1s'", options[key]))
+    delay, jitter = (*times, 0.0)[:2]
+    rest = re.sub(r"distribution normal\b", "", " ".join(words))
+    if rest.strip():
+        notes.ignore(f'netem "{rest.strip()}"', link)
+    if jitter and not delay:
+        notes.ignore("jitter without a delay", link)
+        return 0.0, 0.0
+    if jitter and "distribution" not in words:
+        notes.add("replaced uniform jitter by normal jitter with the same standard deviation (jitter / 1.73)", link)
+        jitter /= math.sqrt(3)
+    return delay, jitter

@@ -1,0 +1,242 @@
+"""Importer for Mininet topologies, referenced as `./topo.py`, `./topo.py:MyTopo` or `./topo.py:mytopo,3,bw=10`.
+
+`./script.py:__main__` runs the script's main block against a recording stand-in for Mininet.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from testbed.network.script import ImportCaveat, ScriptNode, ScriptPort
+from testbed.spec.importers.mininet.links import read_egress
+from testbed.spec.importers.mininet.notes import Notes
+from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.importers.mininet.shell import is_option
+from testbed.spec.importers.mininet.version import LATEST_VERSION
+from testbed.spec.parsing.encoding import file_error
+from testbed.usercode.file_references import get_file_stamp
+
+TIMEOUT = 60.0
+"""Maximum time in seconds for executing a file."""
+
+_REFERENCE = re.compile(r"(?P<file>.+?\.py)(?::(?P<name>[^,]*))?(?:,(?P<arguments>.*))?", re.IGNORECASE)
+_ROUTER_CLASS = re.compile(r"(?i:rout|gateway|forward)|NAT")
+_ROUTER_NAME = re.compile(r"r[\W_]?\d*|r[\W_].*|(rt|rtr|gw|nat)[\W_]?\d*|.*(router|gateway).*", re.IGNORECASE)
+_SKIPPED = {
+    "command": ImportCaveat(
+        "commands that were not run", 'use "programs", "traffic", "events" or "tcp" for their effects'
+    ),
+    "task": ImportCaveat("threads and processes that were not started", 'describe changes over time in "events"'),
+    "device": ImportCaveat("ignored tc commands for devices that are not ends of links", "use a name such as h1-eth0"),
+    "duplicate": ImportCaveat("merged nodes that have the same name", "rename them"),
+    "late": ImportCaveat("links that the script adds to the running network exist from the start"),
+    "harmless": ImportCaveat("commands for setup and diagnosis that were not run", is_warning=False),
+}
+"""The caveat for each category of `Recorder.skipped`."""
+_replies: dict[str, tuple[dict[str, str], dict[str, Any]]] = {}
+"""Stamps of the files that were read, and the reply, by request. Every configuration of a sweep repeats the request."""
+
+
+@dataclass(frozen=True)
+class TopoNode:
+    """A host or switch."""
+
+    name: str
+    is_switch: bool
+    is_host_class: bool
+    """Whether the node's class derives from `Host`, rather than directly from `Node` as routers usually do."""
+    cls: str
+    """Name of the node's class; empty for the default."""
+    options: Sequence[str]
+    ip: str = ""
+    mac: str = ""
+    dpid: str = ""
+    """Explicit datapath ID in hexadecimal."""
+    is_outside: bool = False
+    """Whether the node stands for the machine that runs Mininet."""
+
+    def describe(self, name: str, is_router: bool) -> ScriptNode:
+        """Return the node as a network stores it under `name`, with Mininet's defaults applied."""
+        if self.is_switch:
+            return ScriptNode(name, self.name, "switch", self._get_dpid())
+        ip = f"{self.ip}/8" if self.ip and "/" not in self.ip else self.ip
+        return ScriptNode(name, self.name, "router" if is_router else "host", ip=ip, mac=self.mac.lower())
+
+    def _get_dpid(self) -> int | None:
+        with suppress(ValueError):
+            return int(self.dpid.replace(":", ""), 16)
+        number = re.search(r"\d+", self.name)
+        return int(number[0]) if number else None
+
+    def is_router(self, num_neighbours: int) -> bool:
+        """Return whether a host only forwards packets, judging by its class or, if it has several links, its name."""
+        if self.is_outside or _ROUTER_CLASS.search(self.cls):
+            return True
+        return num_neighbours > 1 and (not self.is_host_class or bool(_ROUTER_NAME.fullmatch(self.name)))
+
+
+@dataclass(frozen=True)
+class TopoLink:
+    """A link between two nodes."""
+
+    a: str
+    b: str
+    forward: Egress
+    backward: Egress
+    ports: tuple[ScriptPort, ...] = ()
+
+
+@dataclass(frozen=True)
+class Topo:
+    """Nodes in Mininet's natural order, and links in the order of their definition, without loops or duplicates."""
+
+    path: Path
+    name: str
+    nodes: tuple[TopoNode, ...]
+    links: tuple[TopoLink, ...]
+    notes: tuple[str, ...]
+    caveats: tuple[ImportCaveat, ...] = ()
+    """The notes, with their severities."""
+    controllers: tuple[str, ...] = ()
+    """Classes of the controllers that the script adds, other than the default."""
+    is_main: bool = False
+    """Whether the main block was run."""
+
+
+def is_topo_reference(value: Any) -> bool:
+    """Return whether `value` refers to a Python file, optionally with a topology and its arguments."""
+    return isinstance(value, str) and _REFERENCE.fullmatch(value) is not None
+
+
+def split_reference(reference: str) -> tuple[str, str, list[Any], dict[str, Any]]:
+    """Return the file, the topology's name, and its positional and keyword arguments in the syntax of `mn --topo`."""
+    match = _REFERENCE.fullmatch(reference)
+    assert match is not None
+    items = [item.strip() for item in (match["arguments"] or "").split(",") if item.strip()]
+    name, _, options = (match["name"] or "").strip().partition(" -")
+    if options:
+        items.insert(0, f"-{options}")
+    if any(map(is_option, items)):
+        return match["file"], name.strip(), [word for item in items for word in shlex.split(item)], {}
+    pairs = [item.split("=", 1) for item in items if "=" in item]
+    args = [_parse_argument(item) for item in items if "=" not in item]
+    kwargs = {key.strip(): _parse_argument(value.strip()) for key, value in pairs}
+    return match["file"], name, args, kwargs
+
+
+def _parse_argument(text: str) -> Any:
+    for convert in (int, float):
+        with suppress(ValueError):
+            return convert(text)
+    return {"True": True, "False": False, "true": True, "false": False}.get(text, text)
+
+
+def load_topo(
+    path: Path,
+    name: str = "",
+    args: Sequence[Any] = (),
+    kwargs: Mapping[str, Any] | None = None,
+    *,
+    version: int = LATEST_VERSION,
+    max_workers: int | None = None,
+) -> Topo:
+    """Execute a file and read the class or entry of `topos` called `name`, or else its only topology.
+
+    With the name `__main__`, the arguments are the script's command line. Reading stops as soon as there are more hosts
+    than `max_workers` and a server.
+
+    Raises:
+        SpecError: If the file fails, would start Mininet or has an invalid link option.
+    """
+    request = {"path": str(path.resolve()), "name": name, "args": args, "kwargs": kwargs or {}}
+    reply = _query(path, json.dumps({**request, "version": version, "max_workers": max_workers}))
+    if "error" in reply:
+        raise file_error(_shorten(reply["file"], path), reply["line"], reply["error"])
+    notes, nodes = Notes(), tuple(TopoNode(**node) for node in reply["nodes"])
+    for note in reply["notes"]:
+        notes.add(ImportCaveat(**note))
+    skipped = reply.get("skipped", {})
+    for category, caveat in _SKIPPED.items():
+        for subject in skipped.get(category, ()):
+            notes.add(caveat, subject)
+    links: dict[frozenset[str], TopoLink] = {}
+    for link in reply["links"]:
+        a, b = (interface["node"] for interface in link["interfaces"])
+        if a == b:
+            notes.add("ignored links from a node to itself", a)
+        elif frozenset((a, b)) in links:
+            notes.add("kept only the first of parallel links, as Mininet does not bond them", f"{a} to {b}")
+        else:
+            try:
+                forward, backward = (read_egress(end, notes, f"{a} to {b}", version) for end in link["interfaces"])
+            except ValueError as error:
+                raise file_error(_shorten(link["file"], path), link["line"], f"link from {a} to {b}: {error}") from None
+            first, second = link["interfaces"]
+            ports = (ScriptPort(a, b, first["port"], first["name"]), ScriptPort(b, a, second["port"], second["name"]))
+            links[frozenset((a, b))] = TopoLink(a, b, forward, backward, ports)
+    caveats = tuple(notes.list_caveats())
+    controllers = tuple(skipped.get("controller", ()))
+    return Topo(
+        path,
+        reply["name"],
+        nodes,
+        tuple(links.values()),
+        tuple(map(str, caveats)),
+        caveats,
+        controllers,
+        name == "__main__",
+    )
+
+
+def _shorten(file: str, path: Path) -> Path:
+    """Spell a file that is in the directory of `path` as the user spelt that directory."""
+    directory = path.resolve().parent
+    return path.parent / Path(file).relative_to(directory) if Path(file).is_relative_to(directory) else Path(file)
+
+
+def _query(path: Path, request: str) -> dict[str, Any]:
+    """Return the reply to a request, from the cache unless the environment or a file that was read has changed."""
+    key = json.dumps([request, dict(os.environ)])
+    if key in _replies and all(get_file_stamp(file) == stamp for file, stamp in _replies[key][0].items()):
+        return _replies[key][1]
+    reply = _execute(path, request)
+    if "error" not in reply:
+        sources = [Path(file) for file in reply["files"] if file.endswith(".py") and os.path.isfile(file)]
+        if any(b"random" in file.read_bytes() for file in sources):
+            second = _execute(path, request)
+            if any(second.get(part) != reply[part] for part in ("nodes", "links")):
+                raise file_error(path, None, "the topology differs each time; give its random generator a fixed seed.")
+        _replies[key] = {file: get_file_stamp(file) for file in reply["files"]}, reply
+    return reply
+
+
+def _execute(path: Path, request: str) -> dict[str, Any]:
+    command = [sys.executable, "-B", "-P", "-m", "testbed.spec.importers.mininet.script"]
+    search_path = os.pathsep.join([str(Path(__file__).parents[4]), *os.getenv("PYTHONPATH", "").split(os.pathsep)])
+    env = os.environ | {"PYTHONHASHSEED": "0", "PYTHONPATH": search_path.rstrip(os.pathsep)}
+    try:
+        with tempfile.TemporaryDirectory(prefix="testbed-script-") as scratch:
+            result = subprocess.run(
+                [*command, scratch], input=request, capture_output=True, text=True, errors="replace", timeout=TIMEOUT,
+                check=False, cwd=path.resolve().parent, env=env,
+            )  # fmt: skip
+    except subprocess.TimeoutExpired:
+        fix = """move slow code under 'if __name__ == "__main__":', after net.start()"""
+        raise file_error(path, None, f"the file is still running after {TIMEOUT:g} s; {fix}.") from None
+    try:
+        return dict(json.loads(result.stdout))
+    except ValueError:
+        cause = (result.stderr.strip().splitlines() or [f"exit code {result.returncode}"])[-1]
+        problem = f"Python ended while the topology was read ({cause})"
+        raise file_error(path, None, f"{problem}; keep only the Topo class outside the main block.") from None

@@ -1,0 +1,260 @@
+"""Comparison of experiments: overlaid curves, a combined table and a diff of their settings."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import cycle
+from typing import TypeAlias
+
+from testbed.analysis.figures.styles import LOG_SCALE_RATIO
+from testbed.analysis.measures.summary import describe_interval
+from testbed.analysis.report.curves import AXES, find_log_start
+from testbed.analysis.text.failures import format_short_stalls
+from testbed.analysis.text.formatting import capitalise
+from testbed.analysis.text.headline import MISSING, format_number, format_outcome, format_score_range, format_time_range
+from testbed.analysis.text.workload import describe_model_size
+from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.provenance.collect import diff_provenance, hash_user_files
+from testbed.record.provenance.experiment_file import describe_edited_file
+from testbed.record.run_dir import RunDir
+from testbed.record.spec_diff import find_changes, summarise_changes
+from testbed.runner.finished_runs import describe_edited_code
+from testbed.spec.metric import METRICS
+from testbed.spec.run import RunSpec
+from testbed.tools.dashboard.chart import Chart, LineStyle, assign_line_styles, plot_curves
+from testbed.tools.dashboard.link_diff import diff_links
+from testbed.tools.dashboard.runs import Run
+from testbed.tools.dashboard.summary import Curve, PageData
+
+DASHES = ("", "6 4", "2 3", "12 3 2 3", "14 5", "6 3 2 3 2 3", "1 5", "3 8")
+"""SVG dash arrays in pixels, assigned to experiments in order."""
+MAX_VALUES = 4
+"""Maximum number of values listed for a multi-valued setting, such as link bandwidths."""
+_LINK_KEYS = ("network.links", "network.sites.lan")
+_ALGORITHM_KEYS = ("workload", "horizon.evaluate_every")
+"""Settings that do not apply to programs, whose specs hold placeholders for them."""
+
+
+@dataclass(frozen=True)
+class Experiment:
+    """An experiment on the comparison page."""
+
+    path: str
+    """Directory relative to the served root; empty for the root itself."""
+    name: str
+    runs: tuple[Run, ...]
+    data: PageData
+    curves: tuple[Curve, ...]
+    """Curves from the recorded metrics, or from progress files while runs are active."""
+    spec: RunSpec | None
+    """Spec of a representative run."""
+    status_lines: tuple[str, ...]
+    """Status line of each command that is running the experiment."""
+    report: str
+    """File name of the report; empty if there is none yet."""
+    names: Mapping[str, str] = field(default_factory=dict)
+    """Display name of each algorithm label."""
+
+    def list_edits(self) -> list[str]:
+        """Return a warning for each algorithm whose user code has been edited since it ran."""
+        warnings = []
+        for label, run in {run.label: run for run in self.runs if str(run.path) in self.data.outcomes}.items():
+            with suppress(OSError, ValueError, SyntaxError):  # the file may be in the middle of an edit
+                if (spec := self.data.specs.get(label)) and (current := hash_user_files(spec)):
+                    warnings.append(describe_edited_code(RunDir(run.path), spec, self.names[label], current))
+        return list(filter(None, warnings))
+
+    @property
+    def problems(self) -> list[Caveat]:
+        """The errors and warnings, most severe first."""
+        if self.data.summary is None:
+            return [Caveat("excluded", "error", line) for line in self.data.warnings]
+        edits = [Caveat("version", "warning", line, action="rerun the experiment") for line in self.list_edits()]
+        if self.runs and (warning := describe_edited_file(self.runs[0].path.parents[1])):
+            edits.append(Caveat("version", "warning", warning))
+        return [*select_caveats(self.data.summary.caveats), *edits]
+
+    @property
+    def algorithms(self) -> list[str]:
+        """Algorithm labels, fastest first, followed by algorithms without a finished run."""
+        ranked = [result.algorithm for result in self.data.summary.algorithms] if self.data.summary else []
+        return list(dict.fromkeys([*ranked, *(run.path.parent.name for run in self.runs)]))
+
+
+Cell: TypeAlias = tuple[str, str]
+"""A value and its range, which is shown on a second line."""
+
+
+def build_charts(experiments: Sequence[Experiment], algorithm: str = "", plot: str = "time") -> list[Chart]:
+    """Overlay the curves of all algorithms, or of `algorithm` only, in one chart per metric. `plot` is one of `plots`.
+
+    Colours identify algorithms, with or without a filter, and dashes identify experiments. Colours identify experiments
+    instead if there is only one algorithm, or if an algorithm is selected and the dash patterns run out.
+    """
+    controls = [label for entry in experiments for label in entry.data.controls]
+    by_label = assign_line_styles([label for entry in experiments for label in entry.algorithms], set(controls))
+    by_experiment = assign_line_styles(entry.name for entry in experiments)
+    labels = {label for label in by_label if algorithm in ("", label)}
+    colour_experiments = len(by_label) == 1 or (len(labels) == 1 and len(experiments) > len(DASHES))
+    by_metric: dict[str, list[tuple[LineStyle, Curve]]] = defaultdict(list)
+    targets: dict[str, set[float]] = defaultdict(set)
+    for entry, dashes in zip(experiments, cycle(DASHES), strict=False):
+        for curve in entry.curves if plot == "time" else entry.data.plots.get(plot, ()):
+            if curve.label in labels and entry.spec is not None:
+                line_style = replace(by_label[curve.label], name=curve.name or curve.label)
+                if len(experiments) > 1:
+                    style = by_experiment[entry.name] if colour_experiments else replace(line_style, dashes=dashes)
+                    line_style = replace(style, name=f"{line_style.name}, {entry.name}")
+                by_metric[entry.spec.horizon.metric if plot in AXES else plot].append((line_style, curve))
+                targets[entry.spec.horizon.metric].add(entry.spec.horizon.target)
+    charts, x = [], plot if plot in AXES else "time"
+    for name, curves in by_metric.items():
+        ends = [curve.times[-1] for _, curve in curves]
+        starts = [min(ends) / LOG_SCALE_RATIO] if max(ends) > LOG_SCALE_RATIO * min(ends) else []
+        if x == "time":
+            starts = [find_log_start(entry.data.summary, max(ends)) for entry in experiments if entry.data.summary]
+        start = min(filter(None, starts), default=0.0)
+        title = capitalise(_get_label(experiments, name))
+        charts.append(plot_curves(title, curves, METRICS[name], targets[name], max(ends), AXES[x][1], start))
+    return charts
+
+
+def list_plots(experiments: Sequence[Experiment]) -> dict[str, str]:
+    """Return the name of each plot that `build_charts` can draw, by key."""
+    keys = dict.fromkeys(key for entry in experiments for key in entry.data.plots)
+    return {key: AXES[key][0] if key in AXES else _get_label(experiments, key) for key in keys}
+
+
+def _get_label(experiments: Sequence[Experiment], key: str) -> str:
+    """Return the label of a metric, which mentions no test set if programs report it."""
+    has_programs = any(spec.algorithm.programs for entry in experiments for spec in entry.data.specs.values())
+    return (METRICS[key].as_reported() if has_programs else METRICS[key]).label
+
+
+def describe_workload(spec: RunSpec) -> str:
+    """Describe the model and dataset of a run. Both are unknown for external programs."""
+    if spec.workload.parameters:
+        return describe_model_size(spec.workload)
+    return "custom programs" if spec.algorithm.programs else f"{spec.workload.model} on {spec.workload.data}"
+
+
+def format_headings(experiment: Experiment) -> tuple[str, ...]:
+    """Return the column headings of one experiment."""
+    if experiment.data.summary is None:
+        return ("time to target", "time per epoch", "final score", "runs")
+    goal, metric = experiment.data.summary.goal, experiment.data.summary.metric
+    return (f"time to {goal}", "time per epoch", f"final {metric.name}", "runs reaching target")
+
+
+def build_table(experiments: Sequence[Experiment]) -> dict[str, list[Cell]]:
+    """Return the cells of all experiments for each algorithm, ordered as in the first experiment."""
+    labels = dict.fromkeys(label for entry in experiments for label in entry.algorithms)
+    return {label: [cell for entry in experiments for cell in _format_cells(entry.data, label)] for label in labels}
+
+
+def describe_intervals(experiments: Sequence[Experiment]) -> str:
+    """Return the note that explains the second lines of the table; empty if no algorithm has several seeds."""
+    summaries = [entry.data.summary for entry in experiments if entry.data.summary]
+    num_seeds = max((entry.num_seeds for summary in summaries for entry in summary.algorithms), default=0)
+    return (
+        f"Median times and curves, and mean final scores, with {describe_interval(num_seeds)}." if num_seeds > 1 else ""
+    )
+
+
+def _format_cells(data: PageData, label: str) -> list[Cell]:
+    summary = data.summary
+    matches = [result for result in summary.algorithms if result.algorithm == label] if summary is not None else []
+    if summary is None or not matches:
+        return [(MISSING, "")] * 4
+    result, metric, final = matches[0], summary.metric, matches[0].final
+    score_range = "".join(format_score_range(metric, final, result.num_seeds)) if final else ""
+    notes = *format_time_range(result), format_short_stalls(result.incidents)
+    return [
+        (format_outcome(result), "; ".join(filter(None, notes))),
+        (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
+        (metric.format_value(final.value, 1) if final else MISSING, score_range),
+        (f"{result.num_reached} of {result.num_seeds}", ""),
+    ]
+
+
+def diff_settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:
+    """Return each experiment's value for every setting that differs, keyed by its YAML name."""
+    first, *others = experiments
+    diffs = [_diff_experiments(first, other) for other in others]
+    rows = {}
+    for name in dict.fromkeys(name for diff in diffs for name in diff):
+        base = next(diff[name][0] for diff in diffs if name in diff)
+        rows[name] = [base, *(diff[name][1] if name in diff else base for diff in diffs)]
+        for column, experiment in enumerate(experiments):
+            if name != "workload" and name.startswith(_ALGORITHM_KEYS) and _runs_only_programs(experiment):
+                rows[name][column] = MISSING
+    specs = [entry.spec for entry in experiments if entry.spec is not None]
+    if len(specs) == len(experiments):
+        rows = {name: cells for name, cells in rows.items() if not name.startswith(_LINK_KEYS)} | diff_links(specs)
+    return rows
+
+
+def _diff_experiments(first: Experiment, other: Experiment) -> dict[str, tuple[str, str]]:
+    """Return both values of each setting that differs between two experiments."""
+    before, after = _describe_scope(first), _describe_scope(other)
+    changes = {name: (before[name], after[name]) for name in before if before[name] != after[name]}
+    specs, other_specs = first.data.specs, other.data.specs
+    shared = [label for label in specs if label in other_specs]
+    pairs = [(label, specs[label], other_specs[label]) for label in shared]
+    if not pairs and first.spec is not None and other.spec is not None:
+        pairs = [("", first.spec, replace(other.spec, algorithm=first.spec.algorithm))]
+    by_label = {label: dict(_diff_specs(old, replace(new, seed=old.seed))) for label, old, new in pairs}
+    for label, diff in by_label.items():
+        for name, values in diff.items():
+            common = all(entry.get(name) == values for entry in by_label.values())
+            changes[name if common else f"{name} ({first.names.get(label, label)})"] = values
+    if first.spec and other.spec and (_runs_only_programs(first) or _runs_only_programs(other)):
+        changes = {name: values for name, values in changes.items() if not name.startswith(_ALGORITHM_KEYS)}
+        if describe_workload(first.spec) != describe_workload(other.spec):
+            changes["workload"] = describe_workload(first.spec), describe_workload(other.spec)
+    return changes
+
+
+def _runs_only_programs(experiment: Experiment) -> bool:
+    return all(spec.algorithm.programs for spec in (experiment.spec, *experiment.data.specs.values()) if spec)
+
+
+def _diff_specs(old: RunSpec, new: RunSpec) -> Iterator[tuple[str, tuple[str, str]]]:
+    by_name: dict[str, list[tuple[str, str]]] = {}
+    for change in find_changes(old, new):
+        pair = (change.old, change.new) if change.old or change.new else ("from a file", "from a different file")
+        by_name.setdefault(change.name, []).append(pair)
+    for name, values in by_name.items():
+        before, after = (list(dict.fromkeys(side)) for side in zip(*values, strict=True))
+        yield name, (_join_values(before), _join_values(after))
+
+
+def _join_values(values: Sequence[str]) -> str:
+    return ", ".join(values[:MAX_VALUES]) + (", ..." if len(values) > MAX_VALUES else "")
+
+
+def _describe_scope(experiment: Experiment) -> dict[str, str]:
+    """Format the algorithms, seeds and target, which the diff of run specs does not cover."""
+    spec, labels = experiment.spec, sorted(experiment.names.get(label, label) for label in experiment.algorithms)
+    seeds = sorted({run.seed for run in experiment.runs})
+    target = METRICS[spec.horizon.metric].format_target(spec.horizon.target) if spec else ""
+    return {"algorithms": ", ".join(labels), "seeds": ", ".join(map(str, seeds)), "target": target}
+
+
+def list_version_warnings(experiments: Sequence[Experiment]) -> list[str]:
+    """Return a warning for each experiment whose latest run differs in provenance from the first experiment."""
+    provenances = {}
+    for entry in experiments:
+        done = [run for run in entry.runs if run.ended]
+        if done and entry.spec is not None:
+            latest = max(done, key=lambda run: run.mtime_ns)
+            provenances[entry.name] = RunDir(latest.path).read_provenance(entry.spec)
+    lines = []
+    for path, provenance in list(provenances.items())[1:]:
+        first = next(iter(provenances))
+        if changes := diff_provenance(provenances[first], provenance):
+            lines.append(f"{path} and {first} were produced by different versions: {summarise_changes(changes)}")
+    return lines

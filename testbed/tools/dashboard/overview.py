@@ -1,0 +1,372 @@
+"""The overview page: one card per experiment, sweep or `advise`, with its headline, thumbnail and run status."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from pathlib import Path
+
+from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
+from testbed.analysis.measures.link_speed import join_measurements
+from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.report.curves import find_log_start
+from testbed.analysis.text.caption import describe_network
+from testbed.analysis.text.formatting import capitalise, format_count
+from testbed.analysis.text.link_speed import TABLE_FILE
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.analysis.text.workload import describe_model_size
+from testbed.network.scaling import scale_network
+from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.symlinks import SWEEP_FILES, is_inside
+from testbed.runner.axis_values import find_axis_values
+from testbed.runner.tuning_trials import TRIALS_DIR
+from testbed.spec.metric import METRICS
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.run import CONTROL, RunSpec
+from testbed.spec.spec_yaml import read_spec_yaml
+from testbed.tools.dashboard.chart import (
+    Chart,
+    LineStyle,
+    assign_line_styles,
+    merge_legends,
+    plot_curves,
+    plot_sweep_panels,
+)
+from testbed.tools.dashboard.compare import Experiment, describe_workload
+from testbed.tools.dashboard.runs import ExperimentRuns, Run, RunScanner, Stage, describe_active_commands
+from testbed.tools.dashboard.summary import Curve, PageData, SummaryLoader
+from testbed.tools.what_if.findings import has_findings
+
+REPORT_FILES = ("report.html", "sweep.png")
+MAX_PANELS = 1
+"""Maximum number of panels in the thumbnail of a sweep. More would leave no space for axes."""
+LOAD_TIMEOUT = 0.5
+"""Seconds that a request waits for summaries that are still loading."""
+_RunsByDir = Mapping[Path, ExperimentRuns]
+
+
+@dataclass(frozen=True)
+class Card:
+    """Overview of one experiment or sweep."""
+
+    path: str
+    """Directory relative to the served root."""
+    name: str
+    headline: str
+    """Headline result; empty while runs are active or results are loading."""
+    caption: str
+    """Description of the network and workload."""
+    status_lines: tuple[str, ...]
+    """Status line of each command that is running the experiment."""
+    runs: tuple[str, ...]
+    """Status line of each run."""
+    outcomes: Mapping[str, int]
+    """Number of runs by outcome."""
+    charts: tuple[Chart, ...]
+    report: str
+    """File name of the report or sweep figure; empty if there is none yet."""
+    networks: frozenset[str]
+    algorithms: frozenset[str]
+    loaded: bool
+    experiments: tuple[Experiment, ...] = ()
+    sweep: SweepSummary | None = None
+    """The finished configurations, if this is a sweep."""
+    stage: Stage | None = None
+    """The latest stage, if this is the result of `advise`."""
+
+    @property
+    def problems(self) -> list[Caveat]:
+        """The errors and warnings about the finished runs."""
+        return list_problems([entry for entry in self.experiments if entry.data.summary], self.sweep)
+
+    @property
+    def legend(self) -> list[LineStyle]:
+        """Line styles used in the card's charts."""
+        return list(merge_legends(self.charts).values())
+
+    def matches(self, network: str, algorithm: str, query: str) -> bool:
+        """Return whether the card matches all non-empty filters."""
+        return (
+            (not network or network in self.networks)
+            and (not algorithm or algorithm in self.algorithms)
+            and all(word in f"{self.path} {self.name}".lower() for word in query.lower().split())
+        )
+
+
+class ResultIndex:
+    """Cached index of all results under a directory."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root.resolve()
+        self._scanner, self._loader = RunScanner(), SummaryLoader()
+        self._cards: dict[Path, tuple[tuple[tuple[Path, int], ...], Card]] = {}
+
+    def close(self) -> None:
+        """Stop loading results in the background."""
+        self._loader.close()
+
+    def find_experiments(self, path: Path) -> dict[Path, ExperimentRuns]:
+        """Find the experiment directories under `path`, inclusive, and their runs."""
+        return self._scanner.scan(path)
+
+    def build_cards(self, path: Path) -> list[Card]:
+        """Build a card for each experiment under `path`, newest first.
+
+        The configurations of a sweep share a card. The stages of `advise` have the card of the latest one.
+        """
+        groups: dict[Path, dict[Path, ExperimentRuns]] = {}
+        for experiment, group in self.find_experiments(path).items():
+            if experiment != path:  # `path` itself can only contain tuning trials here
+                entry = path / experiment.relative_to(path).parts[0]
+                groups.setdefault(entry, {})[experiment] = group
+        entries = sorted(groups, key=lambda entry: -_get_latest_mtime(groups[entry]))
+        entries = [entry for entry in entries if not has_findings(entry)]  # their experiment's report shows them
+        latest: dict[object, Path] = {}
+        for entry in sorted(entries, key=lambda entry: _rank_stage(entry, groups[entry])):
+            latest[(stage.advice if (stage := Stage.parse(entry.name)) else entry)] = entry
+        entries = [entry for entry in entries if entry in latest.values()]
+        summaries = {entry: self._start_loading(groups[entry]) for entry in entries}
+        self._loader.wait([future for futures in summaries.values() for future in futures.values()], LOAD_TIMEOUT)
+        return [self._get_card(entry, groups[entry], futures) for entry, futures in summaries.items()]
+
+    def _start_loading(self, groups: _RunsByDir) -> dict[Path, Future[PageData]]:
+        """Start loading the finished experiments. Active experiments are shown from their progress files."""
+        finished = {path: group.runs for path, group in groups.items() if group.runs and not _any_active(group.runs)}
+        return {path: self._loader.submit(path, runs) for path, runs in finished.items()}
+
+    def _get_card(self, entry: Path, groups: _RunsByDir, futures: Mapping[Path, Future[PageData]]) -> Card:
+        """Return the cached card, rebuilding it if any run has changed. The report link is always refreshed."""
+        summaries = {path: task.result() for path, task in futures.items() if task.done() and not task.cancelled()}
+        complete = len(summaries) == sum(bool(group.runs) for group in groups.values())
+        key = tuple((run.path, run.mtime_ns) for group in groups.values() for run in [*group.runs, *group.trials])
+        key += ((entry, entry.stat().st_mtime_ns),)  # sweep.csv is written after the runs
+        cached_key, card = self._cards.get(entry, (None, None))
+        if card is None or cached_key != key or not complete:
+            experiments = {
+                path: self._build_experiment(path, group, summaries.get(path)) for path, group in groups.items()
+            }
+            card = _build_card(entry, groups, experiments, len(summaries) == len(futures))
+            is_refused = any(run.refusal for group in groups.values() for run in group.runs)
+            if complete and not card.status_lines and not is_refused:
+                self._cards[entry] = key, card
+        return replace(card, path=entry.relative_to(self.root).as_posix(), report=_find_report(entry))
+
+    def read(self, path: Path, detailed: bool = False) -> Iterator[Experiment]:
+        """Yield the experiment in `path`, if any, or each configuration of a sweep. See `load_summary`."""
+        for experiment, group in (experiments := self.find_experiments(path)).items():
+            if group.runs:
+                data = None if _any_active(group.runs) else self._loader.load_now(experiment, group.runs, detailed)
+                yield self._build_experiment(experiment, group, data)
+            elif len(experiments) == 1:
+                counts = sum(run.outcome == "done" for run in group.trials), len(group.trials)
+                data = PageData("Tuning is incomplete: {} of {} trial runs have finished so far.".format(*counts))
+                yield self._build_experiment(experiment, group, data)
+
+    def read_run(self, path: Path) -> Experiment | None:
+        """Return the experiment that consists only of the run in `path`, or None if there is no such run."""
+        if (run := self._scanner.read_run(path)) is None:
+            return None
+        data = None if run.active else self._loader.load_now(path.parents[1], [run], detailed=True, only=True)
+        return self._build_experiment(path.parents[1], ExperimentRuns([run]), data)
+
+    def _build_experiment(self, path: Path, group: ExperimentRuns, data: PageData | None) -> Experiment:
+        active = _any_active(group.runs)
+        relative = path.relative_to(self.root).as_posix() if self.root in path.parents else ""
+        names = {run.label: PUBLISHED_NAMES.get(run.label, run.label) for run in group.runs}
+        specs = data.specs if data else {}
+        if active:
+            first_runs = {run.label: run for run in reversed(group.runs)}
+            specs = {label: spec for label, run in first_runs.items() if (spec := read_first_spec([run]))}
+        names |= {label: format_algorithm([spec.algorithm]) for label, spec in specs.items()}
+        return Experiment(
+            relative,
+            relative or path.name,
+            tuple(group.runs),
+            data or PageData(""),
+            (data.curves if data else ()) or (build_live_curves(group.runs) if data or active else ()),
+            next(iter(specs.values()), None),
+            tuple(describe_active_commands([*group.runs, *group.trials]))
+            if active or _any_active(group.trials)
+            else (),
+            _find_report(path),
+            names | dict(data.summary.display_names if data and data.summary else {}),
+        )
+
+
+def _find_report(path: Path) -> str:
+    if (stage := Stage.parse(path.name)) and stage.is_probe:  # its warnings assume runs of full length
+        return ""
+    return next((name for name in REPORT_FILES if (path / name).exists()), "")
+
+
+def _rank_stage(entry: Path, groups: _RunsByDir) -> tuple[bool, int, int]:
+    """Return a key that sorts the stage of `advise` that represents it last."""
+    stage = Stage.parse(entry.name) or Stage("", 0, 0)
+    return any(_any_active([*group.runs, *group.trials]) for group in groups.values()), stage.index, stage.attempt
+
+
+def list_stages(path: Path) -> dict[str, Stage]:
+    """Return the stages, in order and by directory name, of the `advise` command to which a directory belongs."""
+    if (own := Stage.parse(path.name)) is None:
+        return {}
+    stages = [(stage, item.name) for item in path.parent.iterdir() if (stage := Stage.parse(item.name))]
+    return {name: stage for stage, name in sorted(stages) if stage.advice == own.advice}
+
+
+def build_sweep(root: Path, experiments: Iterable[Experiment]) -> SweepSummary | None:
+    """Summarise the finished configurations of the sweep in `root`, or return None if it is not a sweep."""
+    pages = {Path(entry.path).name: entry.data for entry in experiments}
+    summaries = {name: page.summary for name, page in pages.items()}
+    finished = {name: summary for name, summary in summaries.items() if summary}
+    if root.name == TRIALS_DIR or not finished or not all("=" in name and (root / name).is_dir() for name in summaries):
+        return None
+    if not all(is_inside(root / name, root) for name in SWEEP_FILES):
+        return None
+    try:
+        values = find_axis_values(root, finished)
+    except (OSError, ValueError, KeyError):  # sweep.csv is corrupt
+        return None
+    if len({tuple(axes) for axes in values.values()}) > 1:  # the matrix has changed
+        return None
+    configs = tuple((axes, finished[name]) for name, axes in values.items())
+    curves = join_measurements([(axes, pages[name].link) for name, axes in values.items()])
+    return SweepSummary(root.name, configs, bandwidth_curves=curves)
+
+
+def list_problems(experiments: Sequence[Experiment], sweep: SweepSummary | None) -> list[Caveat]:
+    """Return the errors and warnings of several experiments. Those of a sweep name their configurations."""
+    problems = [caveat for entry in experiments for caveat in entry.problems]
+    if sweep is None:
+        return list(dict.fromkeys(problems))
+    stored = {caveat for _, summary in sweep.configs for caveat in summary.caveats}
+    return [*select_caveats(sweep.caveats), *dict.fromkeys(caveat for caveat in problems if caveat not in stored)]
+
+
+def format_directory_headline(path: Path, sweep: SweepSummary) -> str:
+    """Return the headline of the sweep in `path`."""
+    if (path / TABLE_FILE).is_file() and not sweep.bandwidth_curves:  # too few of its runs remain
+        return f"Required bandwidth: see {TABLE_FILE}."
+    return format_sweep_headline(sweep, brief=True)
+
+
+def _build_card(entry: Path, groups: _RunsByDir, experiments: Mapping[Path, Experiment], loaded: bool) -> Card:
+    runs = [run for group in groups.values() for run in group.runs]
+    trials = [run for group in groups.values() for run in group.trials]
+    status_lines, items = tuple(describe_active_commands([*runs, *trials])), tuple(experiments.values())
+    if "=" in entry.name and not _any_active([*runs, *trials]):  # the command's other runs are in other configurations
+        status_lines = ()
+    specs = [spec for item in items for spec in (item.spec, *item.data.specs.values()) if spec]
+    labels, outcomes, stage = {run.label for run in runs}, [run.outcome for run in runs], Stage.parse(entry.name)
+    is_final = loaded and not status_lines
+    sweep = build_sweep(entry, items) if is_final and entry not in experiments else None
+    headline = experiments[entry].data.headline if entry in experiments else ""
+    if sweep:
+        charts = plot_sweep_panels(sweep)
+    else:
+        active_first = sorted(experiments.items(), key=lambda item: not item[1].status_lines)
+        shown = [(path, item) for path, item in active_first if item.curves][:MAX_PANELS]
+        charts = []
+        for path, item in shown:
+            title = "" if path == entry else path.name
+            if chart := plot_thumbnail(title, list(item.runs), item.data, labels):
+                charts.append(chart)
+    if sweep:
+        headline = format_directory_headline(entry, sweep)
+    elif is_final and not headline:
+        num_finished = sum(item.data.summary is not None for item in items)
+        headline = (
+            f"{format_count(num_finished, 'experiment')}." if num_finished else f"No run of {entry.name} has finished."
+        )
+    headline = next((run.refusal for run in runs if run.refusal), headline)
+    if stage and not stage.is_last and is_final:
+        headline = "No recommendation yet; repeat the command to resume."
+    lines = [run.describe(_name_run(item, run, len(items) > 1)) for item in items for run in item.runs]
+    return Card(
+        path="",
+        name=stage.advice if stage else entry.name,
+        headline=headline if is_final else "",
+        caption=_format_caption(specs, by_size=bool(sweep and sweep.bandwidth_curves)),
+        status_lines=status_lines,
+        runs=(*lines, *(run.describe() for run in trials if run.active)),
+        outcomes={outcome: outcomes.count(outcome) for outcome in dict.fromkeys(outcomes)},
+        charts=tuple(charts[:MAX_PANELS]),
+        report="",
+        networks=frozenset(spec.network.name for spec in specs),
+        algorithms=frozenset(labels),
+        loaded=loaded,
+        experiments=items,
+        sweep=sweep,
+        stage=stage,
+    )
+
+
+def _name_run(experiment: Experiment, run: Run, with_directory: bool) -> str:
+    return (f"{Path(experiment.path).name}, " if with_directory else "") + experiment.names[run.label]
+
+
+def _get_latest_mtime(groups: _RunsByDir) -> int:
+    return max((run.mtime_ns for group in groups.values() for run in [*group.runs, *group.trials]), default=0)
+
+
+def _any_active(runs: Iterable[Run]) -> bool:
+    return any(run.active for run in runs)
+
+
+def _format_caption(specs: list[RunSpec], by_size: bool = False) -> str:
+    distinct = dict.fromkeys((spec.network, spec.workload.scale) for spec in specs)
+    networks = list(dict.fromkeys(describe_network(scale_network(network, 1 / scale)) for network, scale in distinct))
+    workloads = list(dict.fromkeys(map(describe_workload, specs)))
+    if by_size and all(spec.workload.payload for spec in specs):
+        workloads = list(dict.fromkeys(describe_model_size(spec.workload) for spec in specs))
+    if len(networks) > 1:
+        networks = [f"{len(networks)} networks"]
+    return "; ".join([*networks, *workloads[:2]])
+
+
+def read_first_spec(runs: Iterable[Run]) -> RunSpec | None:
+    """Return the first readable spec. All runs of an experiment share the network and workload."""
+    for run in runs:
+        with suppress(OSError, ValueError, SpecError):
+            return _read_spec(run.path / "spec.yaml")
+    return None
+
+
+@lru_cache(maxsize=1000)
+def _read_spec(path: Path) -> RunSpec:
+    return read_spec_yaml(path.read_text(), str(path))
+
+
+def build_live_curves(runs: Iterable[Run]) -> tuple[Curve, ...]:
+    """Return the partial curve of each run from its progress file."""
+    curves = []
+    for run in runs:
+        if run.report is not None and run.report.curve:
+            label, spec = run.path.parent.name, read_first_spec([run])
+            name = format_algorithm([spec.algorithm]) if spec else label
+            times, scores = zip(*run.report.curve, strict=True)
+            curves.append(Curve(label, times, scores, name="" if name == label else name))
+    return tuple(curves)
+
+
+def plot_thumbnail(title: str, runs: list[Run], data: PageData | None, labels: Iterable[str]) -> Chart | None:
+    """Plot the recorded or partial curves of an experiment, or return None if there are none yet."""
+    curves = (data.curves if data is not None else ()) or build_live_curves(runs)
+    if not curves:
+        return None
+    style = assign_line_styles(
+        [*labels, *(curve.label for curve in curves)], data.controls if data and data.specs else [CONTROL]
+    )
+    lines = [(replace(style[curve.label], name=curve.name or curve.label), curve) for curve in curves]
+    if data is not None and (summary := data.summary) is not None:
+        metric, targets, end = summary.metric, [summary.target], max(curve.times[-1] for curve in curves)
+        start = find_log_start(summary, end)
+    else:
+        report = next(run.report for run in runs if run.report is not None)
+        metric, end, start = METRICS[report.metric], report.horizon, 0.0
+        targets = [spec.horizon.target] if (spec := read_first_spec(runs)) is not None else []
+        metric = metric.as_reported() if spec and spec.algorithm.programs else metric
+    title = ", ".join(filter(None, [capitalise(metric.label), title]))
+    return plot_curves(title, lines, metric, targets, end, log_start=start)

@@ -1,0 +1,213 @@
+"""The kinds of table in the manual. Each function formats the summaries that a page names."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from textwrap import fill
+
+from testbed.analysis.measures.summary import Summary, compute_speedup
+from testbed.analysis.text.formatting import capitalise, format_count, format_markdown_table
+from testbed.analysis.text.headline import (
+    format_megabytes,
+    format_outcome,
+    format_speedup,
+    format_time_or_failure,
+    format_time_to_target,
+)
+from testbed.analysis.text.sweep import describe_sweep
+from testbed.paths import EXPERIMENTS, PROJECT
+from testbed.spec.horizon import WORKERS
+from testbed.tools.studies.claim_schema import Claim, read_claims
+from testbed.tools.studies.gallery import read_description
+from testbed.tools.studies.pages.claim_grid import format_grid
+from testbed.tools.studies.pages.gallery import WIDTH
+from testbed.tools.studies.pages.rankings import format_time_table
+from testbed.tools.studies.published import Publication
+
+
+def _wrap(text: str) -> str:
+    return fill(text, WIDTH, break_on_hyphens=False, break_long_words=False)
+
+
+def get_columns(publication: Publication, suffix: str = "") -> dict[str, Summary]:
+    """Name the configurations by their axis values. With a `suffix`, this includes axes that have only one value."""
+    axes = [axis for axis, values in publication.sweep.axes.items() if len(values) > 1 or suffix]
+    axes = axes or list(publication.sweep.axes)
+    names = publication.sweep.display_names  # these cover the extensions of all configurations
+    return {
+        (", ".join(_format_value(axis, values[axis]) for axis in axes) or "Median") + suffix: replace(
+            summary, display_names=names
+        )
+        for values, summary in publication.sweep.configs
+    }
+
+
+def _format_value(axis: str, value: str) -> str:
+    """Name the axis of a bare number, as in "8 workers"."""
+    return f"{value} {axis}" if value.isdigit() else value
+
+
+def _get_confirmations(publications: tuple[Publication, ...]) -> dict[str, Summary]:
+    return {
+        name: summary for item in publications for name, summary in get_columns(item, f", {item.engine} engine").items()
+    }
+
+
+def format_caption(*publications: Publication) -> str:
+    """Format the command and the number of runs of each summary."""
+    parts = []
+    for item in publications:
+        trials = f" after {format_count(item.num_trials, 'trial')}" if item.num_trials else ""
+        parts.append(f"`{item.command}`: {format_count(item.num_runs, 'run')} on `{item.engine}`{trials}.")
+    return _wrap(f"*{' '.join(parts)}*")
+
+
+def format_headline(publication: Publication) -> str:
+    """State which algorithm is fastest, with the caveats of the experiment."""
+    return _wrap(describe_sweep(publication.sweep))
+
+
+def format_gallery_entry(publication: Publication) -> str:
+    """Format the question, result, figure and command of an experiment."""
+    file, kind = Path(publication.file), "time to target" if publication.sweep.axes else "accuracy over time"
+    figure = f"![{file.stem}: {kind}]({Path(publication.figure).relative_to('docs')})"
+    question = _wrap(f"*{read_description(PROJECT / file)}*")
+    return "\n\n".join([question, format_headline(publication), figure, format_caption(publication)])
+
+
+def format_results(publication: Publication) -> str:
+    """Format the time, traffic and utilisation of each algorithm in an experiment without a matrix."""
+    ((_, summary),), rows = publication.sweep.configs, []
+    for result in summary.algorithms:
+        held = ""
+        if outcome := result.scores.get(WORKERS):
+            time = format_time_or_failure(result, outcome.time, summary.get_score_bound(result, WORKERS))
+            held = f"{time}; ends at {summary.metric.format_value(outcome.final, 1)}"
+        utilisation = f"{result.phase_fractions['compute']:.0%}" if result.phase_fractions else ""
+        name = summary.display_names.get(result.algorithm, result.algorithm)
+        rows.append([name, format_time_to_target(result), held, format_megabytes(result.bytes_to_target), utilisation])
+    header = ["Algorithm", f"Time to {summary.goal}", "By the held model", "MB to target", "Compute utilisation"]
+    return format_markdown_table(header, rows)
+
+
+def format_times(publication: Publication, *confirmations: Publication) -> str:
+    """Format the seconds to target in each configuration."""
+    return format_time_table(get_columns(publication) | _get_confirmations(confirmations))
+
+
+def format_both_scores(held: Publication, averaged: Publication) -> str:
+    """Format the seconds to target, followed by those of the algorithms that also ran with `score: average`."""
+    columns, averages = get_columns(held), get_columns(averaged)
+    rows: dict[str, list[str]] = {}
+    for summary in (averages[name] for name in columns):
+        for result in summary.algorithms:
+            time = format_time_or_failure(result, result.time.value, result.bounds.value)
+            rows.setdefault(summary.get_name(result.algorithm), []).append(time.removesuffix(" s"))
+    lines = [f"| *{name}, by its workers' average* | {' | '.join(times)} |" for name, times in sorted(rows.items())]
+    return "\n".join([format_time_table(columns).rstrip(), *lines])
+
+
+def format_leads(*publications: Publication) -> str:
+    """Format the speedup of the fastest algorithm over each other one. The summaries must have the same axes."""
+    rows = []
+    for values, summary in (config for publication in publications for config in publication.sweep.configs):
+        first, *others = summary.ranked
+        for other in others:
+            cells = [f"{item.algorithm}, {format_outcome(item)}" for item in (first, other)]
+            outcome = summary.get_verdict(other)
+            rows.append([*values.values(), *cells, format_speedup(compute_speedup(first, other)), outcome])
+    axes = map(capitalise, publications[0].sweep.axes)
+    table = format_markdown_table([*axes, "Shortest median", "Baseline", "Speedup", "Outcome"], rows)
+    return f"{table}\n{format_caption(*publications)}"
+
+
+def find_claim(publication: Publication) -> Claim:
+    """Return the claim in `experiments/claims.yaml` that an experiment tests."""
+    claims = read_claims(EXPERIMENTS / "claims.yaml").claims
+    (claim,) = (claim for claim in claims if EXPERIMENTS / claim.experiment == PROJECT / publication.file)
+    return claim
+
+
+def format_speedups(publication: Publication, *confirmations: Publication, per_epoch: bool = False) -> str:
+    """Format the speedups and verdicts of the claim that an experiment tests."""
+    confirmed = _get_confirmations(confirmations)
+    return format_grid(find_claim(publication), get_columns(publication), confirmed, per_epoch, verdict_first=True)
+
+
+def get_graph_columns(complete: Publication, bipartite: Publication) -> dict[str, Summary]:
+    """Name the only configuration of each summary after its graph."""
+    ((_, first),), ((_, second),) = complete.sweep.configs, bipartite.sweep.configs
+    return {"Complete graph": first, "Bipartite graph": second}
+
+
+def format_graph_times(complete: Publication, bipartite: Publication) -> str:
+    """Format the seconds to target on the complete and the bipartite graph."""
+    return format_time_table(get_graph_columns(complete, bipartite))
+
+
+def format_graph_speedups(
+    complete: Publication, bipartite: Publication, *confirmations: Publication, per_epoch: bool = False
+) -> str:
+    """Format the speedups and verdicts of the first summary's claim, on the complete and the bipartite graph."""
+    confirmed = {f"Complete graph, {item.engine} engine": item.sweep.configs[0][1] for item in confirmations}
+    grid = get_graph_columns(complete, bipartite)
+    return format_grid(find_claim(complete), grid, confirmed, per_epoch, verdict_first=True)
+
+
+def format_targets(centralised: Publication, control: Publication) -> str:
+    """Format the accuracies from which the targets are derived, and the best accuracies of the control."""
+    rows = []
+    for (values, summary), (_, alone) in zip(centralised.sweep.configs, control.sweep.configs, strict=True):
+        (result,), (local,) = summary.algorithms, alone.algorithms
+        assert result.final and result.epoch
+        validation = centralised.selections[summary.experiment][result.algorithm].score
+        scores = result.final.value, validation, *(outcome.final for outcome in local.scores.values())
+        cells = [f"{score:.1%}" for score in scores]
+        rows.append([*values.values(), *cells[:2], f"{result.time.value / result.epoch.value:.1f}", *cells[2:]])
+    header = ["Task", "Centralised, test", "Validation", "Epochs to target", "Control, consensus", "Control, workers"]
+    return format_markdown_table(header, rows) + f"\n{format_caption(centralised, control)}"
+
+
+def format_scaling(*publications: Publication) -> str:
+    """Format the error of scaled epoch times. Each emulated experiment is followed by its simulated counterpart."""
+    rows = []
+    for emulated, simulated in zip(publications[::2], publications[1::2], strict=True):
+        times, simulated_times = dict(_iter_epoch_times(emulated)), dict(_iter_epoch_times(simulated))
+        for setting in dict.fromkeys(setting for setting, _, _ in times):
+            scaled = [key for key in times if key[0] == setting and key[1] != "1"]
+            errors = [
+                ", ".join(f"{key[2]} {source[key] / times[setting, '1', key[2]] - 1:+z.0%}" for key in scaled)
+                for source in (times, simulated_times)
+            ]
+            rows.append([", ".join(filter(None, [emulated.sweep.name, setting])), *errors])
+    return format_markdown_table(["Experiment", "Scaled, `virtual`", "Scaled, `sim`"], rows)
+
+
+def _iter_epoch_times(publication: Publication) -> Iterator[tuple[tuple[str, str, str], float]]:
+    """Yield the seconds per epoch by the other axis values, the scale and the algorithm."""
+    for values, summary in publication.sweep.configs:
+        setting = ", ".join(value for axis, value in values.items() if axis != "scale")
+        for result in sorted(summary.algorithms, key=lambda result: result.algorithm):
+            assert result.epoch
+            yield (setting, values["scale"], result.algorithm), result.epoch.value
+
+
+TABLES: Mapping[str, Callable[..., str]] = {
+    "both-scores": format_both_scores,
+    "caption": format_caption,
+    "epoch-speedups": partial(format_speedups, per_epoch=True),
+    "gallery": format_gallery_entry,
+    "graph-epoch-speedups": partial(format_graph_speedups, per_epoch=True),
+    "graph-speedups": format_graph_speedups,
+    "graph-times": format_graph_times,
+    "headline": format_headline,
+    "leads": format_leads,
+    "results": format_results,
+    "scaling": format_scaling,
+    "speedups": format_speedups,
+    "targets": format_targets,
+    "times": format_times,
+}

@@ -1,0 +1,227 @@
+"""Small summaries of finished experiments, from which the published tables are generated.
+
+A summary is a JSON file with the statistics of every configuration, the selected hyperparameters, and what is needed to
+detect that it is out of date: the revision of every component, and digests of the experiment and the guest kernel.
+"""
+
+from __future__ import annotations
+
+import csv
+import hashlib
+import json
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from pydantic import ConfigDict, TypeAdapter
+
+from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.summary_caveats import restore_caveats
+from testbed.atomic_write import write_atomically
+from testbed.engines.virtual.kernel.lookup import read_metadata
+from testbed.engines.virtual.kernel.recipe import compute_guest_digest
+from testbed.errors import UserError
+from testbed.record.json_file import read_json
+from testbed.record.learning_rates import TRIALS_FILE
+from testbed.record.revisions import REVISION_LOG, get_revision, list_components
+from testbed.record.run_dir import RunDir
+from testbed.runner.loading import read_experiment
+from testbed.runner.tuning import apply_tuning, list_trials
+from testbed.spec.expand import expand
+from testbed.spec.parsing.yaml_loader import read_yaml
+from testbed.spec.run import RunSpec
+from testbed.spec.serialisation import serialise
+from testbed.spec.sweep import Sweep
+from testbed.tools.studies.common import summarise_study
+
+DIGITS = 7
+"""Significant digits of stored numbers."""
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The best tuning trial of one algorithm in one configuration."""
+
+    settings: Mapping[str, Any]
+    time: float | None = None
+    """Seconds to the validation target; None if the trial was stopped before it."""
+    score: float | None = None
+    """Final validation score; None if training diverged."""
+
+
+@dataclass(frozen=True)
+class Publication:
+    """The summary of a finished experiment."""
+
+    __pydantic_config__ = ConfigDict(ser_json_inf_nan="constants", extra="forbid")
+
+    file: str
+    """Experiment file, relative to the root directory."""
+    engine: str
+    """Engine of the runs."""
+    num_runs: int
+    num_trials: int
+    digest: str
+    """Digest of the experiment file, its networks and its search spaces."""
+    revisions: Mapping[str, int]
+    """Revision of each component, which is the oldest one if the runs differ."""
+    sweep: SweepSummary
+    engine_option: str | None = None
+    only: tuple[str, ...] = ()
+    figure: str = ""
+    """Path of the published copy of the experiment's figure, relative to the root directory."""
+    selections: Mapping[str, Mapping[str, Selection]] = field(default_factory=dict)
+    """Results of the search, by experiment name and algorithm."""
+    settings: tuple[str, ...] = ()
+    """Values that replace the file's, as given to `--set`."""
+    kernel: str = ""
+    """Digest of the patch and configuration of the runs' guest kernel; empty if there is none, or it is unknown."""
+
+    @property
+    def arguments(self) -> list[str]:
+        """Arguments of `testbed run` that reproduce the experiment."""
+        arguments = [self.file]
+        if self.engine_option:
+            arguments += ["--engine", self.engine_option]
+        for setting in self.settings:
+            arguments += ["--set", setting]
+        for selection in self.only:
+            arguments += ["--only", selection]
+        return arguments
+
+    @property
+    def command(self) -> str:
+        """Shell command that reproduces the experiment."""
+        return shlex.join(["testbed", "run", *self.arguments])
+
+
+@cache
+def _get_adapter() -> TypeAdapter[Publication]:
+    return TypeAdapter(Publication)
+
+
+def publish(
+    root: Path,
+    file: str,
+    results: Path,
+    engine: str | None = None,
+    only: Sequence[str] = (),
+    figure: str = "",
+    settings: Sequence[str] = (),
+) -> Publication:
+    """Summarise a finished experiment, and copy its figure to `figure`. `file` and `figure` are relative to `root`.
+
+    Raises:
+        UserError: If runs are missing or have different settings.
+    """
+    sweep = read_experiment(root / file, engine, only, settings=settings, results=results)
+    study = summarise_study(Path(file), sweep, results, engine, [])
+    revisions: dict[str, int] = {}
+    runs = [*apply_tuning(sweep, results).runs, *list_trials(sweep, results)]
+    for run in runs:
+        provenance = RunDir.for_run(results, run).read_provenance(run)
+        for name in list_components(run):
+            revision = int(provenance.get(name, 1))
+            revisions[name] = min(revision, revisions.get(name, revision))
+    if figure:
+        write_atomically(root / figure, study.figure.read_bytes())
+    return Publication(
+        file, study.engine, study.num_runs, study.num_trials, _hash_experiment(root / file, sweep),
+        dict(sorted(revisions.items())), study.sweep, engine, tuple(only), figure, _read_selections(sweep, results),
+        tuple(settings), _find_kernel_digest(runs, results),
+    )  # fmt: skip
+
+
+def _find_kernel_digest(runs: Sequence[RunSpec], results: Path) -> str:
+    """Return the digest that the kernels of all virtual runs were built with, or "" if they differ or are gone."""
+    digests = set()
+    for run in runs:
+        if kernel := read_json(RunDir.for_run(results, run).path / "env.json").get("kernel"):
+            build = read_metadata(Path(kernel["path"]))
+            if build.get("sha256") != kernel["sha256"]:
+                return ""
+            digests.add(build.get("guest", ""))
+    return digests.pop() if len(digests) == 1 else ""
+
+
+def _read_selections(sweep: Sweep, results: Path) -> dict[str, dict[str, Selection]]:
+    selections: dict[str, dict[str, Selection]] = {}
+    if sweep.first.searches:
+        with (results / sweep.name / TRIALS_FILE).open(newline="") as stream:
+            for row in csv.DictReader(stream):
+                if row["selected"] == "True":
+                    time, score = (float(row[key]) if row[key] else None for key in ("time", "score"))
+                    selection = Selection(json.loads(row["settings"]), time, score)
+                    selections.setdefault(row["experiment"], {})[row["algorithm"]] = selection
+    return selections
+
+
+def _hash_experiment(file: Path, sweep: Sweep) -> str:
+    """Hash the settings of an experiment. Comments, and new settings that are left at their defaults, do not count."""
+    configs = [
+        (
+            serialise(config.experiment.network.network.links),
+            [item.points for item in config.experiment.searches.values()],
+        )
+        for config in sweep.configs
+    ]
+    return hashlib.sha256(json.dumps([read_yaml(file).value, configs], default=str).encode()).hexdigest()[:16]
+
+
+def write_publication(path: Path, publication: Publication) -> None:
+    """Write a summary, with one line for each top-level key, configuration and search."""
+    text = _get_adapter().dump_json(publication, exclude_defaults=True)
+    content = json.loads(text, parse_float=lambda number: float(f"{float(number):.{DIGITS}g}"))
+    write_atomically(path, _format_json(content, depth=3) + "\n")
+
+
+def _format_json(value: Any, depth: int, indent: str = "") -> str:
+    """Format the outer `depth` levels of nested containers with one item per line."""
+    items = list(value.values()) if isinstance(value, dict) else value if isinstance(value, list) else []
+    if not depth or not any(isinstance(item, dict | list) for item in items):
+        return json.dumps(value, separators=(",", ":"))
+    keys = [f"{json.dumps(key)}: " for key in value] if isinstance(value, dict) else [""] * len(items)
+    lines = [
+        f"{indent} {key}{_format_json(item, depth - 1, indent + ' ')}" for key, item in zip(keys, items, strict=True)
+    ]
+    opening, closing = "{}" if isinstance(value, dict) else "[]"
+    return "\n".join([opening, ",\n".join(lines), indent + closing])
+
+
+def read_publication(path: Path) -> Publication:
+    """Read a summary.
+
+    Raises:
+        UserError: If the file is missing or invalid.
+    """
+    try:
+        publication = _get_adapter().validate_python(json.loads(path.read_text()))
+    except (OSError, ValueError) as error:
+        raise UserError(f"{path} is not a valid summary; save it again ({error})") from None
+    configs = tuple((values, restore_caveats(summary)) for values, summary in publication.sweep.configs)
+    return replace(publication, sweep=replace(publication.sweep, configs=configs))
+
+
+def list_changes(publication: Publication, root: Path) -> list[str]:
+    """Return the changes that make a summary out of date; empty if it is current."""
+    try:
+        sweep = read_experiment(
+            root / publication.file, publication.engine_option, publication.only, settings=publication.settings
+        )
+    except UserError:
+        return [f"{publication.file} is missing or invalid"]
+    same = _hash_experiment(root / publication.file, sweep) == publication.digest
+    changes = [] if same else [f"the settings of {publication.file} have changed"]
+    if publication.engine == "virtual" and publication.kernel != compute_guest_digest():
+        changes.append("the patch or configuration of the guest kernel has changed")
+    experiments = (config.experiment for config in sweep.configs)
+    runs = (run for item in experiments for run in expand(item.model_copy(update={"seeds": item.seeds[:1]})))
+    stored = dict.fromkeys((name for run in runs for name in list_components(run)), 1) | dict(publication.revisions)
+    for name, revision in sorted(stored.items()):
+        if revision < get_revision(name):
+            reasons = [reason for component, reason in REVISION_LOG if component == name][revision - 1 :]
+            changes.append(f"{name} has changed ({'; '.join(reasons)})")
+    return changes

@@ -1,0 +1,26 @@
+"""The report's section on the findings of `testbed what-if`."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from io import BytesIO
+from typing import Any
+
+from testbed.record.results import Results
+from testbed.tools.what_if.figure import plot_gains
+from testbed.tools.what_if.findings import read_findings
+from testbed.tools.what_if.text import describe_gains, list_remarks
+
+
+def build_what_if(results: Results) -> dict[str, Any] | None:
+    """Return the template variables of the section, or None if no stored findings apply to these runs."""
+    findings = read_findings(results)
+    if findings is None:
+        return None
+    png = BytesIO()
+    plot_gains(findings).savefig(png, format="png", dpi=200, metadata={"Software": None})
+    return {
+        "algorithms": [(item.label, describe_gains(item), item.best) for item in findings.algorithms],
+        "image": b64encode(png.getvalue()).decode(),
+        "remarks": list_remarks(findings),
+    }

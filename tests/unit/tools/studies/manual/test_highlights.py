@@ -1,0 +1,98 @@
+"""Tests for the stored predictions of real measurements, and for the README's headline figures."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from testbed.analysis.measures.speedup import Speedup
+from testbed.engines.virtual.kernel import recipe
+from testbed.record import revisions
+from testbed.tools.studies.manual.highlights import _format_fidelity, format_speedup_range
+from testbed.tools.studies.manual.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
+from testbed.tools.studies.manual.real_networks import (
+    MeasurementSet,
+    Predictions,
+    format_prediction_groups,
+    format_predictions,
+)
+
+SETS = [
+    MeasurementSet("near", "link rate", {"a": [100, 98, 120], "b": [50, 52, 50], "c": [10, 10, 5]}),
+    MeasurementSet("far", "ideal ring", {"d": [4, 5, 2], "e": [4, 2, 3]}),
+]
+
+
+def test_table_gives_the_median_absolute_error_and_the_signed_range():
+    assert format_predictions(Predictions(SETS, 0)).splitlines()[2:] == [
+        "| near | 3 | 2.0% (-2% to +4%) | 20% (-50% to +20%): link rate |",
+        "| far | 2 | 38% (-50% to +25%) | 38% (-50% to -25%): ideal ring |",
+        "| all | 5 | 4.0% (-50% to +25%) | 25% (-50% to +20%) |",
+    ]
+
+
+def test_predictions_become_out_of_date_only_through_the_network(tmp_path):
+    Predictions(SETS, len(revisions.REVISION_LOG)).write(tmp_path / "x.json")
+    stored = Predictions.read(tmp_path / "x.json")
+    assert (stored.sets, stored.list_changes()) == (SETS, [])
+    revisions.REVISION_LOG.extend([("algorithm.fedavg", "unused here"), ("network.lan", "a longer queue")])
+    try:
+        assert stored.list_changes() == ["network.lan has changed (a longer queue)"]
+    finally:
+        del revisions.REVISION_LOG[-2:]
+
+
+def test_predictions_become_out_of_date_with_the_kernel_patch(tmp_path, monkeypatch):
+    Predictions(SETS, len(revisions.REVISION_LOG)).write(tmp_path / "x.json")
+    (tmp_path / "patch").write_text(recipe.PATCH.read_text() + "one more line\n")
+    monkeypatch.setattr(recipe, "PATCH", tmp_path / "patch")
+    (change,) = Predictions.read(tmp_path / "x.json").list_changes()
+    assert "guest kernel" in change
+
+
+def test_older_predictions_open_and_are_out_of_date(tmp_path):
+    sets = [{"title": "near", "formula": "link rate", "points": SETS[0].points}]
+    (tmp_path / "x.json").write_text(json.dumps({"sets": sets, "num_revisions": len(revisions.REVISION_LOG)}))
+    stored = Predictions.read(tmp_path / "x.json")
+    assert stored.sets == SETS[:1]
+    assert stored.list_changes()
+    assert "informed" not in _format_fidelity(stored)
+
+
+def test_headline_and_groups_count_points():
+    predictions = Predictions([replace(SETS[0], informed_design=True), replace(SETS[1], is_real_wan=True)], 0)
+    headline = _format_fidelity(predictions)
+    assert "is 4.0%, and the range is -50% to +25%" in headline
+    assert "3 informed the design, 0 use calibrated hosts, and 2 crossed" in headline
+    assert format_prediction_groups(predictions).splitlines()[2:] == [
+        "| informed the design | 3 | 2.0% (-2% to +4%) | 0 |",
+        "| are in neither group | 2 | 38% (-50% to +25%) | 2 |",
+        "| crossed a real WAN | 2 | 38% (-50% to +25%) | 2 |",
+    ]
+
+
+def test_learning_tables_compare_common_rounds_without_start_up(tmp_path):
+    builtin = LearningCurve([0, 2, 4, 9], [0.1, 0.9, 0.96, 0.95])
+    curves = {"fedavg": builtin, "allreduce": builtin}
+    curves["flower"] = LearningCurve([10, 16, 20], [0.1, 0.9, 0.961])
+    curves["ddp"] = LearningCurve([5, 8], [0.1, 0.9])
+    LearningResults(curves, [builtin], {"a/b": {"97%": 7}}, len(revisions.REVISION_LOG), "old").write(tmp_path / "x")
+    stored = LearningResults.read(tmp_path / "x")
+    assert "| 1 of 2 | 5.00 s | 2.00 s | 2.5 |" in format_frameworks(stored)
+    assert "| 1 of 1 | 3.00 s | 2.00 s | 1.5 |" in format_frameworks(stored)
+    assert "seed 1 | 1 | 2 | 2 | over 3 |" in format_mnist(stored)
+    assert format_mnist(stored).endswith("| 7 |\n")
+    assert stored.list_changes()
+
+
+@pytest.mark.parametrize(
+    ("speedups", "text"),
+    [
+        ([Speedup(3.31), None, Speedup(0.59)], "0.59 to 3.31"),
+        ([Speedup(2.001), Speedup(1.999)], "2.00"),
+        ([Speedup(1.2), Speedup(0.5, "<")], "at most 1.20"),
+        ([Speedup(1.2), Speedup(4.0, ">")], "at least 1.20"),
+    ],
+)
+def test_range_is_open_where_a_time_is_censored(speedups, text):
+    assert format_speedup_range(speedups) == text
