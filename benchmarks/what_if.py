@@ -20,7 +20,7 @@ import testbed as tb
 from testbed.analysis.comparison import Comparison
 from testbed.record.results import load
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, run_experiment
+from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.scripting.experiment import parse_experiment
 
 TOLERANCE = 0.15
@@ -58,7 +58,9 @@ COMMON = {
 
 def emulate(experiment: dict[str, Any], results: Path, jobs: int | None) -> float:
     """Return the median time to target of an experiment's only algorithm."""
-    if run_experiment(parse_experiment(experiment), results, Options(jobs, report=False), Listener()).num_failed:
+    if run_experiment(
+        parse_experiment(experiment), results, ExecutionOptions(jobs, report=False), Listener()
+    ).num_failed:
         sys.exit(f"runs of {experiment['name']} failed")
     (summary,) = Comparison(load(results / experiment["name"])).ranking.values()
     return summary.time.value

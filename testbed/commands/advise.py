@@ -51,7 +51,7 @@ def advise(
     on the emulated network. Finished runs are kept.
     """
     from testbed.runner.events import Listener
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.terminal.listener import ProgressListener, TerminalListener
     from testbed.terminal.status_line import StatusLine
     from testbed.tools.studies.advice import advise as find_fastest
@@ -73,7 +73,7 @@ def advise(
     flags = [f"{option}={value}" for option, value in values.items() if value]
     command = shlex.join(["testbed", "advise", network, *flags, "--results", choose_reproduction_dir(results)])
     options, name = (
-        Options(jobs, timeout, command=command),
+        ExecutionOptions(jobs, timeout, command=command),
         derive_results_name(network, payload or "", step_time or ""),
     )
     if dry_run:

@@ -39,7 +39,7 @@ def atlas(
     Requires the finished runs of the experiment. With --add, run one more algorithm in every configuration and print
     its rank instead.
     """
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.terminal.listener import ProgressListener
     from testbed.tools.studies.atlas import add_to_atlas, write_atlas
 
@@ -54,6 +54,6 @@ def atlas(
     from testbed.analysis.text.sweep import describe_rank
 
     with handle_interrupt():
-        standings = add_to_atlas(add, file, results, Options(jobs, timeout), ProgressListener(), only or ())
+        standings = add_to_atlas(add, file, results, ExecutionOptions(jobs, timeout), ProgressListener(), only or ())
     for standing in standings:
         echo(f"{', '.join(standing.values.values())}: {describe_rank(standing)}")

@@ -23,7 +23,7 @@ from testbed.errors import UserError
 from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:
-    from testbed.runner.comparison import Comparison
+    from testbed.runner.comparison import DirectoryComparison
 
 MAIN_PAPER_FILES = {
     "over_time.pdf": "Learning curves",
@@ -98,7 +98,7 @@ def _find_named_results(file: Path, results: Path, engine: Engine | None, name: 
 
 def _compare_experiment(
     file: Path, results: Path, engine: Engine | None, settings: Sequence[str], name: str | None
-) -> Comparison:
+) -> DirectoryComparison:
     from testbed.runner.comparison import compare
     from testbed.runner.experiment import read_with_results
     from testbed.runner.loading import format_rerun_command
@@ -110,7 +110,7 @@ def _compare_experiment(
     return comparison
 
 
-def _compare_directory(source: Path) -> Comparison:
+def _compare_directory(source: Path) -> DirectoryComparison:
     from testbed.runner.comparison import compare_directory
 
     root = source.resolve()  # "." has no name

@@ -27,7 +27,7 @@ from testbed.commands.options import (
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.spec.sweep import Sweep
 
 _flag = partial(typer.Option, rich_help_panel=EXPERIMENT)
@@ -66,13 +66,13 @@ def run(
     the sim engine with a warning, unless an engine is specified.
     """
     from testbed.runner.captures import request_captures
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.fallback import run_with_fallback
     from testbed.runner.loading import read_experiment
     from testbed.terminal.listener import TerminalListener
     from testbed.usercode.tracebacks import debug_checks
 
-    options = Options(jobs, timeout, keep_going, rerun_stale, cluster, replace=replace, pdb=pdb)
+    options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster, replace=replace, pdb=pdb)
 
     def read(engine: str | None) -> Sweep:
         sweep = read_experiment(file, engine, only or (), settings=settings or (), name=name, results=results)
@@ -97,7 +97,7 @@ def handle_interrupt() -> Iterator[None]:
         raise typer.Exit(130) from None
 
 
-def _list_runs(sweep: Sweep, results: Path, options: Options) -> None:
+def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     """Print the estimated wall-clock time of each run, longest first, and the total."""
     from testbed.analysis.durations import format_duration
     from testbed.runner.executor import LocalExecutor

@@ -56,14 +56,14 @@ def what_if(
     Relaxes one limit of the network or the workers at a time. Short runs rank the changes in samples per second, and
     the best are confirmed in time to target. Finished runs are kept in <experiment>-what-if.
     """
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.loading import read_experiment
     from testbed.tools.what_if.outputs import write_outputs
     from testbed.tools.what_if.profiler import Request, find_gains
     from testbed.tools.what_if.terminal import CountingListener, format_findings
 
     request = Request(factor, seeds, confirm, engine.value if engine else None)
-    options = Options(jobs, timeout, keep_going, rerun_stale, cluster)
+    options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster)
     sweep = read_experiment(file, request.engine, only or (), settings=settings or (), name=name, results=results)
     with handle_interrupt():
         findings, num_failed = find_gains(sweep, request, results, options, CountingListener())

@@ -22,7 +22,7 @@ from testbed.runner.finished_runs import (
     add_stale_warnings,
     list_provenance_warnings,
     update_display_names,
-    update_power,
+    update_power_and_prices,
     update_source,
     update_targets,
 )
@@ -31,7 +31,7 @@ from testbed.runner.settle import format_settle_advice, read_arguments
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from testbed.analysis.comparison import Comparison as Analysis
+    from testbed.analysis.comparison import Comparison
     from testbed.analysis.measures.summary import Summary
     from testbed.analysis.measures.sweep import SweepSummary
     from testbed.record.results import Results
@@ -61,7 +61,7 @@ class _Base:
 
     path: Path
     sweep: SweepSummary
-    comparisons: Sequence[tuple[Mapping[str, str], Analysis]]
+    comparisons: Sequence[tuple[Mapping[str, str], Comparison]]
     """Axis values and comparison of each configuration with at least one finished run."""
     subdir: str = ""
     """Report subdirectory if the target was overridden; empty otherwise."""
@@ -115,7 +115,7 @@ class ExperimentComparison(_Base):
     """Comparison of the algorithms in one experiment."""
 
     @property
-    def analysis(self) -> Analysis:
+    def analysis(self) -> Comparison:
         return self.comparisons[0][1]
 
     @property
@@ -221,10 +221,10 @@ class SweepComparison(_Base):
         return out_dir, len(paths)
 
 
-Comparison: TypeAlias = ExperimentComparison | SweepComparison
+DirectoryComparison: TypeAlias = ExperimentComparison | SweepComparison
 
 
-def retarget_comparison(comparison: Comparison, target: str, option: str = "--target") -> Comparison:
+def retarget_comparison(comparison: DirectoryComparison, target: str, option: str = "--target") -> DirectoryComparison:
     """Recompute a comparison for a different target, such as "75%" or "loss 0.5". Errors name `option`.
 
     Raises:
@@ -253,7 +253,7 @@ def retarget_comparison(comparison: Comparison, target: str, option: str = "--ta
     return _analyse(type(comparison), comparison.path, configs, caveats, f"target={slug}", comparison.baseline)
 
 
-def with_baseline(comparison: Comparison, name: str) -> Comparison:
+def with_baseline(comparison: DirectoryComparison, name: str) -> DirectoryComparison:
     """Recompute a comparison with speedups over the algorithm that has this label or display name, in any case.
 
     A configuration of a sweep in which that algorithm has no finished run keeps its slowest algorithm as the baseline.
@@ -282,7 +282,7 @@ def find_label(sweep: SweepSummary, name: str, option: str) -> str:
     return matches[0]
 
 
-def split_configurations(comparison: Comparison) -> list[ExperimentComparison]:
+def split_configurations(comparison: DirectoryComparison) -> list[ExperimentComparison]:
     """Return the comparison of each configuration, without repeating its analysis."""
     from testbed.analysis.comparison import summarise_sweep
 
@@ -315,15 +315,14 @@ def _analyse(
     kind: type[C], root: Path, configs: ConfigResults, caveats: Sequence[Caveat] = (), subdir: str = "",
     baseline: str = "",
 ) -> C:  # fmt: skip
-    from testbed.analysis.comparison import Comparison as Analysis
-    from testbed.analysis.comparison import summarise_sweep
+    from testbed.analysis.comparison import Comparison, summarise_sweep
 
     comparisons = []
     for values, records in configs:
         if baseline in set(records.done["algorithm"]):
-            analysis = Analysis(records, baseline)
+            analysis = Comparison(records, baseline)
         else:  # the slowest algorithm is the baseline
-            analysis = Analysis(records)
+            analysis = Comparison(records)
         comparisons.append((values, analysis))
     try:
         sweep = summarise_sweep(root.name, _log_progress(comparisons, "compared"), caveats)
@@ -332,14 +331,14 @@ def _analyse(
     return kind(root, sweep, comparisons, subdir, baseline)
 
 
-def compare(sweep: Sweep, results: Path) -> Comparison | None:
+def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     """Compare the finished runs of an experiment file, or return None if there are none."""
     from testbed.record.provenance.experiment_file import has_source
     from testbed.runner.scale_check import update_scale_errors
 
     update_scale_errors(sweep, results)
     update_targets(sweep, results)
-    update_power(sweep, results)
+    update_power_and_prices(sweep, results)
     update_display_names(sweep, results)
     comparison = load_comparison(sweep, results)
     if comparison is None:
@@ -350,7 +349,7 @@ def compare(sweep: Sweep, results: Path) -> Comparison | None:
     return replace(comparison, advice=format_settle_advice(comparison.sweep, sweep.arguments, results))
 
 
-def load_comparison(sweep: Sweep, results: Path) -> Comparison | None:
+def load_comparison(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     """Like `compare`, but without updating the stored results."""
     if sweep.has_matrix:
         return compare_sweep(sweep, results)
@@ -413,9 +412,9 @@ def _apply_target(records: Results, goal: Horizon) -> Results:
     return replace(records, specs=specs)
 
 
-def compare_directory(root: Path) -> Comparison | None:
+def compare_directory(root: Path) -> DirectoryComparison | None:
     """Compare the finished runs in an experiment or sweep directory, or return None if there are none."""
-    comparison: Comparison | None
+    comparison: DirectoryComparison | None
     if any(root.glob("*/seed=*")):
         comparison = compare_experiment(root)
     else:
@@ -493,7 +492,7 @@ def _compare_configs(root: Path, configs: ConfigResults, missing: Sequence[str] 
     return _analyse(SweepComparison, root, done, caveats)
 
 
-def write_report(comparison: Comparison) -> Iterator[Path]:
+def write_report(comparison: DirectoryComparison) -> Iterator[Path]:
     """Write the report, yielding each path. Read-only results get a warning instead.
 
     Raises:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
-    from testbed.runner.comparison import Comparison
+    from testbed.runner.comparison import DirectoryComparison
     from testbed.spec.run import RunSpec
 
 ProgressCallback: TypeAlias = "Callable[[Progress], None]"
@@ -49,14 +49,14 @@ class Listener:
             text: The last lines and tracebacks, and the files that hold all of the output.
         """
 
-    def compared(self, comparison: Comparison) -> None:
+    def compared(self, comparison: DirectoryComparison) -> None:
         """Handle a completed comparison, before its report is written.
 
         Args:
             comparison: Comparison of the finished runs.
         """
 
-    def reported(self, comparison: Comparison, files: Sequence[Path]) -> None:
+    def reported(self, comparison: DirectoryComparison, files: Sequence[Path]) -> None:
         """Handle a completed report.
 
         Args:

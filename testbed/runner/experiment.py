@@ -17,7 +17,7 @@ from testbed.errors import UserError
 from testbed.paths import get_cache_dir, restore_ownership
 from testbed.record.provenance.invocation import choose_reproduction_dir, read_command, write_command
 from testbed.runner.captures import log_captures
-from testbed.runner.comparison import Comparison, compare, retarget_comparison, write_report
+from testbed.runner.comparison import DirectoryComparison, compare, retarget_comparison, write_report
 from testbed.runner.events import Listener
 from testbed.runner.executor import Executor, complete_swaps, event_log, execute_batch, open_executor
 from testbed.runner.finished_runs import update_source
@@ -31,7 +31,7 @@ from testbed.runner.loading import (
     warn_about_ignored_settings,
 )
 from testbed.runner.output import format_debug_hint, show_output
-from testbed.runner.planning import Plan
+from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from testbed.runner.seeds import log_added_seeds, record_seeds, restore_rule, restore_seeds
 from testbed.runner.settle import is_seeds_setting
@@ -56,7 +56,7 @@ PRELOAD_DELAY = 10.0
 
 
 @dataclass(frozen=True)
-class Options:
+class ExecutionOptions:
     """Execution options that are not part of the experiment file."""
 
     jobs: int | None = None
@@ -92,11 +92,11 @@ class Outcome:
 
     num_failed: int
     """Number of failed runs."""
-    comparison: Comparison | None
+    comparison: DirectoryComparison | None
     """Comparison of the finished runs; None if there are none."""
 
 
-def plan_experiment(sweep: Sweep, results: Path, options: Options) -> Plan:
+def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> ExperimentPlan:
     """Return the validated plan of an experiment.
 
     Raises:
@@ -121,7 +121,7 @@ def plan_experiment(sweep: Sweep, results: Path, options: Options) -> Plan:
     return plan
 
 
-def run_experiment(sweep: Sweep, results: Path, options: Options, listener: Listener) -> Outcome:
+def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, listener: Listener) -> Outcome:
     """Execute the missing and stale runs of an experiment, then compare all runs and write the report.
 
     Raises:
@@ -157,12 +157,12 @@ def run_experiment(sweep: Sweep, results: Path, options: Options, listener: List
         return Outcome(num_failed, comparison)
 
 
-def tune_experiment(sweep: Sweep, results: Path, options: Options, listener: Listener) -> Sweep:
+def tune_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, listener: Listener) -> Sweep:
     """Execute only the missing and stale tuning trials of an experiment, and return it with the best settings."""
     from testbed.cluster.validation import require_reproducible
     from testbed.engines.preflight import require_engines, require_workload
 
-    plan = Plan(sweep, results, options.rerun_stale)
+    plan = ExperimentPlan(sweep, results, options.rerun_stale)
     if trials := [run for run, _ in plan.trials]:
         require_workload(trials, check_device=not options.cluster)
         require_reproducible(options.cluster, trials)
@@ -178,7 +178,7 @@ def tune_experiment(sweep: Sweep, results: Path, options: Options, listener: Lis
     return apply_winners(sweep, plan.searches)
 
 
-def _prepare(sweep: Sweep, results: Path, options: Options) -> tuple[Plan, Path | None]:
+def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[ExperimentPlan, Path | None]:
     """Check that the experiment can run, and return its plan and the guest kernel, if it needs one."""
     from testbed.engines.preflight import require_engines
 
@@ -197,12 +197,12 @@ def _prepare(sweep: Sweep, results: Path, options: Options) -> tuple[Plan, Path 
     if isinstance(plan, ReplacementPlan):
         with restore_ownership(results / sweep.name, results / sweep.tuning_dir):
             replace_results(plan)
-        plan = Plan(sweep, results, options.rerun_stale)
+        plan = ExperimentPlan(sweep, results, options.rerun_stale)
         kernel = require_engines(plan.specs)
     return plan, kernel
 
 
-def _warn_about_settings(plan: Plan) -> None:
+def _warn_about_settings(plan: ExperimentPlan) -> None:
     """Warn about settings that the engine ignores, and about a `workload.scale` that may distort the times."""
     from testbed.runner.scale_check import preview_scale_warning
 
@@ -213,7 +213,9 @@ def _warn_about_settings(plan: Plan) -> None:
         log.warning("%s.", warning)
 
 
-def _tune(plan: Plan, locks: ExitStack, executor: Executor, options: Options, listener: Listener) -> Plan:
+def _tune(
+    plan: ExperimentPlan, locks: ExitStack, executor: Executor, options: ExecutionOptions, listener: Listener
+) -> ExperimentPlan:
     """Execute batches of trials until every search has finished, and return the locked plan of the main runs."""
     while True:
         plan = plan.lock(locks)
@@ -229,7 +231,7 @@ def _tune(plan: Plan, locks: ExitStack, executor: Executor, options: Options, li
             raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
 
 
-def _record_plan(plan: Plan, options: Options) -> None:
+def _record_plan(plan: ExperimentPlan, options: ExecutionOptions) -> None:
     """Store the tuned settings, the seeds, the experiment's source and the command with the results."""
     record_tuning(plan.sweep, plan.searches, plan.results)
     record_seeds(plan.sweep, plan.results)
@@ -239,7 +241,9 @@ def _record_plan(plan: Plan, options: Options) -> None:
         _record_command(plan.untuned, plan.results, options)
 
 
-def _execute_added_seeds(plan: Plan, executor: Executor, options: Options, listener: Listener) -> tuple[Plan, int]:
+def _execute_added_seeds(
+    plan: ExperimentPlan, executor: Executor, options: ExecutionOptions, listener: Listener
+) -> tuple[ExperimentPlan, int]:
     """Add seeds until no configuration needs more, and return the final plan and the number of failed runs.
 
     A failed run is not repeated, and its configuration gets no more seeds.
@@ -257,7 +261,9 @@ def _execute_added_seeds(plan: Plan, executor: Executor, options: Options, liste
         num_failed += _execute_runs(plan, work, executor, options, listener)
 
 
-def _execute_runs(plan: Plan, work: WorkItems, executor: Executor, options: Options, listener: Listener) -> int:
+def _execute_runs(
+    plan: ExperimentPlan, work: WorkItems, executor: Executor, options: ExecutionOptions, listener: Listener
+) -> int:
     """Execute main runs of a plan, and return the number that failed."""
     if not work:
         if not options.quiet:
@@ -274,25 +280,25 @@ def _execute_runs(plan: Plan, work: WorkItems, executor: Executor, options: Opti
     return num_failed
 
 
-def _get_debug_hint(plan: Plan, options: Options) -> str:
+def _get_debug_hint(plan: ExperimentPlan, options: ExecutionOptions) -> str:
     return "" if options.pdb else format_debug_hint(plan.sweep.arguments)
 
 
-def _add_options(sweep: Sweep, options: Options) -> Sweep:
+def _add_options(sweep: Sweep, options: ExecutionOptions) -> Sweep:
     """Append the options that the runs need to the arguments of an experiment, if it was read from a file."""
     if not sweep.arguments:
         return sweep
     arguments = list(sweep.arguments)
     if options.keep_going:
         arguments.append("--keep-going")
-    if options.timeout != Options.timeout:
+    if options.timeout != ExecutionOptions.timeout:
         arguments += ["--timeout", f"{options.timeout:g}"]
     if options.cluster:
         arguments += ["--cluster", options.cluster]
     return replace(sweep, arguments=tuple(arguments))
 
 
-def _record_command(sweep: Sweep, results: Path, options: Options) -> None:
+def _record_command(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     """Record the command that reproduces the experiment, including the options that its runs need to succeed."""
     command = options.command
     if sweep.arguments:
@@ -344,7 +350,7 @@ def _import_analysis(finished: Event) -> None:
             importlib.import_module(f"testbed.analysis.{module}")
 
 
-def report_experiment(sweep: Sweep, results: Path, listener: Listener, target: str = "") -> Comparison | None:
+def report_experiment(sweep: Sweep, results: Path, listener: Listener, target: str = "") -> DirectoryComparison | None:
     """Compare the finished runs and write the report, or return None if there are none.
 
     A non-empty `target`, such as "75%", overrides the experiment's target.
@@ -356,7 +362,7 @@ def report_experiment(sweep: Sweep, results: Path, listener: Listener, target: s
     return report_comparison(comparison, listener, target)
 
 
-def report_comparison(comparison: Comparison, listener: Listener, target: str = "") -> Comparison:
+def report_comparison(comparison: DirectoryComparison, listener: Listener, target: str = "") -> DirectoryComparison:
     """Apply an optional target override, notify the listener and write the report."""
     if target:
         comparison = retarget_comparison(comparison, target)

@@ -13,7 +13,7 @@ from testbed.runner.loading import install_builtin_datasets
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
-    from testbed.runner.experiment import Options, Outcome
+    from testbed.runner.experiment import ExecutionOptions, Outcome
     from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
@@ -21,7 +21,11 @@ FALLBACK_ENGINE = "sim"
 
 
 def run_with_fallback(
-    parse: Callable[[str | None], Sweep], engine: str | None, results: Path, options: Options, listener: Listener
+    parse: Callable[[str | None], Sweep],
+    engine: str | None,
+    results: Path,
+    options: ExecutionOptions,
+    listener: Listener,
 ) -> tuple[Sweep, Outcome]:
     """Run an experiment, on the sim engine if it cannot be emulated and the caller has not chosen an engine.
 

@@ -38,7 +38,7 @@ def update_targets(sweep: Sweep, results: Path) -> None:
                 run_dir.spec.update_script(run)
 
 
-def update_power(sweep: Sweep, results: Path) -> None:
+def update_power_and_prices(sweep: Sweep, results: Path) -> None:
     """Store the current power parameters and prices with the results. They only affect the analysis."""
     from testbed.record.energy import write_power
     from testbed.record.pricing import write_pricing

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 @dataclass
-class Plan:
+class ExperimentPlan:
     """The missing and stale trials and runs of an experiment.
 
     Each part is read from `results` on first use, and raises UserError if stored results have different settings.
@@ -80,11 +80,11 @@ class Plan:
         """The specs of the pending trials and runs."""
         return [run for run, _ in (*self.trials, *self.runs)]
 
-    def refresh(self) -> Plan:
+    def refresh(self) -> ExperimentPlan:
         """Return a plan that reads the results again."""
         return replace(self)  # copies the fields, but not the cached properties
 
-    def lock(self, stack: ExitStack) -> Plan:
+    def lock(self, stack: ExitStack) -> ExperimentPlan:
         """Lock the directory of the next batch, and return a plan without what other commands have finished meanwhile.
 
         Trials are shared by all engines, so they have their own lock. `stack` holds one lock at a time.

@@ -21,7 +21,7 @@ from testbed.record.run_dir import LOCK_FILE, RunDir, lock_experiment
 from testbed.record.spec_diff import summarise_changes
 from testbed.record.superseded import replace_experiment
 from testbed.runner.loading import match_stored_axes
-from testbed.runner.planning import Plan
+from testbed.runner.planning import ExperimentPlan
 from testbed.runner.search import SearchState, list_stored_trials, read_searches
 from testbed.runner.staleness import ConflictError, find_missing_or_stale, has_result, is_legacy_trial
 from testbed.runner.tuning import apply_stored_rates, apply_winners, assume_finalists, restore_tuned
@@ -60,7 +60,7 @@ class Replacement:
 
 
 @dataclass
-class ReplacementPlan(Plan):
+class ReplacementPlan(ExperimentPlan):
     """A forecast of the plan after a replacement, which has not happened yet. It cannot be executed."""
 
     replacement: Replacement = field(default_factory=Replacement)
@@ -104,12 +104,12 @@ class ReplacementPlan(Plan):
         return [(run, run_dir) for run, run_dir in work if run_dir in stale or self.replacement.removes(run_dir)]
 
 
-def build_plan(sweep: Sweep, results: Path, rerun_stale: bool = False, may_replace: bool = False) -> Plan:
+def build_plan(sweep: Sweep, results: Path, rerun_stale: bool = False, may_replace: bool = False) -> ExperimentPlan:
     """Return the plan of an experiment, which is a `ReplacementPlan` if stored results must move aside first.
 
     Without `may_replace`, they only do so if an upgrade changed a built-in experiment.
     """
-    plan = Plan(sweep, results, rerun_stale)
+    plan = ExperimentPlan(sweep, results, rerun_stale)
     if not may_replace and find_builtin_file(sweep) is None:
         return plan
     if not _may_conflict(plan, may_replace):
@@ -120,7 +120,7 @@ def build_plan(sweep: Sweep, results: Path, rerun_stale: bool = False, may_repla
     return plan
 
 
-def _may_conflict(plan: Plan, check_later_trials: bool) -> bool:
+def _may_conflict(plan: ExperimentPlan, check_later_trials: bool) -> bool:
     """Return whether stored results may have other settings, without the slow comparison of every trial."""
     if any(_find_selected_conflicts(plan.untuned, plan.results).values()):
         return True

@@ -39,8 +39,8 @@ from testbed.terminal.listener import format_result
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from testbed.analysis.comparison import Comparison as Analysis
-    from testbed.runner.comparison import Comparison
+    from testbed.analysis.comparison import Comparison
+    from testbed.runner.comparison import DirectoryComparison
 
 
 def _add_stalls(records: Records) -> pd.DataFrame:
@@ -53,7 +53,7 @@ def _add_stalls(records: Records) -> pd.DataFrame:
     )
 
 
-def _build_curve_frame(analysis: Analysis) -> pd.DataFrame:
+def _build_curve_frame(analysis: Comparison) -> pd.DataFrame:
     horizon, curves = analysis.results.horizon, [] if analysis.results.metrics.empty else analysis.get_curves("time")
     rows = [
         (item.label, *point)
@@ -72,7 +72,7 @@ class Results(Plots):
     axes, if any, then `algorithm` and `seed`. Jupyter renders the object as a headline, a table and a figure.
     """
 
-    def __init__(self, comparison: Comparison) -> None:
+    def __init__(self, comparison: DirectoryComparison) -> None:
         self.folder = comparison.path
         """Directory that contains the results and `report.html`."""
         self._configs, self._comparison = comparison.configs, comparison
@@ -80,10 +80,10 @@ class Results(Plots):
     def _get_table(self, name: str) -> pd.DataFrame:
         return self._concat(attrgetter(name))
 
-    def _get_analysis(self, records: Records) -> Analysis:
+    def _get_analysis(self, records: Records) -> Comparison:
         return next(item for _, item in self._comparison.comparisons if item.results is records)
 
-    def _get_only_analysis(self) -> Analysis:
+    def _get_only_analysis(self) -> Comparison:
         if len(self._configs) > 1:
             raise UserError(f"{self.folder.name} is a sweep; select one configuration, as in results.configurations[0]")
         return self._comparison.comparisons[0][1]

@@ -62,7 +62,7 @@ def run(
     """
     from testbed.record.provenance.invocation import choose_reproduction_dir
     from testbed.runner.events import Listener
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.fallback import run_with_fallback
     from testbed.scripting.progress import create_listener
     from testbed.usercode.tracebacks import debug_checks
@@ -72,9 +72,9 @@ def run(
         parse(engine)  # reports an invalid experiment first
     listener = progress if isinstance(progress, Listener) else create_listener() if progress else Listener()
     jobs, timeout = at_once if jobs is None else jobs, limit if timeout is None else timeout
-    if at_once not in (None, jobs) or limit not in (Options.timeout, timeout):
+    if at_once not in (None, jobs) or limit not in (ExecutionOptions.timeout, timeout):
         raise UserError("conflicting arguments: at_once is an alias of jobs, and limit of timeout; pass one of each")
-    options = Options(jobs, timeout, keep_going, rerun_stale or again, cluster, replace=replace, pdb=pdb)
+    options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale or again, cluster, replace=replace, pdb=pdb)
     if not isinstance(experiment, (str, Path)):
         document = experiment.document() if isinstance(experiment, Experiment) else build_document(experiment)
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"

@@ -100,14 +100,14 @@ def what_if(
     """
     from testbed.errors import IncompleteError
     from testbed.runner.events import Listener
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.loading import open_results, select_configs
     from testbed.scripting.progress import create_listener
     from testbed.tools.what_if.outputs import write_outputs
     from testbed.tools.what_if.profiler import Request, find_gains
 
     request = Request(factor, seeds, confirm, engine)
-    options = Options(jobs, timeout, keep_going, rerun_stale, cluster)
+    options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster)
     root = Path(results)
     sweep = open_results(parse_experiment(experiment, engine, root), root)
     sweep = select_configs(sweep, [only] if isinstance(only, str) else only)

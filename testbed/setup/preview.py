@@ -23,7 +23,7 @@ from testbed.paths import restore_ownership
 from testbed.record.results import load_results
 from testbed.record.symlinks import check_paths
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, run_experiment
+from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import read_experiment
 
 PREFIX = f"{'preview':12} "
@@ -45,7 +45,7 @@ def preview(file: Path, results: Path = Path("results")) -> list[str]:
     experiment = sweep.first.model_copy(update={"seeds": sweep.first.seeds[:1]})
     sweep = replace(sweep, configs=(replace(sweep.configs[0], experiment=experiment),))
     with tempfile.TemporaryDirectory(prefix="wan-testbed-preview-") as directory:
-        run_experiment(sweep, Path(directory), Options(report=False), Listener())
+        run_experiment(sweep, Path(directory), ExecutionOptions(report=False), Listener())
         records = load_results(Path(directory), experiment.name)
         if records.done.empty or (comparison := Comparison(records)).steps.empty:
             raise UserError(f"{file}: no simulated run has an evaluation")

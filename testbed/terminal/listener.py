@@ -13,7 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.runner.comparison import Comparison, SweepComparison
+from testbed.runner.comparison import DirectoryComparison, SweepComparison
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
@@ -47,7 +47,7 @@ def create_view(batch: Batch, console: Console) -> LiveView:
     )  # fmt: skip
 
 
-def format_result(comparison: Comparison, verbose: bool = False, **options: int) -> Iterator[Block]:
+def format_result(comparison: DirectoryComparison, verbose: bool = False, **options: int) -> Iterator[Block]:
     """Yield the paragraphs and tables that state the result of an experiment or a sweep."""
     from testbed.terminal.answer import format_answer, format_sweep_answer
 
@@ -56,12 +56,12 @@ def format_result(comparison: Comparison, verbose: bool = False, **options: int)
     return format_answer(comparison.analysis, verbose, **options)
 
 
-def format_tables(comparison: Comparison) -> Group:
+def format_tables(comparison: DirectoryComparison) -> Group:
     """Return all tables and paragraphs of the result as one renderable."""
     return Group(*(Text(block) if isinstance(block, str) else block for block in format_result(comparison, True)))
 
 
-def build_result_table(comparison: Comparison) -> Table:
+def build_result_table(comparison: DirectoryComparison) -> Table:
     """Build the result table, with one row per algorithm or per configuration of a sweep."""
     return next(block for block in format_result(comparison) if isinstance(block, Table))
 
@@ -91,12 +91,12 @@ class TerminalListener(ProgressListener):
         super().__init__(console)
         self._verbose = verbose or logging.getLogger("testbed").isEnabledFor(logging.DEBUG)
 
-    def compared(self, comparison: Comparison) -> None:
+    def compared(self, comparison: DirectoryComparison) -> None:
         show_blocks(format_result(comparison, self._verbose))
         if comparison.advice:
             echo_unwrapped(comparison.advice)
 
-    def reported(self, comparison: Comparison, files: Sequence[Path]) -> None:
+    def reported(self, comparison: DirectoryComparison, files: Sequence[Path]) -> None:
         by_name = {file.name: file for file in files}
         main = {by_name[name]: title for name, title in MAIN_FILES.items() if name in by_name}
         echo("")

@@ -143,10 +143,7 @@ def test_every_command_is_documented(name: str, options: set[str]) -> None:
 def iter_sections(base: type[Section] = Section) -> Iterator[type[Section]]:
     """Yield all section classes of experiment and network files."""
     for subclass in base.__subclasses__():
-        if (
-            subclass.__module__.startswith("testbed.spec")
-            and subclass.__module__ != "testbed.tools.studies.claim_schema"
-        ):
+        if subclass.__module__.startswith("testbed.spec"):
             yield subclass
             yield from iter_sections(subclass)
 

@@ -51,7 +51,7 @@ from testbed.tools.studies.advice_progress import (
 from testbed.tools.studies.subsets import build_subset
 
 if TYPE_CHECKING:
-    from testbed.runner.experiment import Options
+    from testbed.runner.experiment import ExecutionOptions
     from testbed.spec.sweep import Sweep
 
 Sections: TypeAlias = Mapping[str, Any]
@@ -203,7 +203,7 @@ class _Plan:
 
 
 def _plan(
-    sections: Sections, name: str, base_dir: Path, results: Path, options: Options, names: Sequence[str],
+    sections: Sections, name: str, base_dir: Path, results: Path, options: ExecutionOptions, names: Sequence[str],
     listener: Listener, on_status: Callable[[Status], None],
 ) -> _Plan:  # fmt: skip
     first_stage = results / f"{name}-race-1"
@@ -232,7 +232,7 @@ def _plan(
 
 
 def describe_stages(
-    sections: Sections, name: str, base_dir: Path, results: Path, options: Options, names: Sequence[str] = ()
+    sections: Sections, name: str, base_dir: Path, results: Path, options: ExecutionOptions, names: Sequence[str] = ()
 ) -> list[str]:
     """Return a line with the runs and the estimated time of each stage of `advise`, and the total. Write nothing."""
     progress = _plan(sections, name, base_dir, results, options, names, Listener(), lambda status: None).progress
@@ -252,7 +252,7 @@ def describe_stages(
 
 
 def advise(
-    sections: Sections, name: str, base_dir: Path, results: Path, options: Options, listener: Listener,
+    sections: Sections, name: str, base_dir: Path, results: Path, options: ExecutionOptions, listener: Listener,
     names: Sequence[str] = (), on_status: Callable[[Status], None] = lambda status: None,
 ) -> Recommendation:  # fmt: skip
     """Find the algorithm with the shortest time to target.

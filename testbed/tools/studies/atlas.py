@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import EXPERIMENTS
 from testbed.runner.comparison import compare
-from testbed.runner.experiment import Options, run_experiment
+from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import (
     find_builtin_experiment,
     format_run_command,
@@ -36,7 +36,7 @@ PUBLISHED = ("task=digits", *(f"network={name}" for name in PUBLISHED_NETWORKS))
 
 
 def add_to_atlas(
-    algorithm: str, file: Path, results: Path, options: Options, listener: Listener, only: Sequence[str] = ()
+    algorithm: str, file: Path, results: Path, options: ExecutionOptions, listener: Listener, only: Sequence[str] = ()
 ) -> list[RankEntry]:
     """Run an algorithm in every configuration of a suite and return its rank in each.
 

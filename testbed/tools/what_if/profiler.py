@@ -22,7 +22,7 @@ from testbed.network.dynamics import RANDOM_KINDS
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, tune_experiment
+from testbed.runner.experiment import ExecutionOptions, tune_experiment
 from testbed.runner.loading import install_builtin_datasets, warn_about_ignored_settings
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment
@@ -109,7 +109,7 @@ class _Candidates:
 
 
 def find_gains(
-    sweep: Sweep, request: Request, results: Path, options: Options, listener: Listener
+    sweep: Sweep, request: Request, results: Path, options: ExecutionOptions, listener: Listener
 ) -> tuple[Findings, int]:
     """Rank the changes for each algorithm of an experiment. Return the findings and the number of failed runs.
 

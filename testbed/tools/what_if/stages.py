@@ -12,7 +12,7 @@ from pathlib import Path
 from testbed.analysis.text.formatting import format_count
 from testbed.record.results import Results, load_results
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, run_experiment
+from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.finished_runs import list_expected_runs
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment
@@ -29,7 +29,7 @@ class StageRunner:
 
     name: str
     results: Path
-    options: Options
+    options: ExecutionOptions
     listener: Listener
     failures: list[str] = field(default_factory=list)
     """The directory and the reason of each run that did not finish."""

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
-from testbed.runner.experiment import Options, Outcome
+from testbed.runner.experiment import ExecutionOptions, Outcome
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 
@@ -18,14 +18,14 @@ from tests.support.cli_cases import EXPERIMENT, expect_error
 def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     received = []
 
-    def record(sweep: object, results: Path, options: Options, listener: object) -> Outcome:
+    def record(sweep: object, results: Path, options: ExecutionOptions, listener: object) -> Outcome:
         received.append(options)
         return Outcome(0, None)
 
     monkeypatch.setattr("testbed.runner.experiment.run_experiment", record)
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     assert CliRunner().invoke(app, ["run", str(tmp_path / "x.yaml"), *flags.split()]).exit_code == 0
-    assert received == [Options(3, 70.0, False, True)]
+    assert received == [ExecutionOptions(3, 70.0, False, True)]
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from testbed.errors import UserError
 from testbed.record.run_dir import DirectoryLockedError, lock_experiment
 from testbed.runner import experiment, planning
 from testbed.runner.events import Listener
-from testbed.runner.experiment import Options, plan_experiment, report_experiment, run_experiment
+from testbed.runner.experiment import ExecutionOptions, plan_experiment, report_experiment, run_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.staleness import find_missing_or_stale
 from tests.support.cli import run_cli, run_without_report
@@ -36,7 +36,7 @@ def test_plans_once_per_phase(tune: str, num_phases: int, tmp_path: Path, caplog
             patch.object(planning, find_missing_or_stale.__name__, wraps=find_missing_or_stale) as planner,
             patch.object(experiment, report_experiment.__name__),
         ):
-            assert run_experiment(sweep, tmp_path, Options(), Listener()).num_failed == 0
+            assert run_experiment(sweep, tmp_path, ExecutionOptions(), Listener()).num_failed == 0
         assert planner.call_count == expected
     assert "plan for x: 0 trials, 0 of 1 runs" in caplog.messages
 
@@ -47,11 +47,11 @@ def run_after_concurrent_command(root: Path, text: str, concurrent_text: str) ->
     for content in (text, concurrent_text):
         (root / "x.yaml").write_text(content)
         sweeps.append(read_experiment(root / "x.yaml"))
-    plan, listener = plan_experiment(sweeps[0], root, Options()), MagicMock()
+    plan, listener = plan_experiment(sweeps[0], root, ExecutionOptions()), MagicMock()
     with patch.object(experiment, report_experiment.__name__):
-        run_experiment(sweeps[1], root, Options(), Listener())
+        run_experiment(sweeps[1], root, ExecutionOptions(), Listener())
         with patch.object(experiment, plan_experiment.__name__, return_value=plan):
-            assert run_experiment(sweeps[0], root, Options(), listener).num_failed == 0
+            assert run_experiment(sweeps[0], root, ExecutionOptions(), listener).num_failed == 0
     return listener
 
 
@@ -71,7 +71,7 @@ def test_rejects_conflicting_run_finished_since_planning(tmp_path: Path) -> None
 def test_trials_and_runs_have_separate_locks(held: str, num_trials: int, tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("engine: sim", "tune: {lr: [0.1, 0.2]}"))
     with lock_experiment(tmp_path / held), pytest.raises(DirectoryLockedError, match=f"/{held} is in use"):
-        run_experiment(read_experiment(tmp_path / "x.yaml", "sim"), tmp_path, Options(), Listener())
+        run_experiment(read_experiment(tmp_path / "x.yaml", "sim"), tmp_path, ExecutionOptions(), Listener())
     assert len(list(tmp_path.rglob("DONE"))) == num_trials
     with lock_experiment(tmp_path / "x"), lock_experiment(tmp_path / "x-sim"):  # both have been released
         pass

@@ -14,9 +14,9 @@ from testbed.errors import UserError
 from testbed.record.provenance.invocation import write_command
 from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.runner import loading, upgrades
-from testbed.runner.experiment import Options, plan_experiment
+from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.planning import Plan
+from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from tests.support.cli import call_without_report, run_without_report
 
@@ -49,7 +49,7 @@ def read(folder: Path, text: str, **options):
 
 def store_pending(sweep, results: Path) -> None:
     """Store the specs of the next batch as finished runs, which is all that a replacement reads."""
-    plan = Plan(sweep, results)
+    plan = ExperimentPlan(sweep, results)
     for run, run_dir in plan.trials or plan.runs:
         run_dir.begin(run, {})
         run_dir.finish()
@@ -184,7 +184,7 @@ def age_results() -> None:
 
 def is_replaced(file: str = "x", *settings: str) -> bool:
     try:
-        plan = plan_experiment(read_experiment(Path(file), settings=settings), Path("results"), Options())
+        plan = plan_experiment(read_experiment(Path(file), settings=settings), Path("results"), ExecutionOptions())
     except UserError as error:
         assert "--replace" in str(error)
         return False

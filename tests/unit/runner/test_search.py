@@ -14,7 +14,7 @@ from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
-from testbed.runner.planning import Plan
+from testbed.runner.planning import ExperimentPlan
 from testbed.runner.search import count_trials
 from testbed.runner.tuning_trials import build_trial, run_trials
 from testbed.spec.parsing.diagnostics import SpecError
@@ -92,8 +92,10 @@ def test_second_seed_overrules_a_lucky_trial_after_an_interruption(tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 3"))
     results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
     for _ in range(2):  # all batches but the repeats
-        run_trials(Plan(sweep, results).trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
-    assert [run.seed for run, _ in Plan(sweep, results).trials] == [1_001_001] * 3 and count_trials(sweep) == 3 + 3
+        run_trials(ExperimentPlan(sweep, results).trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+    assert [run.seed for run, _ in ExperimentPlan(sweep, results).trials] == [1_001_001] * 3 and count_trials(
+        sweep
+    ) == 3 + 3
     assert run_without_report(tmp_path, "x.yaml").returncode == 0
     trials, records = pd.read_csv(results / "x/trials.csv"), load_results(results, "x")
     assert (trials["time"].tolist(), trials["repeat_time"].tolist()) == ([30, 9, 5], [30, 9, 20])
@@ -106,7 +108,7 @@ def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
     (tmp_path / "delayed.py").write_text(LUCKY)
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
     results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
-    while trials := Plan(sweep, results).trials:
+    while trials := ExperimentPlan(sweep, results).trials:
         run_trials(trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
         for path in results.rglob("env.json"):  # as earlier versions wrote it
             path.write_text(path.read_text().replace(' "selection": 2,\n', ""))

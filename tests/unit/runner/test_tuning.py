@@ -15,9 +15,9 @@ from testbed.analysis.measures.speedup import Speedup
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
-from testbed.runner.experiment import Options, plan_experiment
+from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.planning import Plan
+from testbed.runner.planning import ExperimentPlan
 from testbed.runner.search import build_trial_runs
 from testbed.runner.tuning import apply_tuning, apply_winners, check_sweep_conflicts
 from testbed.runner.tuning_trials import TrialResult, select_best
@@ -104,7 +104,7 @@ def test_incomplete_legacy_trials_are_repeated(finished: Path, tmp_path: Path) -
     shutil.copytree(finished, tmp_path / "half")
     downgrade_specs(tmp_path / "half")
     shutil.rmtree(tmp_path / "half" / "results" / "x" / "trials" / "lr=0.01" / "ssgd")
-    pending = Plan(read_experiment(tmp_path / "half" / "x.yaml", "sim"), tmp_path / "half" / "results").trials
+    pending = ExperimentPlan(read_experiment(tmp_path / "half" / "x.yaml", "sim"), tmp_path / "half" / "results").trials
     assert len(pending) == 4 and all(run.workload.validation == 0.1 for run, _ in pending)  # two rates, two algorithms
 
 
@@ -197,7 +197,7 @@ def test_claims_refer_to_existing_combinations() -> None:
 def test_trials_stop_at_target_and_are_shared_by_engines(finished: Path) -> None:
     default, simulated = (read_experiment(finished / "x.yaml", engine) for engine in (None, "sim"))
     assert build_trial_runs(default) == build_trial_runs(simulated)
-    assert not Plan(default, finished / "results").trials
+    assert not ExperimentPlan(default, finished / "results").trials
     metrics = load_results(finished / "results", "x/trials/lr=0.3").metrics
     last = metrics.groupby("algorithm")["time"].max()
     target = default.first.horizon.target[1]
@@ -290,7 +290,7 @@ endings: [{claim: C, source: B, experiment: x.yaml, final: {ssgd: 80%}}]
 
 def test_reruns_when_tuned_rate_changes(finished: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     sweep, results = read_experiment(finished / "x.yaml", "sim"), finished / "results"
-    assert not plan_experiment(sweep, results, Options()).runs
+    assert not plan_experiment(sweep, results, ExecutionOptions()).runs
 
     def fake_tuning(sweep: Sweep, searches: object) -> Sweep:
         (part,) = sweep.configs
@@ -300,5 +300,5 @@ def test_reruns_when_tuned_rate_changes(finished: Path, monkeypatch: pytest.Monk
         )
 
     monkeypatch.setattr(f"testbed.runner.planning.{apply_winners.__name__}", fake_tuning)
-    rerun = plan_experiment(sweep, results, Options()).runs
+    rerun = plan_experiment(sweep, results, ExecutionOptions()).runs
     assert ("ssgd", 0.01) in {(run.algorithm.label, run.workload.lr) for run, _ in rerun}

@@ -11,7 +11,7 @@ import pytest
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
 from testbed.runner.loading import read_experiment
-from testbed.runner.planning import Plan
+from testbed.runner.planning import ExperimentPlan
 from testbed.runner.search import choose_repeat_seed
 from testbed.runner.tuning import apply_tuning, list_trials
 from testbed.runner.tuning_trials import (
@@ -37,7 +37,7 @@ engine: sim
 """
 
 
-def list_time_limits(plan: Plan) -> set[float]:
+def list_time_limits(plan: ExperimentPlan) -> set[float]:
     """Return the horizons of the trials from which the winners are selected."""
     (state,) = plan.searches.values()
     return {trial.runs[0].horizon.time for trials in state.outcomes.values() for trial in trials}
@@ -53,10 +53,10 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
         assert result.returncode == 0, result.stderr
     results = tmp_path / "results"
     short, full = (read_experiment(tmp_path / f"{name}.yaml", None) for name in ("short", "whole"))
-    assert list_time_limits(Plan(full, results)) == {64}
-    (limit,) = list_time_limits(Plan(short, results))
-    assert limit < 64 and not Plan(short, results).trials
-    outcomes = Plan(full, results).searches["whole"].outcomes
+    assert list_time_limits(ExperimentPlan(full, results)) == {64}
+    (limit,) = list_time_limits(ExperimentPlan(short, results))
+    assert limit < 64 and not ExperimentPlan(short, results).trials
+    outcomes = ExperimentPlan(full, results).searches["whole"].outcomes
     times = {label: min(item.time for item in trials.values()) for label, trials in outcomes.items()}
     fastest = sorted(times, key=lambda label: times[label])[:2]
     assert times[fastest[1]] <= limit
@@ -72,7 +72,7 @@ def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> Non
     result = run_without_report(tmp_path, "x.yaml")
     assert result.returncode == 0, result.stderr
     sweep, results = read_experiment(tmp_path / "x.yaml", None), tmp_path / "results"
-    assert list_time_limits(Plan(sweep, results)) == {8}
+    assert list_time_limits(ExperimentPlan(sweep, results)) == {8}
     assert len(list_trials(sweep, results)) == 12  # two stages, two rates and three algorithms
     folders = sorted(path.name for path in (results / "x" / "trials").iterdir())
     assert folders == ["lr=0.01", "lr=0.01,within=2s", "lr=0.3", "lr=0.3,within=2s"]

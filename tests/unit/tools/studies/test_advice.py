@@ -12,7 +12,7 @@ from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.record.progress import Progress
 from testbed.runner.events import Batch, Listener
-from testbed.runner.experiment import Options
+from testbed.runner.experiment import ExecutionOptions
 from testbed.runner.loading import read_experiment
 from testbed.spec.sweep import Sweep
 from testbed.tools.studies import advice
@@ -37,7 +37,7 @@ def test_first_stage_keeps_custom_algorithms_and_failures(tmp_path: Path, monkey
     sections = read_sections(tmp_path / "mine.yaml")
     assert sections is not None
     with pytest.raises(UserError, match="stopped by test"):
-        advise(sections, "advice-mine", tmp_path, tmp_path / "results", Options(), None)  # type: ignore[arg-type]
+        advise(sections, "advice-mine", tmp_path, tmp_path / "results", ExecutionOptions(), None)  # type: ignore[arg-type]
     (stage,) = sweeps
     assert "my_idea" in {run.algorithm.label for run in stage.runs}
     assert {(run.horizon.time, run.failures[0].time) for run in stage.runs} == {(10 / 64, 5.0)}

@@ -13,7 +13,7 @@ import testbed
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
 from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.text.sweep import describe_rank
-from testbed.runner.experiment import Options, plan_experiment
+from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
@@ -63,7 +63,7 @@ def test_only_finalists_advance(suite: Path) -> None:
     table = pd.read_csv(suite / "small.csv")
     assert list(table.groupby("network").size()) == [2, 2]
     assert "all runs of small are already done" in run_without_report(suite, "small.yaml").stdout
-    assert not plan_experiment(read_experiment(suite / "small.yaml"), suite / "results", Options()).specs
+    assert not plan_experiment(read_experiment(suite / "small.yaml"), suite / "results", ExecutionOptions()).specs
     output = " ".join(run_cli(suite, "check", "small.yaml").stdout.split())
     assert "16 runs of ssgd, fedavg, allreduce over 4 seeds" in output and "12 learning rate trials, which" in output
 
