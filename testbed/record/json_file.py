@@ -1,10 +1,17 @@
-"""Tolerant reader for optional JSON files."""
+"""Optional JSON files in a results directory."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
+
+from testbed.atomic_write import write_atomically
+from testbed.errors import UserError
+from testbed.spec.serialisation import serialise
+
+T = TypeVar("T")
 
 
 def read_json(path: Path) -> dict[str, Any]:
@@ -14,3 +21,36 @@ def read_json(path: Path) -> dict[str, Any]:
     except (OSError, ValueError):
         return {}
     return content if isinstance(content, dict) else {}
+
+
+def write_optional(path: Path, value: T, default: T) -> None:
+    """Store a value atomically, or remove the file if the value equals `default`.
+
+    A file that already holds the value is left untouched.
+    """
+    if value == default:
+        path.unlink(missing_ok=True)
+        return
+    text = json.dumps(serialise(value), indent=1) + "\n"
+    if not path.is_file() or path.read_bytes() != text.encode():
+        write_atomically(path, text)
+
+
+def read_optional(path: Path, parse: Callable[[Any], T], default: T, fix: str = "run: testbed report FILE") -> T:
+    """Read a value that `write_optional` stored.
+
+    Args:
+        path: The file.
+        parse: Converts the decoded JSON to the value.
+        default: The value if there is no file.
+        fix: How the user recreates the file after removing it.
+
+    Raises:
+        UserError: If the file is corrupt or incompatible.
+    """
+    if not path.exists():
+        return default
+    try:
+        return parse(json.loads(path.read_text(encoding="utf-8")))
+    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        raise UserError(f"{path} is corrupt or incompatible; remove it and {fix}") from None

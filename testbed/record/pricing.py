@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
+from typing import Any
 
-from testbed.atomic_write import write_atomically
-from testbed.errors import UserError
+from testbed.record.json_file import read_optional, write_optional
 from testbed.spec.pricing import Pricing
-from testbed.spec.serialisation import serialise
 
 FILE = "prices.json"
 
 
 def write_pricing(root: Path, pricing: Pricing) -> None:
     """Write the prices and total steps to an experiment directory, or remove the file if there are none."""
-    path = root / FILE
-    text = json.dumps(serialise(pricing), indent=1) + "\n"
-    if pricing == Pricing():
-        path.unlink(missing_ok=True)
-    elif not path.is_file() or path.read_bytes() != text.encode():
-        write_atomically(path, text)
+    write_optional(root / FILE, pricing, default=Pricing())
 
 
 def read_pricing(root: Path) -> Pricing:
@@ -29,14 +22,11 @@ def read_pricing(root: Path) -> Pricing:
     Raises:
         UserError: If the file is corrupt or incompatible.
     """
-    path = root / FILE
-    if not path.exists():
-        return Pricing()
+    return read_optional(root / FILE, _parse_pricing, default=Pricing())
+
+
+def _parse_pricing(stored: dict[str, Any]) -> Pricing:
     from testbed.spec.sections.prices import PricingKeys
 
-    try:
-        stored = json.loads(path.read_text())
-        given = {key: value for key, value in stored.items() if value is not None}
-        return PricingKeys.model_validate(given).to_pricing()
-    except (OSError, ValueError, AttributeError):
-        raise UserError(f"{path} is corrupt or incompatible; remove it and run: testbed report FILE") from None
+    given = {key: value for key, value in stored.items() if value is not None}
+    return PricingKeys.model_validate(given).to_pricing()

@@ -5,14 +5,13 @@ Without this file, every algorithm is meant to have every seed that any of them 
 
 from __future__ import annotations
 
-import json
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
-from testbed.atomic_write import write_atomically
-from testbed.errors import UserError
+from testbed.record.json_file import read_optional, write_optional
 from testbed.spec.sections.seeds import StoppingRule
-from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.serialisation import deserialise
 
 FILE = "seeds.json"
 
@@ -31,12 +30,7 @@ class SeedPlan:
 
 def write_seed_plan(root: Path, plan: SeedPlan) -> None:
     """Write a plan to an experiment directory, or remove the file if the plan is empty."""
-    path = root / FILE
-    text = json.dumps(serialise(plan)) + "\n"
-    if plan == SeedPlan():
-        path.unlink(missing_ok=True)
-    elif not path.is_file() or path.read_text() != text:
-        write_atomically(path, text)
+    write_optional(root / FILE, plan, default=SeedPlan())
 
 
 def read_seed_plan(root: Path) -> SeedPlan:
@@ -45,11 +39,5 @@ def read_seed_plan(root: Path) -> SeedPlan:
     Raises:
         UserError: If the file is corrupt or incompatible.
     """
-    path = root / FILE
-    if not path.is_file():
-        return SeedPlan()
-    try:
-        plan: SeedPlan = deserialise(SeedPlan, json.loads(path.read_text()))
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
-        raise UserError(f"{path} is corrupt or incompatible; remove it and run the experiment again") from None
-    return plan
+    parse = partial(deserialise, SeedPlan)
+    return read_optional(root / FILE, parse, default=SeedPlan(), fix="run the experiment again")
