@@ -46,9 +46,12 @@ def require_workload(runs: Sequence[RunSpec], check_device: bool = True) -> None
 
 def require_programs(runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a user program or its image is missing."""
+    by_label = {run.algorithm.label: run for run in runs if run.algorithm.programs}
+    if not by_label:
+        return
     from testbed.engines.programs.prepare import prepare_programs
 
-    for run in {run.algorithm.label: run for run in runs if run.algorithm.programs}.values():
+    for run in by_label.values():
         prepare_programs(run.algorithm.programs, run, run.algorithm.folder, file=run.algorithm.label)
 
 
@@ -97,7 +100,6 @@ def require_kernel(runs: list[RunSpec]) -> Path:
         EmulationUnavailableError: If this machine cannot run or build the kernel.
         UserError: If `TESTBED_KERNEL` is invalid or a required SDN dependency is missing.
     """
-    from testbed.emulation.sdn.checks import check_sdn_dependencies
     from testbed.engines.virtual.checks import check_ptrace
     from testbed.engines.virtual.kernel.lookup import find_kernel
     from testbed.engines.virtual.kernel.progress import build_with_progress
@@ -108,8 +110,11 @@ def require_kernel(runs: list[RunSpec]) -> Path:
     kernel = find_kernel()
     if not (ptrace := check_ptrace()).passed:
         raise EmulationUnavailableError(f"{_UNAVAILABLE}: ptrace failed ({ptrace.detail}); {ptrace.hint}")
-    if any(run.network.forwarding == "sdn" for run in runs) and (message := check_sdn_dependencies()):
-        raise UserError(message)
+    if any(run.network.forwarding == "sdn" for run in runs):
+        from testbed.emulation.sdn.checks import check_sdn_dependencies
+
+        if message := check_sdn_dependencies():
+            raise UserError(message)
     if kernel is None:
         with _convert_kernel_errors("the guest kernel cannot be built: "), restore_ownership(get_cache_dir()):
             kernel = build_with_progress(file=sys.stderr)

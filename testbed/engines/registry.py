@@ -52,10 +52,11 @@ def create_engine(
         kernel = kernel if info.needs_kernel else None
         return ProgramEngine(kernel, on_progress, jobs=jobs, timeout=timeout, keep_going=keep_going)
     from testbed.engines.emulated.engine import Timeouts
-    from testbed.engines.live.engine import LiveEngine
     from testbed.engines.virtual.engine import VirtualEngine
 
     if info.real_time:
+        from testbed.engines.live.engine import LiveEngine
+
         return LiveEngine(on_progress, limits=Timeouts(timeout), keep_going=keep_going)
     assert kernel is not None
     return VirtualEngine(kernel, on_progress, jobs=jobs, limits=Timeouts(timeout), keep_going=keep_going)

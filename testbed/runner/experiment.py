@@ -48,6 +48,7 @@ from testbed.runner.tuning_trials import run_trials
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
+    from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
@@ -102,7 +103,6 @@ def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> E
     Raises:
         UserError: If the runs cannot be executed with these options, or conflict with existing results.
     """
-    from testbed.cluster.validation import require_reproducible
     from testbed.engines.preflight import require_programs, require_workload, validate_jobs
     from testbed.engines.virtual.capacity import require_memory
 
@@ -114,7 +114,7 @@ def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> E
     event_log.info(
         "plan for %s: %d trials, %d of %d runs", sweep.name, len(plan.trials), len(plan.runs), len(plan.sweep.runs)
     )
-    require_reproducible(options.cluster, plan.specs)
+    _check_cluster(options.cluster, plan.specs)
     validate_jobs(plan.specs, options.jobs)
     if not options.cluster:
         require_memory(plan.specs, options.jobs)
@@ -159,13 +159,12 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
 
 def tune_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, listener: Listener) -> Sweep:
     """Execute only the missing and stale tuning trials of an experiment, and return it with the best settings."""
-    from testbed.cluster.validation import require_reproducible
     from testbed.engines.preflight import require_engines, require_workload
 
     plan = ExperimentPlan(sweep, results, options.rerun_stale)
     if trials := [run for run, _ in plan.trials]:
         require_workload(trials, check_device=not options.cluster)
-        require_reproducible(options.cluster, trials)
+        _check_cluster(options.cluster, trials)
         kernel = require_engines(trials)
         run_smoke_tests(trials, format_debug_hint(sweep.arguments))
         log.info("Tuning %s", sweep.name)
@@ -176,6 +175,14 @@ def tune_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, list
         ):
             plan = _tune(plan, locks, executor, options, listener)
     return apply_winners(sweep, plan.searches)
+
+
+def _check_cluster(address: str, runs: Sequence[RunSpec]) -> None:
+    """Raise UserError if a cluster is requested for runs that it cannot reproduce."""
+    if address:
+        from testbed.cluster.validation import require_reproducible
+
+        require_reproducible(address, runs)
 
 
 def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[ExperimentPlan, Path | None]:

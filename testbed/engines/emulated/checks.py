@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from importlib.metadata import PackageNotFoundError, version
 
-from testbed.emulation.sdn.checks import find_missing_dependency
 from testbed.engines.host.checks import Check
 from testbed.engines.host.dependencies import format_install_command
 
@@ -23,6 +22,8 @@ def check_mininet() -> Check:
 
 def check_sdn(optional: bool = True) -> Check:
     """Check the dependencies of SDN forwarding."""
+    from testbed.emulation.sdn.checks import find_missing_dependency
+
     label = 'Open vSwitch and os-ken, for "forwarding: sdn"'
     if missing := find_missing_dependency():
         name, command = missing
