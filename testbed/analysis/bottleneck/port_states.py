@@ -22,8 +22,16 @@ PortPath: TypeAlias = list[tuple[str, Channel]]
 
 
 def drop_repeated_readings(links: pd.DataFrame) -> pd.DataFrame:
-    """Keep one run's last reading of each port at each time. A run that ends at a sampling time has two."""
-    return links.drop_duplicates(["time", "port"], keep="last")
+    """Keep one run's last reading of each port at each time, unless it exceeds the next.
+
+    A run that ends at a sampling time may have two readings. Earlier versions of the simulator could also give the
+    final reading a time before the one that it followed.
+    """
+    links = links.drop_duplicates(["time", "port"], keep="last")
+    counters = ["bytes", "drops"]
+    following = links.groupby("port", observed=True)[counters].shift(-1)
+    is_misplaced = (links[counters] > following).any(axis="columns")
+    return links[~is_misplaced]
 
 
 class PortStates:
@@ -35,6 +43,7 @@ class PortStates:
         self._changes: dict[str, list[dict[Hashable, Any]]] = defaultdict(list)
         for change in changes.sort_values("time", kind="stable").to_dict("records"):
             self._changes[change["port"]].append(change)
+        links = drop_repeated_readings(links)
         self._rows = links.groupby("port", observed=True).indices
         self._counters = {column: links[column].to_numpy() for column in ("time", "bytes", "packets", "drops")}
         self.get_path = cache(self._find_path)
@@ -82,7 +91,8 @@ class PortStates:
             return 0.0
         times, counts = (self._counters[column][rows] for column in ("time", counter))
         last = min(max(int(np.searchsorted(times, time)), 1), len(rows) - 1)
-        return float((counts[last] - counts[last - 1]) / max(times[last] - times[last - 1], 1e-9))
+        increase = max(0, counts[last] - counts[last - 1])
+        return float(increase / max(times[last] - times[last - 1], 1e-9))
 
     def _find_path(self, source: str, target: str) -> PortPath:
         network = self._network

@@ -216,7 +216,10 @@ class _Simulation:
             when = horizon
         elif when > horizon:
             when = horizon
+        now = self._loop.time()
         while True:
+            if self._should_stop():  # checked before the network advances, since it cannot go back
+                return self._end_run(now)
             due, action = self._next_action
             if (arrival := self._network.advance(due if due < when else when)) is not None:
                 when = arrival
@@ -224,16 +227,18 @@ class _Simulation:
             if due > when:
                 break
             action(due)
+            now = due
             self._next_action = next(self._schedule)
-        if when < horizon and self._should_stop():
-            when = self._loop.time()
-            self._sample(when)
-            self._loop.stop()
-        elif when == horizon:
-            if horizon < self._run.horizon.time:
-                self._sample(when)
-            self._loop.stop()
+        if when == horizon:
+            return self._end_run(when)
         return when
+
+    def _end_run(self, now: float) -> float:
+        """Take the last reading of the ports, stop the loop and return `now`."""
+        if not self._sample_times or not math.isclose(self._sample_times[-1], now):
+            self._sample(now)
+        self._loop.stop()
+        return now
 
     def _is_deadlocked(self) -> bool:
         """Return whether workers are blocked although no event is pending. After a failure, they have stalled."""
