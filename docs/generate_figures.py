@@ -11,7 +11,7 @@ from testbed.analysis.figures.paper_layout import PAGE_WIDTH
 from testbed.analysis.figures.screen_layout import SMALL_SIZE, TITLE_SIZE
 from testbed.analysis.figures.styles import GREY
 from testbed.analysis.figures.winners import GRID_KEY, draw_winners, get_grid_height
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 from testbed.tools.studies.claims_figure import plot_claim
 from testbed.tools.studies.manual.link_speed_tables import group_by_path
 from testbed.tools.studies.manual.published_tables import find_claim, get_columns

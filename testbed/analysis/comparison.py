@@ -15,9 +15,10 @@ import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck, find_bottleneck, find_step_bottleneck
-from testbed.analysis.buffer_caveats import may_need_tuned_buffers
-from testbed.analysis.caveats import find_caveats, format_cell
-from testbed.analysis.learning import check_learning
+from testbed.analysis.checks.buffers import may_need_tuned_buffers
+from testbed.analysis.checks.learning import check_learning
+from testbed.analysis.checks.registry import find_caveats, format_cell
+from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.contributions import list_counted_runs
 from testbed.analysis.measures.curves import (
@@ -59,7 +60,6 @@ from testbed.analysis.measures.run_times import (
     get_time_resolution,
 )
 from testbed.analysis.measures.sequential import SequentialTest
-from testbed.analysis.measures.sim_caveats import format_sim_caveat, list_ignored_settings
 from testbed.analysis.measures.speedup import compute_ratio, find_slowest, scale_resolution
 from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers
@@ -73,8 +73,8 @@ from testbed.analysis.measures.summary import (
     compute_speedup,
     compute_speedup_interval,
 )
-from testbed.analysis.measures.sweep import AxisValues, SweepSummary, build_sweep_summary
 from testbed.analysis.measures.time_intervals import FloatArray
+from testbed.analysis.sweep import AxisValues, SweepSummary, build_sweep_summary
 from testbed.analysis.text.failures import format_stalls
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming

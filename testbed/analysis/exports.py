@@ -13,17 +13,17 @@ import pandas as pd
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.summary import RATIO_INTERVAL_NAME, AlgorithmSummary, describe_interval
-from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.amounts import format_amount
-from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
-from testbed.analysis.text.headline import (
+from testbed.analysis.quantities import (
     MISSING,
-    describe_failure,
+    format_amount,
     format_kilojoules,
     format_megabytes,
     format_number,
     format_speedup_interval,
 )
+from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
+from testbed.analysis.text.headline import describe_failure
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.atomic_write import write_atomically

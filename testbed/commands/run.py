@@ -99,7 +99,7 @@ def handle_interrupt() -> Iterator[None]:
 
 def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     """Print the estimated wall-clock time of each run, longest first, and the total."""
-    from testbed.analysis.durations import format_duration
+    from testbed.analysis.quantities import format_duration
     from testbed.runner.executor import LocalExecutor
     from testbed.runner.experiment import plan_experiment
     from testbed.runner.forecast import build_forecast, format_timeout_warning

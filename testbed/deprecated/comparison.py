@@ -13,7 +13,7 @@ import pandas as pd
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.resilience import Incidents
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import SweepSummary, build_sweep_summary
+from testbed.analysis.sweep import SweepSummary, build_sweep_summary
 from testbed.analysis.text import failures
 from testbed.analysis.text.failures import describe_incidents
 from testbed.record.caveat import Caveat

@@ -74,3 +74,8 @@ def decode_caveat(name: str, label: str, display_name: str = "") -> Caveat | Non
     return (
         Caveat("algorithm", severity, f"{display_name or label}: {text}", (label,), str(action)) if is_caveat else None
     )
+
+
+def sort_caveats(caveats: Iterable[Caveat]) -> tuple[Caveat, ...]:
+    """Sort caveats by severity, most severe first."""
+    return tuple(sorted(caveats, key=lambda caveat: SEVERITIES.index(caveat.severity)))

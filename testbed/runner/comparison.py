@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from testbed.analysis.comparison import Comparison
     from testbed.analysis.measures.summary import Summary
-    from testbed.analysis.measures.sweep import SweepSummary
+    from testbed.analysis.sweep import SweepSummary
     from testbed.record.results import Results
     from testbed.spec.horizon import Horizon
     from testbed.spec.pricing import Pricing

@@ -36,7 +36,7 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: RuntimePredictor, 
 
     Real-time runs are exempt, because their timeout starts at the horizon.
     """
-    from testbed.analysis.durations import format_duration
+    from testbed.analysis.quantities import format_duration
 
     overruns = [eta for run in runs if not ENGINES[run.engine].real_time and (eta := forecast.predict(run)) > timeout]
     if not overruns:

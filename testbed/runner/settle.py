@@ -11,7 +11,7 @@ from testbed.record.provenance.invocation import read_command
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.summary import Summary
-    from testbed.analysis.measures.sweep import SweepSummary
+    from testbed.analysis.sweep import SweepSummary
 
 
 def format_settle_advice(sweep: SweepSummary, arguments: Sequence[str], results: Path) -> str:

@@ -22,7 +22,7 @@ from testbed.analysis.measures.privacy import build_privacy_frame
 from testbed.analysis.measures.recovery import build_outage_frame
 from testbed.analysis.measures.retarget import suggest_easier_target
 from testbed.analysis.measures.stalls import find_stalls
-from testbed.analysis.measures.sweep import get_axis_column
+from testbed.analysis.sweep import get_axis_column
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.failures import format_stall
 from testbed.errors import UserError

@@ -11,20 +11,19 @@ from rich.text import Text
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
-from testbed.analysis.text.failures import INCIDENT_KINDS
-from testbed.analysis.text.formatting import capitalise, format_count
-from testbed.analysis.text.headline import (
+from testbed.analysis.quantities import (
     MISSING,
     choose_byte_unit,
     format_factor,
-    format_headline,
     format_joules,
     format_number,
-    format_outcome,
     format_time,
 )
+from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
+from testbed.analysis.text.failures import INCIDENT_KINDS
+from testbed.analysis.text.formatting import capitalise, format_count
+from testbed.analysis.text.headline import format_headline, format_outcome
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.step_timing import format_timing_cells
 from testbed.analysis.text.sweep import format_sweep_headline

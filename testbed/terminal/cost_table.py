@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from rich.text import Text
 
-from testbed.analysis.text.headline import MISSING
+from testbed.analysis.quantities import MISSING
 from testbed.analysis.text.job_cost import (
     Configs,
     describe_assumptions,

@@ -17,8 +17,8 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.durations import format_duration
 from testbed.analysis.measures.run_status import get_display_status
+from testbed.analysis.quantities import format_duration
 from testbed.engines.host.suspension import DISPLAYS
 from testbed.record.progress import Progress
 from testbed.spec.metric import ACCURACY, STEP_TIME, Metric

@@ -11,8 +11,8 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.measures.link_speed import UTILISATION_LEVELS
-from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.headline import MISSING, format_time
+from testbed.analysis.quantities import MISSING, format_time
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.link_speed import FORMULA, MEASURED, build_bandwidth_rows, list_bandwidth_notes
 from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.terminal.console import CONSOLE, create_table

@@ -15,7 +15,7 @@ from pathlib import Path
 from rich.console import Console, Group
 from rich.text import Text
 
-from testbed.analysis.durations import format_duration
+from testbed.analysis.quantities import format_duration
 from testbed.record.progress import Progress
 from testbed.record.progress_file import BatchProcess, Report, find_reports
 from testbed.record.run_dir import RunDir

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from testbed.analysis.measures.ordering import find_hashed_routes, find_tied_routes
+from testbed.analysis.checks.network import find_hashed_routes, find_tied_routes
 from testbed.engines.sim.simulate import simulate
 from testbed.network.ecmp import MAX_TABLE_SIZE, build_next_hop_tables
 from testbed.network.gso import get_gso_max_segs

@@ -11,7 +11,7 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.measures.job_cost import count_devices
-from testbed.analysis.text.amounts import format_amount, format_job_duration, format_volume
+from testbed.analysis.quantities import format_amount, format_job_duration, format_volume
 from testbed.errors import UserError
 from testbed.record.pricing import read_pricing
 from testbed.runner.loading import read_document

@@ -16,7 +16,7 @@ from testbed.analysis.figures.inline import InlineFigure
 from testbed.analysis.figures.styles import BLACK, COLOURS, GREY, style_axes
 from testbed.analysis.figures.worker_groups import MAX_WORKERS, average_similar_workers
 from testbed.analysis.measures.label_skew import describe_skew
-from testbed.analysis.text.headline import format_number
+from testbed.analysis.quantities import format_number
 from testbed.analysis.text.workload import describe_partition, strip_directory
 from testbed.record.results import Results
 

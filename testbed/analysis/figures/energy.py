@@ -14,9 +14,10 @@ from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, Figure
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import get_styles
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.quantities import choose_energy_unit, format_joules
 from testbed.analysis.text.energy import describe_power
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import choose_energy_unit, format_energy_headline, format_joules
+from testbed.analysis.text.headline import format_energy_headline
 from testbed.record.results import Results
 
 FILE_STEM = "energy_to_accuracy"

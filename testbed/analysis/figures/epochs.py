@@ -13,7 +13,7 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.styles import BLACK, get_styles
 from testbed.analysis.measures.summary import Estimate, Summary, describe_interval
-from testbed.analysis.text.headline import format_number
+from testbed.analysis.quantities import format_number
 from testbed.record.results import Results
 
 Samples = Mapping[str, tuple[Mapping[int, float], Estimate]]

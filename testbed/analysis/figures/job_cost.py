@@ -13,9 +13,9 @@ from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.paper_layout import LABEL_SIZE
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import Style, assign_styles
-from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.text.amounts import ACCURACY_NOTE, format_job_duration, format_money, format_volume
-from testbed.analysis.text.headline import format_time
+from testbed.analysis.quantities import format_job_duration, format_time, format_volume
+from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.amounts import ACCURACY_NOTE, format_money
 from testbed.analysis.text.job_cost import JobRow, describe_assumptions, format_job_title, list_job_rows
 
 MAX_ROWS = 40

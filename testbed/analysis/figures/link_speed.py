@@ -17,7 +17,7 @@ from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, Figure
 from testbed.analysis.figures.screen_layout import MAX_TITLE_CHARS, create_screen_figure
 from testbed.analysis.figures.styles import GREY, Style, assign_styles
 from testbed.analysis.measures.link_speed import BandwidthCurve
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.record.results import Results

@@ -14,9 +14,10 @@ from testbed.analysis.figures.metric_axis import describe_off_scale, find_first_
 from testbed.analysis.figures.outages import draw_downtime, make_stall_handles, mark_stalls
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, Style, get_styles
+from testbed.analysis.quantities import choose_byte_unit
 from testbed.analysis.text.caption import describe_replica_scores
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import choose_byte_unit, format_headline
+from testbed.analysis.text.headline import format_headline
 from testbed.record.results import Results
 
 TARGET_GID = "target"

@@ -15,7 +15,7 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import COLOURS, DASHES, GREY
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.formatting import capitalise
 

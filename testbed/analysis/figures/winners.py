@@ -12,10 +12,10 @@ from matplotlib.patches import Rectangle
 from testbed.analysis.figures.paper_layout import CHAR_WIDTH, CMAP, LABEL_SIZE, SMALL_SIZE, FigureLike
 from testbed.analysis.figures.styles import BLACK, GREY
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.quantities import format_time
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import format_axis
 from testbed.analysis.text.formatting import format_label
-from testbed.analysis.text.headline import format_time
 from testbed.analysis.text.sweep import describe_lead, format_fastest
 
 ROW_HEIGHT = 0.52

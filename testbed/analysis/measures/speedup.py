@@ -6,6 +6,8 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from testbed.analysis.quantities import round_bound
+
 
 @dataclass(frozen=True)
 class Speedup:
@@ -21,13 +23,6 @@ class Speedup:
     def rounded(self) -> float:
         """The factor to print with two decimals."""
         return round_bound(self.factor, self.bound, 2)
-
-
-def round_bound(value: float, bound: str, digits: int) -> float:
-    """Round a lower (">") or upper ("<") bound to `digits` decimals so that it stays true. Other values are kept."""
-    if not bound or not math.isfinite(value):
-        return value
-    return float((math.floor if bound == ">" else math.ceil)(round(value * 10**digits, 6)) / 10**digits)
 
 
 def round_time_bound(time: float) -> float:

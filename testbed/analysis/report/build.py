@@ -25,7 +25,6 @@ from testbed.analysis.figures.styles import assign_styles
 from testbed.analysis.figures.traffic import compute_utilisation
 from testbed.analysis.measures.phases import PHASES, describe_phases
 from testbed.analysis.measures.stragglers import describe_stragglers
-from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.report import provenance, tables
 from testbed.analysis.report.bars import plot_speedups, plot_time_breakdown
 from testbed.analysis.report.curves import plot_scores
@@ -39,6 +38,7 @@ from testbed.analysis.report.plotly_helpers import DASH_NAMES, get_line_styles, 
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.report.sweep import format_configuration, list_plotted, plot_sweep
 from testbed.analysis.report.timelines import build_timelines
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import format_setup_line
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table

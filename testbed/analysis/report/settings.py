@@ -8,6 +8,7 @@ from dataclasses import replace
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.program_usage import describe_usage
+from testbed.analysis.quantities import format_time
 from testbed.analysis.report.tables import Cell, Column, Table, build_table, format_score_cell, format_time_cell
 from testbed.analysis.text.caption import (
     ENGINE_CAPTIONS,
@@ -21,7 +22,6 @@ from testbed.analysis.text.caption import (
 from testbed.analysis.text.costs import describe_zero_costs
 from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
-from testbed.analysis.text.headline import format_time
 from testbed.analysis.text.tuning import Trial, describe_tuning, read_trials
 from testbed.analysis.text.workload import describe_training
 from testbed.network.scaling import scale_event, scale_network

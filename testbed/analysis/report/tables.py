@@ -10,19 +10,12 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, describe_interval
-from testbed.analysis.measures.sweep import AxisValues, SweepSummary
-from testbed.analysis.text.amounts import format_volume
+from testbed.analysis.quantities import MISSING, format_factor, format_joules, format_number, format_time, format_volume
+from testbed.analysis.sweep import AxisValues, SweepSummary
 from testbed.analysis.text.caption import format_axis
 from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import (
-    MISSING,
-    format_factor,
-    format_joules,
-    format_number,
-    format_outcome,
-    format_time,
-)
+from testbed.analysis.text.headline import format_outcome
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, list_bandwidth_notes
 from testbed.analysis.text.scores import HELD_NOTE, name_score
 from testbed.analysis.text.step_timing import format_timing_cells

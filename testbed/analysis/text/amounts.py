@@ -6,37 +6,10 @@ import math
 
 from testbed.analysis.measures.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.quantities import format_amount, format_job_duration
 
 ACCURACY_NOTE = "Equal steps do not mean equal accuracy"
 RING_NOTE = "Traffic assumes a ring for all-reduce, and excludes packet headers"
-_SIZE_UNITS = ((1e15, "PB"), (1e12, "TB"), (1e9, "GB"))
-
-
-def format_amount(value: float) -> str:
-    """Format a number with at least three significant digits and no exponent: "0.00412", "12.3", "1,234"."""
-    if value >= 100 or not value:
-        return f"{value:,.0f}"
-    decimals = 2 - math.floor(math.log10(value))
-    return f"{value:.{decimals}f}".rstrip("0").removesuffix(".")
-
-
-def format_job_duration(seconds: float) -> str:
-    """Format a duration as "95 s", "42 min", "5.5 h" or "18.4 days"."""
-    if seconds > 36 * 3600:
-        return f"{format_amount(seconds / 86400)} days"
-    if seconds >= 2 * 3600:
-        return f"{format_amount(seconds / 3600)} h"
-    if seconds >= 1000:
-        return f"{format_amount(seconds / 60)} min"
-    return f"{format_amount(seconds)} s"
-
-
-def format_volume(size: float) -> str:
-    """Format bytes in a decimal unit from MB to PB."""
-    for factor, unit in _SIZE_UNITS:
-        if size >= 0.9995 * factor:
-            return f"{format_amount(size / factor)} {unit}"
-    return f"{format_amount(size / 1e6)} MB"
 
 
 def format_money(amount: float, cost: JobCost) -> str:

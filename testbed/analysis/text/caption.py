@@ -15,7 +15,7 @@ from typing import NamedTuple
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS, describe_events
 from testbed.analysis.text.failures import describe_failures

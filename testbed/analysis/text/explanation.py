@@ -11,7 +11,7 @@ from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.outages import has_failures
 from testbed.analysis.measures.stragglers import StragglerStats
-from testbed.analysis.text.headline import format_factor, format_number
+from testbed.analysis.quantities import format_factor, format_number
 from testbed.analysis.text.network import format_rate
 from testbed.record.results import Results
 

@@ -1,10 +1,10 @@
-"""The headline result of an experiment, and formatters for the quantities in it."""
+"""The headline result of an experiment."""
 
 from __future__ import annotations
 
 import math
 
-from testbed.analysis.measures.speedup import Speedup, round_bound, round_time_bound
+from testbed.analysis.measures.speedup import Speedup, round_time_bound
 from testbed.analysis.measures.summary import (
     AlgorithmSummary,
     Estimate,
@@ -13,66 +13,23 @@ from testbed.analysis.measures.summary import (
     compute_energy_ratio,
     get_tie_margin,
 )
+from testbed.analysis.quantities import (
+    MISSING,
+    format_factor,
+    format_joules,
+    format_speedup_interval,
+    format_time,
+)
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
 from testbed.analysis.text.formatting import join_names, join_truncated
 from testbed.record.caveat import select_caveats
 from testbed.spec.metric import Metric
 
-MISSING = "-"
 MAX_NAMED = 3
 """Number of tied algorithms that are named if there are many."""
 MAX_TIE_RATIO = 1.25
 """Ratio of two tied times above which the headline says how to separate them."""
-
-
-def format_time(time: float, limit: float = math.inf) -> str:
-    """Format seconds to three significant digits: "36.4 s", "1,234 s"; an infinite time is "> limit"."""
-    return f"> {format_number(limit)} s" if math.isinf(time) else f"{format_number(time)} s"
-
-
-def format_seconds(time: float, horizon: float) -> str:
-    """Alias of `format_time`."""
-    return format_time(time, horizon)
-
-
-def format_number(value: float) -> str:
-    """Format a number to at least three significant digits: "0.448", "12.3", "1,234"."""
-    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
-
-
-def format_megabytes(size: float | None) -> str:
-    """Format a number of bytes as megabytes, without the unit: "1,234.5", "0.037"."""
-    if size is None:
-        return MISSING
-    if 0 < size < 1000:
-        return "< 0.001"
-    return f"{size / 1e6:,.1f}" if size >= 1e6 or size == 0 else f"{size / 1e6:.2g}"
-
-
-def choose_byte_unit(max_bytes: float) -> tuple[float, str]:
-    """Return the size and name of a byte unit that keeps tick labels up to `max_bytes` short."""
-    return (1e9, "GB") if max_bytes >= 1e10 else (1e6, "MB")
-
-
-def format_kilojoules(energy: float) -> str:
-    """Format joules as kilojoules, without the unit: "1,234", "12.3", "0.052"."""
-    if 0 < energy < 1:
-        return "< 0.001"
-    return f"{energy / 1e3:,.0f}" if energy >= 1e5 else f"{energy / 1e3:.3g}"
-
-
-def format_joules(energy: float) -> str:
-    """Format joules with a unit: "52.3 J", "1.23 kJ", "90 MJ"; an infinite energy is "-"."""
-    if math.isinf(energy):
-        return MISSING
-    size, unit = choose_energy_unit(energy)
-    return f"{energy / size:.3g} {unit}"
-
-
-def choose_energy_unit(energy: float) -> tuple[float, str]:
-    """Return the size in joules and the name of the largest unit in which `energy` is at least 1."""
-    return next((size, unit) for size, unit in ((1e6, "MJ"), (1e3, "kJ"), (1.0, "J")) if energy >= size or size == 1.0)
 
 
 def format_outcome(result: AlgorithmSummary) -> str:
@@ -318,12 +275,6 @@ def format_energy_headline(summary: Summary) -> str:
     return f"{best} uses the least energy, {amounts[best]}; {other} uses {amounts[other]}."
 
 
-def format_factor(factor: float, bound: str = "") -> str:
-    """Format a ratio as briefly as still distinguishes it from 1: "1.04x", "2.3x", "15x". A `bound` stays true."""
-    digits = 0 if factor >= 10 else 1 if factor >= 1.1 else 2
-    return f"{round_bound(factor, bound, digits):,.{digits}f}x"
-
-
 def format_speedup(ratio: Speedup | None) -> str:
     """Format a speedup: "2.31x", "2.31x [2.10, 2.42]", "more than 5.13x", "less than 0.25x"."""
     if ratio is None:
@@ -331,15 +282,6 @@ def format_speedup(ratio: Speedup | None) -> str:
     if ratio.interval:
         return f"{ratio.factor:.2f}x{format_speedup_interval(*ratio.interval)}"
     return {">": "more than ", "<": "less than "}.get(ratio.bound, "") + f"{ratio.rounded:.2f}x"
-
-
-def format_speedup_interval(low: float, high: float) -> str:
-    """Format a confidence interval as a suffix: " [2.10, 2.75]", " [< 1.06]", or "" if it is unbounded."""
-    if f"{low:.2f}" == f"{high:.2f}" or not (low > 0 or math.isfinite(high)):
-        return ""
-    if math.isinf(high):
-        return f" [> {low:.2f}]"
-    return f" [{low:.2f}, {high:.2f}]" if low else f" [< {high:.2f}]"
 
 
 def format_short_speedup(ratio: Speedup | None) -> str:

@@ -8,16 +8,8 @@ from typing import NamedTuple, TypeAlias
 
 from testbed.analysis.measures.job_cost import JobCost
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.text.amounts import (
-    ACCURACY_NOTE,
-    RING_NOTE,
-    describe_job,
-    format_amount,
-    format_job_duration,
-    format_money,
-    format_volume,
-)
-from testbed.analysis.text.headline import format_time
+from testbed.analysis.quantities import format_amount, format_job_duration, format_time, format_volume
+from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job, format_money
 
 Configs: TypeAlias = Sequence[tuple[Mapping[str, str], Summary]]
 """The axis values and the summary of each configuration."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from testbed.analysis.quantities import format_number, format_time
 from testbed.analysis.text.formatting import format_count
-from testbed.analysis.text.headline import format_number, format_time
 from testbed.analysis.text.network import format_rate
 from testbed.record.host_usage import StepTiming
 

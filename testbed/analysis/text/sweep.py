@@ -7,17 +7,10 @@ from collections import Counter
 
 from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary, Verdict, compute_speedup
-from testbed.analysis.measures.sweep import SweepSummary, find_winner, group_by_leader
+from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval, format_time
+from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
 from testbed.analysis.text.formatting import format_count, join_truncated
-from testbed.analysis.text.headline import (
-    MISSING,
-    format_factor,
-    format_headline,
-    format_outcome,
-    format_speedup_interval,
-    format_time,
-    format_verdict,
-)
+from testbed.analysis.text.headline import format_headline, format_outcome, format_verdict
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.record.caveat import select_quoted_caveats

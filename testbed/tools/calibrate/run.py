@@ -75,8 +75,8 @@ def _read_tuned(file: Path, engine: str, results: Path) -> tuple[Experiment, lis
 
 def _compare(results: Path, experiment: Experiment, virtual_name: str, num_failed: int) -> CalibrationResult:
     """Compare the two engines' records, store the result, and redraw the simulated figure."""
+    from testbed.analysis.checks.simulation import format_sim_caveat
     from testbed.analysis.figures.comparison import save_comparison
-    from testbed.analysis.measures.sim_caveats import format_sim_caveat
     from testbed.record import load_results
     from testbed.tools.calibrate.errors import compare_engines
 

@@ -11,9 +11,9 @@ from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures.metric_axis import compute_limits
 from testbed.analysis.figures.styles import CONTROL_GREY, assign_styles
-from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.report.plotly_helpers import choose_log_ticks
 from testbed.analysis.report.sweep import MAX_PANELS, compute_time_limits, list_panels, list_utilisation_panels
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import format_time_label
 from testbed.spec.metric import Metric
 from testbed.tools.dashboard.summary import Curve

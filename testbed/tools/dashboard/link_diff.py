@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from testbed.analysis.text.headline import MISSING
+from testbed.analysis.quantities import MISSING
 from testbed.network.model import Channel, Network
 from testbed.network.scaling import scale_network
 from testbed.record.spec_diff import align_site_names

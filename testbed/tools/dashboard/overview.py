@@ -11,8 +11,8 @@ from pathlib import Path
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.measures.link_speed import join_measurements
-from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.report.curves import find_log_start
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import describe_network
 from testbed.analysis.text.formatting import capitalise, format_count
 from testbed.analysis.text.link_speed import TABLE_FILE

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
+from testbed.analysis.quantities import format_time
 from testbed.analysis.report.tables import (
     Cell,
     Column,
@@ -17,7 +18,6 @@ from testbed.analysis.report.tables import (
     format_score_cell,
     format_time_cell,
 )
-from testbed.analysis.text.headline import format_time
 from testbed.record.progress import Progress
 from testbed.spec.metric import METRICS, Metric
 from testbed.tools.dashboard.compare import Experiment

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from testbed.analysis.durations import format_duration
 from testbed.analysis.measures.run_status import get_display_status
+from testbed.analysis.quantities import format_duration
 from testbed.record.progress_file import FILE, BatchProcess, Report, read_report
 from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.record.superseded import get_rerun_path

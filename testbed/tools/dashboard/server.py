@@ -22,11 +22,11 @@ from starlette.responses import FileResponse, HTMLResponse, RedirectResponse, Re
 from starlette.routing import Route
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES
-from testbed.analysis.measures.sweep import SweepSummary
 from testbed.analysis.report import settings, tables
 from testbed.analysis.report.build import read_asset
 from testbed.analysis.report.curves import AXES
 from testbed.analysis.report.job_cost import build_job_table
+from testbed.analysis.sweep import SweepSummary
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import is_inside
 from testbed.tools.dashboard.chart import merge_legends, plot_sweep_panels

@@ -91,7 +91,7 @@ class Recommendation:
     @property
     def is_conclusive(self) -> bool:
         """Whether the algorithm clearly beat the runner-up on the emulated network."""
-        from testbed.analysis.measures.sweep import find_winner
+        from testbed.analysis.sweep import find_winner
 
         return bool(find_winner(self.validation.summary))
 

@@ -9,7 +9,7 @@ from statistics import mean, median
 from threading import Lock
 from typing import TYPE_CHECKING
 
-from testbed.analysis.durations import format_duration
+from testbed.analysis.quantities import format_duration
 from testbed.engines.runtime_estimate import STARTUP_TIME, estimate_makespan, estimate_runtime
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.tuning_trials import HORIZON_FRACTIONS

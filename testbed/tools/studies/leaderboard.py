@@ -12,7 +12,7 @@ import pandas as pd
 
 from testbed.analysis.measures.confidence_intervals import compute_ratio_interval
 from testbed.analysis.measures.summary import Estimate
-from testbed.analysis.measures.sweep import AxisValues, SweepSummary, get_axis_column
+from testbed.analysis.sweep import AxisValues, SweepSummary, get_axis_column
 from testbed.analysis.text.formatting import unescape_formula
 from testbed.spec.parsing.key_aliases import find_spelling
 

@@ -8,8 +8,8 @@ from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH
 from testbed.analysis.figures.styles import assign_styles, style_axes
-from testbed.analysis.measures.performance_profile import MAX_RATIO, compute_profiles
-from testbed.analysis.measures.sweep import MAX_ALGORITHMS_SHOWN, SweepSummary
+from testbed.analysis.sweep import MAX_ALGORITHMS_SHOWN, SweepSummary
+from testbed.tools.studies.performance_profile import MAX_RATIO, compute_profiles
 
 
 def plot_performance_profile(sweep: SweepSummary) -> Figure:

@@ -18,8 +18,8 @@ from typing import Any
 
 from pydantic import ConfigDict, TypeAdapter
 
-from testbed.analysis.measures.sweep import SweepSummary
-from testbed.analysis.summary_caveats import restore_caveats
+from testbed.analysis.checks.summaries import restore_caveats
+from testbed.analysis.sweep import SweepSummary
 from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.lookup import read_metadata
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import permutations
 
 from testbed.analysis.measures.summary import Summary, is_significantly_faster
-from testbed.analysis.measures.sweep import SweepSummary, find_winner
+from testbed.analysis.sweep import SweepSummary, find_winner
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.analysis.measures.sim_caveats import LATENCY_FRACTION, format_ignored_settings
+from testbed.analysis.checks.simulation import LATENCY_FRACTION, format_ignored_settings
 from testbed.analysis.text.formatting import format_count, join_names, list_names
 from testbed.errors import EmulationUnavailableError, IncompleteError, UserError
 from testbed.network.dynamics import RANDOM_KINDS

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.measures.sim_caveats import format_ignored_settings, format_sim_caveat, read_ignored_settings
+from testbed.analysis.checks.simulation import format_ignored_settings, format_sim_caveat, read_ignored_settings
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.presets import ring, star

@@ -15,7 +15,8 @@ from testbed.analysis.measures.summary import (
     compute_speedup,
     is_significantly_faster,
 )
-from testbed.analysis.measures.sweep import SweepSummary, find_winner
+from testbed.analysis.quantities import MISSING, format_number
+from testbed.analysis.sweep import SweepSummary, find_winner
 from testbed.analysis.text.formatting import (
     Bold,
     escape_markdown,
@@ -24,14 +25,7 @@ from testbed.analysis.text.formatting import (
     format_markdown_table,
     format_text_table,
 )
-from testbed.analysis.text.headline import (
-    MISSING,
-    format_number,
-    format_outcome,
-    format_score,
-    format_short_speedup,
-    format_speedup,
-)
+from testbed.analysis.text.headline import format_outcome, format_score, format_short_speedup, format_speedup
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import select_caveats
 from testbed.spec.sections.tuning import TuneSection

@@ -12,8 +12,9 @@ from testbed.analysis.comparison import summarise, summarise_sweep
 from testbed.analysis.exports import comparison_frame, format_comparison
 from testbed.analysis.figures.energy import plot_energy_to_accuracy, save_energy_figure
 from testbed.analysis.measures.energy import build_energy_frame, compute_energy, compute_host_energy
+from testbed.analysis.quantities import format_joules, format_kilojoules
 from testbed.analysis.report.build import write_report
-from testbed.analysis.text.headline import format_headline, format_joules, format_kilojoules
+from testbed.analysis.text.headline import format_headline
 from testbed.errors import UserError
 from testbed.record import load_results
 from testbed.record.energy import FILE, write_power

@@ -13,7 +13,7 @@ from testbed.analysis.exports import comparison_frame, format_comparison
 from testbed.analysis.figures.epochs import plot_epochs
 from testbed.analysis.measures.milestones import milestones
 from testbed.analysis.measures.summary import compute_epoch_speedup
-from testbed.analysis.measures.sweep import build_sweep_summary
+from testbed.analysis.sweep import build_sweep_summary
 from testbed.record import load_results
 from testbed.record.results import Results
 from testbed.record.tables import write_rows

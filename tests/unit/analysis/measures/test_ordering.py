@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from testbed.analysis.caveats import check_knowledge
-from testbed.analysis.measures.ordering import find_ranked_structures, find_tied_routes
+from testbed.analysis.checks.fairness import check_knowledge, find_ranked_structures
+from testbed.analysis.checks.network import find_tied_routes
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, star

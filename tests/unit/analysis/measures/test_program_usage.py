@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.analysis.measures.program_usage import find_usage_caveats, format_usage
+from testbed.analysis.checks.programs import find_usage_caveats
+from testbed.analysis.measures.program_usage import format_usage
 from testbed.record.host_usage import HostUsage
 from testbed.spec.run import Compute
 from tests.support.result_factory import make_run_spec

@@ -10,7 +10,8 @@ import pytest
 
 from testbed.analysis.comparison import summarise
 from testbed.analysis.measures.summary import Estimate
-from testbed.analysis.text.headline import format_headline, format_seconds
+from testbed.analysis.quantities import format_seconds
+from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results

@@ -8,7 +8,7 @@ from dataclasses import astuple, replace
 import pytest
 
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary, find_leaders
-from testbed.analysis.measures.sweep import SweepSummary, find_winner
+from testbed.analysis.sweep import SweepSummary, find_winner
 from testbed.analysis.text.sweep import describe_lead, format_sweep_headline
 from testbed.spec.metric import ACCURACY
 from testbed.tools.studies.minimax import find_minimax

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from testbed.analysis.measures.sim_caveats import format_sim_caveat
+from testbed.analysis.checks.simulation import format_sim_caveat
 from testbed.network.model import Tcp
 from testbed.record import load_results
 from testbed.record.calibration import (

@@ -11,7 +11,7 @@ import pytest
 
 import testbed
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.sweep import describe_rank
 from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment

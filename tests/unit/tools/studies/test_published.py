@@ -6,10 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.analysis.measures.performance_profile import compute_profiles
 from testbed.analysis.measures.replicas import ScoreOutcome
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 from testbed.engines.virtual.kernel import recipe
 from testbed.errors import UserError
 from testbed.paths import PROJECT
@@ -22,6 +21,7 @@ from testbed.tools.studies.manual.atlas_tables import format_leaders, format_tim
 from testbed.tools.studies.manual.published_tables import format_both_scores
 from testbed.tools.studies.pages.claim_grid import combine_verdicts, format_grid
 from testbed.tools.studies.pages.rankings import format_profile_table, format_time_table
+from testbed.tools.studies.performance_profile import compute_profiles
 from testbed.tools.studies.published import Publication, list_changes, publish, read_publication, write_publication
 from tests.support.cli import run_cli
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping
 
+from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.program_usage import get_active_ends, read_usage
 from testbed.analysis.measures.stock_buffers import (
     BufferEffect,
@@ -101,3 +102,8 @@ def describe_effects(run: RunSpec, effects: Mapping[str, BufferEffect], names: M
 
 def _format_percent(fraction: float) -> str:
     return f"{fraction:.0%}" if fraction >= 0.1 else f"{100 * fraction:.2g}%"
+
+
+def check_buffers(comparison: Checked) -> Iterator[Caveat]:
+    """Find times that the socket buffers of stock Linux would not allow."""
+    return find_buffer_caveats(comparison.results, comparison.display_names)

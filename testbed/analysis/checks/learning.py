@@ -5,21 +5,22 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
-import pandas as pd
-
-from testbed.analysis.fairness import Scored
+from testbed.analysis.checks.checked import Checked, Ranked, name_algorithms
 from testbed.analysis.measures.delivery import find_undelivered
-from testbed.analysis.measures.resilience import Incidents
-from testbed.analysis.measures.summary import AlgorithmSummary
-from testbed.analysis.text.formatting import capitalise
+from testbed.analysis.measures.privacy import build_privacy_frame
+from testbed.analysis.quantities import format_number
+from testbed.analysis.text.formatting import capitalise, format_count
 from testbed.api.datatypes import Severity
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.user_code import is_user_code
+
+MAX_EPSILON = 10
+"""Epsilon above which a privacy guarantee is reported as too weak."""
 
 MIN_STEPS = 20
 """Steps per worker below which a run is too short to be expected to learn."""
@@ -39,17 +40,6 @@ UNSTABLE_LOSS = 1.2
 """Ratio of a later test loss to the initial one that indicates too high a learning rate."""
 STATIC_LOSS = 0.05
 """Relative decrease below which a test loss that falls steadily indicates too low a learning rate."""
-
-
-class Ranked(Scored, Protocol):
-    """The parts of `testbed.analysis.comparison.Comparison` that checks of the ranking read."""
-
-    @property
-    def ranking(self) -> dict[str, AlgorithmSummary]: ...
-    @property
-    def incidents(self) -> dict[str, Incidents]: ...
-    @property
-    def steps(self) -> pd.DataFrame: ...
 
 
 def check_learning(comparison: Ranked) -> Iterator[Caveat]:
@@ -161,3 +151,39 @@ def _diagnose(results: Results, stored: Mapping[str, Any]) -> tuple[str, str]:
 def _format_range(metric: Metric, scores: Sequence[float]) -> str:
     ends = (metric.format_value(score, 1) for score in (min(scores), max(scores)))
     return " to ".join(dict.fromkeys(ends))
+
+
+def check_task(comparison: Checked) -> Iterator[Caveat]:
+    """Find data that makes the scores misleading, and a target that is met without learning."""
+    results = comparison.results
+    if results.done.empty or not results.specs:
+        return
+    stored = [read_json(Path(path) / "env.json") for path in results.done.groupby("algorithm")["path"].last()]
+    for text, action in dict.fromkeys(tuple(entry) for run in stored for entry in run.get("data_caveats", ())):
+        yield Caveat("data", "warning", capitalise(text), action=action)
+    metric, target = METRICS[results.horizon.metric], results.horizon.target
+    initial = metric.extract(results.metrics[results.metrics["time"] == 0]).dropna()
+    baselines = {
+        "The untrained model": initial.tolist(),
+        "Always predicting the majority class": [run.get("majority", {}).get(metric.name) for run in stored],
+    }
+    for subject, scores in baselines.items():
+        if met := [score for score in scores if score is not None and metric.meets_target(score, target, 0)]:
+            text = f"{subject} meets the target ({metric.label} {metric.format_value(met[0], 1)})"
+            yield Caveat("target", "warning", text, action="use a harder target or another metric")
+            break
+
+
+def check_privacy(comparison: Checked) -> Iterator[Caveat]:
+    """Report the cumulative epsilon of each algorithm that adds noise, for its least private worker and seed."""
+    for (label, noise), rows in build_privacy_frame(comparison.results).groupby(["algorithm", "noise"], sort=False):
+        name, subject = name_algorithms(comparison, str(label)), (str(label),)
+        if rows["epsilon"].isna().any():
+            yield Caveat("privacy", "warning", f"{name}: epsilon is unknown", subject, "run pip install opacus")
+            continue
+        epsilon, delta, updates = (rows[column].max() for column in ("epsilon", "delta", "updates"))
+        scope = f"for one worker's data, against {'the server' if noise == 'local' else 'all but a trusted server'}"
+        text = f"{name}: epsilon is {format_number(epsilon)} at delta {delta:g} after {format_count(updates, 'update')}"
+        severity: Severity = "warning" if epsilon > MAX_EPSILON else "note"
+        action = "for a meaningful guarantee, add noise or use fewer rounds" if epsilon > MAX_EPSILON else ""
+        yield Caveat("privacy", severity, f"{text} ({scope})", subject, action)

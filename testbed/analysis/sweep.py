@@ -11,13 +11,13 @@ from functools import cached_property
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.caveats import format_cell
+from testbed.analysis.checks.registry import format_cell
+from testbed.analysis.checks.simulation import format_ignored_settings
+from testbed.analysis.checks.summaries import merge_caveats
 from testbed.analysis.measures.job_cost import COST_COLUMNS
 from testbed.analysis.measures.link_speed import BandwidthCurve, build_bandwidth_curves, build_bandwidth_frame
-from testbed.analysis.measures.sim_caveats import format_ignored_settings
 from testbed.analysis.measures.speedup import compute_ratio
 from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.summary_caveats import merge_caveats
 from testbed.analysis.text.headline import format_outcome
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from statistics import fmean
 
 from testbed.analysis.measures.speedup import compute_ratio
-from testbed.analysis.measures.sweep import SweepSummary
+from testbed.analysis.sweep import SweepSummary
 
 MAX_RATIO = 4.0
 """Largest ratio that contributes to a score, as in AlgoPerf."""

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pandas as pd
 
-from testbed.analysis.learning import Ranked
+from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.summary import AlgorithmSummary
+from testbed.analysis.quantities import format_time
 from testbed.analysis.text.formatting import join_truncated
-from testbed.analysis.text.headline import format_time
 from testbed.record.caveat import Caveat
 from testbed.spec.horizon import WORKERS
 from testbed.spec.metric import METRICS

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from testbed.analysis.caveats import describe_degraded, sort_caveats
-from testbed.analysis.control import CONTROL_ACTION, CONTROL_PROBLEM, describe_control
-from testbed.analysis.measures.sim_caveats import CALIBRATE_ACTION, CONFIRM_ACTION
+from testbed.analysis.checks.control import CONTROL_ACTION, CONTROL_PROBLEM, describe_control
+from testbed.analysis.checks.runs import describe_degraded
+from testbed.analysis.checks.simulation import CALIBRATE_ACTION, CONFIRM_ACTION
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.failures import INCIDENT_KINDS, describe_incidents
 from testbed.analysis.text.formatting import format_count
-from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.caveat import Caveat, select_caveats, sort_caveats
 from testbed.record.scale_error import ScaleEstimate, find_scale_caveats
 
 SIMILAR_KINDS = (

@@ -8,9 +8,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.text.formatting import capitalise, format_signed_percent
 from testbed.network.plan import MAX_SITES
-from testbed.record.caveat import Caveat
+from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
@@ -136,3 +137,21 @@ def _describe_likely_error(results: Results, ignored: Sequence[str]) -> str:
     if LOSS in list_packet_level_settings(run):
         return "Links lose packets at random, so simulated times can be off, most of all those of short transfers"
     return ""
+
+
+def check_simulation(comparison: Checked) -> Iterator[Caveat]:
+    """Report the error of simulated times, and the settings that the simulator ignored."""
+    results = comparison.results
+    caveats = list(find_sim_caveats(results, comparison.ignored_settings))
+    yield from caveats
+    if not caveats or select_caveats(caveats) or results.calibration:  # emulated, warned of already, or measured
+        return
+    labels = []
+    for label in list_slow_start_restarts(results):
+        bottleneck = comparison.bottlenecks.get(label)
+        if bottleneck and bottleneck.cause == "latency" and bottleneck.fraction >= LATENCY_FRACTION:
+            labels.append(label)
+    if labels:
+        names = name_algorithms(comparison, *labels)
+        text = f"Slow start limits {names}, so each simulated message can be a round trip off"
+        yield Caveat("simulation", "warning", text, tuple(labels), CONFIRM_ACTION)

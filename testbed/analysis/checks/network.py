@@ -1,0 +1,133 @@
+"""Checks of the network: packet loss, events, routes, and a user's script or controller."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+
+from testbed.analysis.checks.checked import Checked, name_algorithms
+from testbed.analysis.measures.ordering import MAX_INSPECTED
+from testbed.analysis.measures.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
+from testbed.analysis.text.formatting import format_count
+from testbed.api.datatypes import Severity
+from testbed.network.controller import ERRORS_FILE, LOG_FILE
+from testbed.network.model import Network
+from testbed.network.routes import find_used_links, has_multiple_paths, iter_tied_routes, list_used_sites
+from testbed.network.subnet import number_network
+from testbed.record.caveat import Caveat
+from testbed.record.json_file import read_json
+from testbed.record.results import Results
+from testbed.spec.engines import ENGINES
+from testbed.spec.run import RunSpec
+
+
+def find_controller_caveats(results: Results) -> Iterator[Caveat]:
+    """Report the errors that the controller survived, and figures that cannot take its paths into account."""
+    run = next(iter(results.specs.values()), None)
+    if run is None or run.network.controller is None:
+        return
+    errors = [read_json(Path(path) / ERRORS_FILE).get("errors") for path in results.done["path"]]
+    if affected := [items for items in errors if items and isinstance(items, list)]:
+        text = f"The controller continued after errors in {len(affected)} of {len(errors)} runs ({affected[0][0]})"
+        yield Caveat("controller", "warning", text, action=f"read {LOG_FILE} in the run's directory")
+    if replaced := number_network(run.network).replaced:
+        others = f", and {len(replaced) - 1} more" if replaced[1:] else ""
+        text = f"Missing, invalid or duplicate identifiers in the script were replaced ({replaced[0]}{others})"
+        yield Caveat("controller", "warning", text, action="correct them if the controller depends on them")
+    if run.network.has_unknown_routes:
+        text = "The controller chooses the paths; quoted RTTs and estimates of errors refer to the shortest ones"
+        yield Caveat("controller", "note", text)
+
+
+def find_tied_routes(network: Network) -> Iterator[Caveat]:
+    """Report routes that only the order of the links selects.
+
+    It is a warning if the alternative has other rates, or has links that no route uses.
+    """
+    if network.has_unknown_routes:
+        return
+    sites = list_used_sites(network)
+    stride = math.ceil(len(sites) / MAX_INSPECTED)
+    sample = sites[(len(sites) - 1) % stride :: stride]  # includes the last site, which is usually the server's
+    ties = list(iter_tied_routes(network, sample))
+    if not ties:
+        return
+    links = {frozenset((link.a, link.b)): link for link in network.links}
+
+    def measure(route: list[str]) -> tuple[float, float]:
+        channels = [links[frozenset(hop)].channel(hop[0]) for hop in pairwise(route)]
+        rate = min((channel.connection_rate for channel in channels if channel.connection_rate), default=0.0)
+        return rate, sum(sorted(channel.loss for channel in channels))
+
+    used_links = find_used_links(network)
+    unequal = []
+    idle = []
+    for route, other in ties:
+        if measure(route) != measure(other):
+            unequal.append((route, other))
+        unused_links = set(map(frozenset, pairwise(other))) - used_links
+        if any(not links[pair].is_unshaped for pair in unused_links):
+            idle.append((route, other))
+    used, unused = (" > ".join(route) for route in (unequal or idle or ties)[0])
+    text = f"The order of the links decides between tied routes: traffic takes {used}, and never {unused}"
+    use_ecmp = 'set "ecmp: true" on the network'
+    if network.forwarding == "sdn":
+        use_ecmp = 'replace "forwarding: sdn" with "ecmp: true"'
+    if unequal:
+        action = f"give one a lower delay, or {use_ecmp}"
+        yield Caveat("routes", "warning", f"{text}, whose bandwidth or loss differs", action=action)
+    elif idle:
+        num_idle = len(find_used_links(replace(network, ecmp=True)) - used_links)
+        text += f", which leaves {format_count(num_idle, 'link')} on equal paths unused"
+        yield Caveat("routes", "warning", text, action=use_ecmp)
+    else:
+        yield Caveat("routes", "note", text)
+
+
+def find_hashed_routes(runs: Collection[RunSpec]) -> Iterator[Caveat]:
+    """Report that ECMP's paths are a matter of chance. It is a warning if the results have only one draw of them."""
+    run = next(iter(runs))
+    if not run.network.ecmp or not has_multiple_paths(run.network):
+        return
+    if ENGINES[run.engine].simulated and not run.simulates_packets:  # the flow model has a warning of its own
+        return
+    text = "ECMP hashes each connection onto one path, so times depend on which connections happen to share one"
+    if len({run.seed for run in runs}) == 1:
+        yield Caveat("routes", "warning", text, action="run several seeds")
+    else:
+        yield Caveat("routes", "note", text)
+
+
+def check_network(comparison: Checked) -> Iterator[Caveat]:
+    """Find packet loss at which times are inaccurate, and algorithms that a recurring slowdown never affected."""
+    results = comparison.results
+    if (run := next(iter(results.specs.values()), None)) is None:
+        return
+    if has_lossy_path(run.network) or has_lossy_changes(results):
+        text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 60% below the one real measurement available"
+        yield Caveat("loss", "warning", text, action="treat the times as upper bounds")
+    if results.changes.empty or not any(event.kind == "wandering" for event in run.events):
+        return
+    counters = results.links.groupby(["algorithm", "seed", "port"], observed=True)["bytes"]
+    sent = (counters.max() - counters.min()).reset_index()
+    used = sent[sent["bytes"] > 0]
+    spared = set(used["algorithm"]) - set(used.merge(results.changes)["algorithm"]) - set(results.controls)
+    if labels := tuple(sorted(spared)):
+        text = f"The recurring slowdown hit no link that carried the traffic of {name_algorithms(comparison, *labels)}"
+        yield Caveat("events", "warning", text, labels, "select the event's links, or run for longer")
+
+
+def check_script(comparison: Checked) -> Iterator[Caveat]:
+    """Report what the import of a Mininet script dropped, changed or guessed."""
+    scripts = (run.network.script for run in comparison.results.specs.values())
+    for caveat in dict.fromkeys(caveat for script in scripts if script for caveat in script.caveats):
+        severity: Severity = "warning" if caveat.is_warning else "note"
+        yield Caveat("script", severity, f"Mininet script: {caveat.text}", action=caveat.action)
+
+
+def check_controller(comparison: Checked) -> Iterator[Caveat]:
+    """Find errors of a user's OpenFlow controller, and paths that only it knows."""
+    return find_controller_caveats(comparison.results)

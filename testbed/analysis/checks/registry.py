@@ -1,0 +1,60 @@
+"""The checks that find the caveats of a comparison. To add a warning to every output, add a check to `CHECKS`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from testbed.analysis.checks.buffers import check_buffers
+from testbed.analysis.checks.checked import Checked
+from testbed.analysis.checks.control import check_control, check_sites
+from testbed.analysis.checks.fairness import (
+    check_contention,
+    check_graphs,
+    check_handicap,
+    check_knowledge,
+    check_order,
+    check_score_kinds,
+    check_tuning,
+    check_weighting,
+)
+from testbed.analysis.checks.learning import check_learning, check_privacy, check_task
+from testbed.analysis.checks.network import (
+    check_controller,
+    check_network,
+    check_script,
+)
+from testbed.analysis.checks.programs import check_programs
+from testbed.analysis.checks.runs import (
+    check_algorithms,
+    check_delivery,
+    check_incidents,
+    check_replicas,
+    check_runs,
+    check_saved_models,
+    check_subsamples,
+)
+from testbed.analysis.checks.settings import check_settings
+from testbed.analysis.checks.simulation import (
+    check_simulation,
+)
+from testbed.analysis.checks.timing import check_payload, check_scaling, check_timed_rounds
+from testbed.record.caveat import Caveat, select_caveats, sort_caveats
+
+CHECKS = (
+    check_learning, check_runs, check_delivery, check_incidents, check_buffers, check_simulation, check_control,
+    check_sites, check_weighting, check_score_kinds,
+    check_handicap, check_scaling, check_payload, check_programs, check_task, check_subsamples, check_algorithms,
+    check_graphs, check_tuning, check_privacy, check_network, check_replicas, check_saved_models, check_contention,
+    check_controller, check_script, check_order, check_knowledge, check_settings,
+    check_timed_rounds,
+)  # fmt: skip
+
+
+def find_caveats(comparison: Checked) -> tuple[Caveat, ...]:
+    """Run all checks and return their caveats, most severe first."""
+    return sort_caveats(caveat for check in CHECKS for caveat in check(comparison))
+
+
+def format_cell(caveats: Iterable[Caveat], label: str) -> str:
+    """Join the errors and warnings that affect an algorithm, for a cell of a data frame."""
+    return " ".join(f"{caveat}." for caveat in select_caveats(caveats, label=label))

@@ -1,0 +1,27 @@
+"""Caveats that follow from the settings of an experiment."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from testbed.analysis.checks.checked import Checked
+from testbed.analysis.text.workload import describe_payload
+from testbed.network.unused_features import iter_unused_features
+from testbed.record.caveat import Caveat
+
+
+def check_settings(comparison: Checked) -> Iterator[Caveat]:
+    """Report the settings that limit what the results mean. All runs of an experiment share them."""
+    if (run := next(iter(comparison.results.specs.values()), None)) is None:
+        return
+    for problem, action in iter_unused_features(run.network, run.tcp):
+        yield Caveat("unused", "warning", problem, action=action)
+    if text := describe_payload(run.workload):
+        yield Caveat("stand-in", "note", text)
+    if run.compute.measured:
+        yield Caveat(
+            "measured", "note", "Compute times were measured on this machine, so these runs are not reproducible"
+        )
+    if run.torch.device != "cpu":
+        text = "Gradients were computed on a GPU, so repeating a seed can change its scores and its time to target"
+        yield Caveat("gpu", "note", text)
