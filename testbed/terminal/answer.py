@@ -2,30 +2,21 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.quantities import (
-    MISSING,
-    choose_byte_unit,
-    format_factor,
-    format_joules,
-    format_number,
-    format_time,
-)
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.failures import INCIDENT_KINDS
 from testbed.analysis.text.formatting import capitalise, format_count
-from testbed.analysis.text.headline import format_headline, format_outcome
+from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.scores import describe_scores, name_score
-from testbed.analysis.text.step_timing import format_timing_cells
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import PROBLEMS, SEVERITIES, Caveat, select_caveats
 from testbed.spec.horizon import AVERAGE
@@ -87,57 +78,13 @@ def format_sweep_answer(sweep: SweepSummary, verbose: bool = False, max_caveats:
 
 def build_answer_table(summary: Summary) -> Table:
     """Build a table with one line per algorithm and one value per cell. Columns without information are omitted."""
-    rows, metric = summary.algorithms, summary.metric
-    size, unit = choose_byte_unit(max((row.bytes_to_target or 0 for row in rows), default=0))
-    speedup = "Untuned speedup" if summary.is_untuned else "Speedup"
-    score_heading = metric.name.upper() if metric.name.upper() in metric.label else capitalise(metric.name)
-    num_seeds = max((row.num_seeds for row in rows), default=0)
-    is_even = all(row.num_seeds == num_seeds for row in rows if not row.is_control or _format_range(row))
-    columns: dict[str, Callable[[AlgorithmSummary], object]] = {
-        f"Time to {summary.goal}": format_outcome,
-        f"Range of {num_seeds}" if is_even else "Range": _format_range,
-        "Seeds": lambda row: None if is_even else row.num_seeds,
-        "Reached": lambda row: f"{row.num_reached} of {row.num_seeds}",
-        speedup: lambda row: _format_speedup(row, summary),
-        "Traffic": lambda row: row.bytes_to_target and f"{format_number(row.bytes_to_target / size)} {unit}",
-        "Energy": lambda row: row.energy and row.num_reached and format_joules(row.energy.to_target.value),
-        score_heading: lambda row: row.final and metric.format_value(row.final.value, 1),
-    }
-    if all(row.num_reached in (0, row.num_seeds) for row in rows):
-        del columns["Reached"]
-    else:
-        del columns["Seeds"]
-    if all(math.isfinite(row.time.value) for row in rows):
-        del columns[score_heading]
-    if len(summary.ranked) < 2 or not summary.leaders:
-        del columns[speedup]
-    cells = {heading: [str(read(row) or MISSING) for row in rows] for heading, read in columns.items()}
-    cells = {heading: column for heading, column in cells.items() if set(column) != {MISSING}}
-    if timings := [format_timing_cells(row.timing) for row in rows if row.timing]:
-        cells = {"Step": [format_outcome(row) if row.timing else MISSING for row in rows]}
-        for key in timings[0]:
-            cells[key] = [format_timing_cells(row.timing)[key][0] if row.timing else MISSING for row in rows]
-    names = [summary.get_name(row.algorithm) + (" (control)" if row.is_control else "") for row in rows]
-    table = create_table(["Algorithm"], list(cells))
-    for row, *texts in zip(rows, names, *cells.values(), strict=True):
-        table.add_row(*map(Text, texts), style="bold" if row in summary.winners else "")
+    rows = [ResultRow(summary, result) for result in summary.algorithms]
+    content = tabulate_results(ResultLayout(rows, View.BRIEF, summary.goal))
+    table = create_table(content.headings[:1], content.headings[1:])
+    for index, row in enumerate(content.rows):
+        style = "bold" if index in content.highlighted else ""
+        table.add_row(*(Text(cell.text) for cell in row), style=style)
     return table
-
-
-def _format_range(row: AlgorithmSummary) -> str:
-    """Format the range over seeds: "33-44 s", or "from 33 s" if a seed missed the target."""
-    if row.num_seeds == 1 or math.isinf(row.time.value):
-        return ""
-    low, high = min(row.times.values()), max(row.times.values())
-    if math.isinf(high):
-        return f"from {format_time(low)}"
-    return f"{format_number(low)}\N{EN DASH}{format_time(high)}" if low < high else format_time(low)
-
-
-def _format_speedup(row: AlgorithmSummary, summary: Summary) -> str:
-    if row.algorithm == summary.baseline:
-        return "baseline"
-    return f"{row.speedup.bound} {format_factor(row.speedup.factor, row.speedup.bound)}".strip() if row.speedup else ""
 
 
 def _format_caveats(caveats: Sequence[Caveat], verbose: bool, limit: int) -> Iterator[str]:

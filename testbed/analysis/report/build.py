@@ -39,6 +39,7 @@ from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.report.sweep import format_configuration, list_plotted, plot_sweep
 from testbed.analysis.report.timelines import build_timelines
 from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.tables import convert_rows
 from testbed.analysis.text.caption import format_setup_line
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table
@@ -187,8 +188,8 @@ def _build_comparison(comparison: Comparison) -> dict[str, Any]:
         "reasons": {label: describe_bottleneck(comparison, label) for label in comparison.bottlenecks},
         "speedups": list(filter(None, (explain_speedup(comparison, reached[0], other) for other in slower[-1:]))),
         "costs": tables.build_cost_table(comparison),
-        "score_table": tables.convert_rows(score_title, format_score_table(named), format_score_note(named)),
-        "outage_table": tables.convert_rows(
+        "score_table": convert_rows(score_title, format_score_table(named), format_score_note(named)),
+        "outage_table": convert_rows(
             "Failures", format_outage_table(named.outages, named.incidents), OUTAGE_NOTE
         ),
         "trials": build_trial_tables(comparison),
@@ -238,7 +239,7 @@ def _build_provenance(
         "setup_line": format_setup_line(configs or [results]),
         "settings": list_settings(comparison),
         "fidelity": describe_fidelity(results, errors, sum(len(item.done) for item in configs)),
-        "network_errors": tables.convert_rows("Network errors", rows if errors else []),
+        "network_errors": convert_rows("Network errors", rows if errors else []),
         "versions": provenance.collect_versions(results),
         "command": provenance.read_rerun_command(results),
         "spec": provenance.read_example_spec(results),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from testbed.analysis.quantities import MISSING
-from testbed.analysis.report.tables import Cell, Table
+from testbed.analysis.tables import Cell, Table
 from testbed.analysis.text.caption import format_axis
 from testbed.analysis.text.job_cost import (
     Configs,

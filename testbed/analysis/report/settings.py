@@ -9,7 +9,7 @@ from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.program_usage import describe_usage
 from testbed.analysis.quantities import format_time
-from testbed.analysis.report.tables import Cell, Column, Table, build_table, format_score_cell, format_time_cell
+from testbed.analysis.tables import Cell, Column, Table, build_table, format_score_cell, format_time_cell
 from testbed.analysis.text.caption import (
     ENGINE_CAPTIONS,
     describe_compute,

@@ -9,15 +9,7 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from testbed.analysis.quantities import format_time
-from testbed.analysis.report.tables import (
-    Cell,
-    Column,
-    Table,
-    build_table,
-    format_cell,
-    format_score_cell,
-    format_time_cell,
-)
+from testbed.analysis.tables import Cell, Column, Table, build_table, format_cell, format_score_cell, format_time_cell
 from testbed.record.progress import Progress
 from testbed.spec.metric import METRICS, Metric
 from testbed.tools.dashboard.compare import Experiment

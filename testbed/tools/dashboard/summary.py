@@ -19,7 +19,7 @@ from testbed.analysis.measures.speedup import round_time_bound
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.curves import AXES, list_axes
 from testbed.analysis.report.settings import build_trial_tables, list_settings
-from testbed.analysis.report.tables import Table
+from testbed.analysis.tables import Table
 from testbed.analysis.text.explanation import describe_bottleneck, drop_messages
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.tuning import list_outdated_settings
