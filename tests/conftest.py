@@ -38,6 +38,7 @@ LONGEST_FILES = (
 """Files that start first, so that all cores finish together. `--durations=50` shows the candidates."""
 
 enable_determinism()
+os.environ["TESTBED_STRICT"] = "1"  # a failing explanation or figure raises, also in subprocesses
 settings.register_profile("no_deadline", deadline=None)  # deadlines are flaky under load
 settings.load_profile("no_deadline")
 # Background jobs ignore SIGINT and their children inherit that, but some tests need to interrupt subprocesses.

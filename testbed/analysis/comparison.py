@@ -7,20 +7,23 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
 import numpy as np
 import pandas as pd
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck, find_bottleneck, find_step_bottleneck
+from testbed.analysis.bottleneck.bottleneck import Bottleneck
+from testbed.analysis.bottleneck.ranking import find_target_bottleneck
 from testbed.analysis.checks.buffers import may_need_tuned_buffers
 from testbed.analysis.checks.learning import check_learning
 from testbed.analysis.checks.registry import find_caveats, format_cell
 from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
+from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.contributions import list_counted_runs
+from testbed.analysis.measures.cost_ratios import TargetCosts, build_ratio_frame
 from testbed.analysis.measures.curves import (
     RUN_KEY,
     add_bytes_sent,
@@ -60,7 +63,7 @@ from testbed.analysis.measures.run_times import (
     get_time_resolution,
 )
 from testbed.analysis.measures.sequential import SequentialTest
-from testbed.analysis.measures.speedup import compute_ratio, find_slowest, scale_resolution
+from testbed.analysis.measures.speedup import find_slowest
 from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers
 from testbed.analysis.measures.summary import (
@@ -69,9 +72,7 @@ from testbed.analysis.measures.summary import (
     Estimate,
     Summary,
     compute_estimate,
-    compute_ratio_interval,
     compute_speedup,
-    compute_speedup_interval,
 )
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.analysis.sweep import AxisValues, SweepSummary, build_sweep_summary
@@ -86,10 +87,6 @@ from testbed.spec.note_names import ACCEPTED
 from testbed.spec.pricing import Pricing
 
 NOT_ESTIMATED = ScaleEstimate(unknown="it is estimated only when the experiment file is given")
-FRAME_COLUMNS = (
-    "algorithm", "target", "quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low",
-    "factor_high", "baseline",
-)  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -124,7 +121,9 @@ class Comparison:
     """
 
     def __init__(self, results: Results, baseline: str = "", caveats: Iterable[Caveat] | None = None) -> None:
-        self.results, self._baseline = results, baseline
+        self.results = results
+        self.guard = ErrorGuard()
+        self._baseline = baseline
         self._steps: dict[str, pd.DataFrame] = {}
         self._curves: dict[str, list[Curve]] = {}
         if caveats is not None:
@@ -135,17 +134,21 @@ class Comparison:
         """Compare results. A comparison is returned as it is, unless `baseline` asks for another."""
         if not isinstance(source, Comparison):
             return Comparison(source, baseline)
-        return source if baseline in ("", source._baseline) else Comparison(source.results, baseline)
+        if baseline in ("", source._baseline):
+            return source
+        return Comparison(source.results, baseline)
 
     def with_targets(self, targets: Sequence[float]) -> list[Comparison]:
         """Return a comparison for each target, all with the baseline of the first; just this one if there are none."""
         if not targets or not self.results.specs:
             return [self]
-        first, *others = (
-            retarget(self.results, self.results.horizon.metric, value) for value in dict.fromkeys(targets)
-        )
-        comparison = Comparison(first, self._baseline)
-        return [comparison, *(Comparison(results, comparison.baseline) for results in others)]
+        comparisons: list[Comparison] = []
+        baseline = self._baseline
+        for target in dict.fromkeys(targets):
+            results = retarget(self.results, self.results.horizon.metric, target)
+            comparisons.append(Comparison(results, baseline))
+            baseline = comparisons[0].baseline
+        return comparisons
 
     @cached_property
     def summary(self) -> Summary:
@@ -165,12 +168,12 @@ class Comparison:
     @cached_property
     def scores(self) -> dict[str, dict[str, ScoreOutcome]]:
         """Each algorithm's outcome by the average and by the models that are held; see `compare_scores`."""
-        results, horizon, scores = self.results, self.results.horizon, {}
-        ends = get_active_ends(results)
-        metrics = results.metrics[results.metrics["time"] <= horizon.time]
+        horizon = self.results.horizon
+        ends = get_active_ends(self.results)
+        scores = {}
         for label in self.ranking:
             own_ends = {seed: end for (name, seed), end in ends.items() if name == label}
-            scores[label] = compare_scores(metrics[metrics["algorithm"] == label], horizon, own_ends)
+            scores[label] = compare_scores(self._get_metrics(label), horizon, own_ends)
         return scores
 
     @cached_property
@@ -181,19 +184,19 @@ class Comparison:
     @cached_property
     def _by_seed(self) -> dict[str, dict[str, dict[int, float]]]:
         """The values in `milestones`, by label, quantity and seed."""
-        names, groups = list_quantities(self.results), self.milestones.groupby("algorithm", sort=False)
-        return {
-            str(label): {name: dict(zip(rows["seed"], rows[name], strict=True)) for name in names}
-            for label, rows in groups
-        }
+        quantities = list_quantities(self.results)
+        values = {}
+        for label, rows in self.milestones.groupby("algorithm", sort=False):
+            values[str(label)] = {name: dict(zip(rows["seed"], rows[name], strict=True)) for name in quantities}
+        return values
 
     @cached_property
     def costs(self) -> dict[str, dict[str, Estimate]]:
         """The median of each quantity in `milestones`, by label and quantity."""
-        return {
-            label: {name: compute_estimate(values.values()) for name, values in row.items()}
-            for label, row in self._by_seed.items()
-        }
+        costs = {}
+        for label, quantities in self._by_seed.items():
+            costs[label] = {name: compute_estimate(by_seed.values()) for name, by_seed in quantities.items()}
+        return costs
 
     @cached_property
     def _timings(self) -> dict[tuple[str, int], StepTiming]:
@@ -201,9 +204,10 @@ class Comparison:
 
     @cached_property
     def _sequential(self) -> SequentialTest | None:
-        rule = self.results.stopping_rule
+        if not self.results.stopping_rule:
+            return None
         num_ranked = len(set(self.results.algorithms) - set(self.results.controls))
-        return SequentialTest(rule, num_ranked) if rule else None
+        return SequentialTest(self.results.stopping_rule, num_ranked)
 
     @cached_property
     def _ranking(self) -> list[AlgorithmSummary]:
@@ -213,30 +217,34 @@ class Comparison:
     @cached_property
     def baseline(self) -> str:
         """Label of the reference algorithm for speedups. Empty if only controls have finished."""
-        if self._baseline and self.costs and self._baseline not in self.costs:
+        if self._baseline in self.costs:
+            return self._baseline
+        if self._baseline and self.costs:
             raise ValueError(f"baseline {self._baseline!r} has no finished run; choose one of {list(self.costs)}")
-        ranked = [row for row in reversed(self._ranking) if row.is_ranked]  # the lowest rank wins ties
-        slowest = find_slowest(
-            {row.algorithm: row.time.value for row in ranked}, {row.algorithm: row.bounds.value for row in ranked}
-        )
-        return self._baseline if self._baseline in self.costs else slowest
+        times = {}
+        bounds = {}
+        for row in reversed(self._ranking):  # the lowest rank wins ties
+            if row.is_ranked:
+                times[row.algorithm] = row.time.value
+                bounds[row.algorithm] = row.bounds.value
+        return find_slowest(times, bounds)
 
     @cached_property
     def ranking(self) -> dict[str, AlgorithmSummary]:
         """Costs, final scores and speedups by label, fastest first. `summary` adds statistics that take longer."""
         rows = {row.algorithm: row for row in self._ranking}
         base = rows.get(self.baseline)
-        return {
-            label: replace(row, speedup=compute_speedup(row, base))
-            if base and base.is_ranked and row.is_ranked
-            else row
-            for label, row in rows.items()
-        }
+        if base is None or not base.is_ranked:
+            return rows
+        for row in self._ranking:
+            if row.is_ranked:
+                rows[row.algorithm] = replace(row, speedup=compute_speedup(row, base))
+        return rows
 
     @cached_property
     def incidents(self) -> dict[str, Incidents]:
         """Stalls, ignored workers and similar events of each algorithm that has any."""
-        return find_incidents(self.results)
+        return self.guard.call("the list of stalls and divergences", find_incidents, self.results) or {}
 
     @cached_property
     def ignored_settings(self) -> tuple[str, ...]:
@@ -247,18 +255,23 @@ class Comparison:
     def scale_errors(self) -> dict[str, ScaleEstimate]:
         """Estimated scaling errors by label, for scaled algorithms that communicate and have a finished run."""
         done = set(self.results.done["algorithm"]) - set(self.results.controls)
-        return {
-            label: self.results.scale_errors.get(run.algorithm.label, NOT_ESTIMATED)
-            for (label, _), run in self.results.specs.items()
-            if run.workload.scale != 1 and label in done
-        }
+        errors = {}
+        for (label, _), run in self.results.specs.items():
+            if run.workload.scale != 1 and label in done:
+                errors[label] = self.results.scale_errors.get(run.algorithm.label, NOT_ESTIMATED)
+        return errors
 
     @cached_property
     def epochs_to_target(self) -> dict[str, tuple[dict[int, float], Estimate]]:
         """The epochs to target of each seed and their median, for the algorithms whose epoch time is known."""
-        by_run = (self.milestones.set_index(RUN_KEY)["samples"] / get_epoch_sizes(self.results)).to_dict()
-        epochs = {label: {seed: by_run[label, seed] for seed in row.epoch_times} for label, row in self.ranking.items()}
-        return {label: (values, compute_estimate(values.values())) for label, values in epochs.items() if values}
+        samples = self.milestones.set_index(RUN_KEY)["samples"]
+        by_run = (samples / get_epoch_sizes(self.results)).to_dict()
+        epochs = {}
+        for label, row in self.ranking.items():
+            if row.epoch_times:
+                by_seed = {seed: by_run[label, seed] for seed in row.epoch_times}
+                epochs[label] = by_seed, compute_estimate(by_seed.values())
+        return epochs
 
     @cached_property
     def worker_phases(self) -> pd.DataFrame:
@@ -268,11 +281,11 @@ class Comparison:
     @cached_property
     def wait_times(self) -> dict[str, StragglerStats]:
         """The waiting time of each algorithm, attributed to the workers that caused it."""
-        results, spans = self.results, self.results.spans
+        results = self.results
         messages = results.messages.astype({"source": "category", "target": "category"})  # faster to filter by node
         analyse = partial(analyse_stragglers, horizon=results.horizon.time, ends=results.ends)
         return {
-            label: analyse(spans[spans["algorithm"] == label], messages[messages["algorithm"] == label])
+            label: analyse(_select(results.spans, label), _select(messages, label))
             for label in self.worker_phases["algorithm"].unique()
         }
 
@@ -282,22 +295,19 @@ class Comparison:
 
         Controls are omitted, and so are algorithms that stall or diverge instead. If nothing was learned, all are.
         """
-        if any(check_learning(self)):
-            return {}
-        results, ends, found = self.results, self.results.ends, {}
+        with self.guard.attempt("the warnings of check_learning"):
+            if any(check_learning(self)):
+                return {}
+        bottlenecks = {}
         for label, row in self.ranking.items():
-            times = {seed: min(time, ends.get((label, seed), row.limit)) for seed, time in row.times.items()}
             incidents = self.incidents.get(label, Incidents())
             if row.is_control or (not row.num_reached and (incidents.divergences or incidents.stalls)):
                 continue
-            if results.lacks_dataset:  # there is no target, so the whole run counts
-                times = {seed: ends.get((label, seed), row.limit) for seed in row.times}
-            if row.timing and not results.lacks_dataset:
-                network = next(iter(self.results.specs.values())).network
-                found[label] = find_step_bottleneck(row.timing, network.has_unknown_routes)
-            elif item := find_bottleneck(results, label, times, self._compare_samples(label)):
-                found[label] = item
-        return found
+            with self.guard.attempt(f"the bottleneck of {self.display_names.get(label, label)}"):
+                bottleneck = find_target_bottleneck(self.results, label, self.ranking, self._by_seed[label]["samples"])
+                if bottleneck:
+                    bottlenecks[label] = bottleneck
+        return bottlenecks
 
     @cached_property
     def display_names(self) -> dict[str, str]:
@@ -307,23 +317,25 @@ class Comparison:
     @cached_property
     def frame(self) -> pd.DataFrame:
         """One row per algorithm and quantity; see `testbed.analysis.exports.comparison_frame`."""
-        results, base, rows = self.results, self.baseline or next(reversed(self.ranking), ""), []
-        for label, costs in self.costs.items():
-            for quantity, estimate in costs.items():
-                values = self._by_seed[label][quantity].values()
-                numbers = len(values), sum(map(math.isfinite, values)), *astuple(estimate)
-                factors = self._compute_factors(label, base, quantity)
-                rows.append([label, results.horizon.target, quantity, *numbers, *factors, base])
-        frame = pd.DataFrame(rows, columns=list(FRAME_COLUMNS))
+        results = self.results
+        baseline = self.baseline or next(reversed(self.ranking), "")
+        costs = {label: self._get_target_costs(label) for label in self.costs}
+        target = results.horizon.target if costs else math.nan
+        frame = build_ratio_frame(costs, baseline, target)
+
         labels = frame["algorithm"]
-        frame = frame.assign(left_out=", ".join(self.ignored_settings), degraded=labels.map(count_degraded(results)))
+        frame["left_out"] = ", ".join(self.ignored_settings)
+        frame["degraded"] = labels.map(count_degraded(results))
         if has_failures(results):
-            entries = [self.incidents.get(label, Incidents()) for label in labels]
-            frame = frame.assign(stalled=[len(item.stalls) for item in entries], stall=[*map(format_stalls, entries)])
+            incidents = [self.incidents.get(label, Incidents()) for label in labels]
+            frame["stalled"] = [len(item.stalls) for item in incidents]
+            frame["stall"] = list(map(format_stalls, incidents))
         if results.specs and results.horizon.score == AVERAGE:
             held = {label: scores[WORKERS].final for label, scores in self.scores.items() if scores}
-            frame = frame.assign(score=AVERAGE, final_held=[held.get(label, math.nan) for label in labels])
-        return frame.assign(caveats=[format_cell(self.caveats, label) for label in labels])
+            frame["score"] = AVERAGE
+            frame["final_held"] = labels.map(held).astype(float)
+        frame["caveats"] = [format_cell(self.caveats, label) for label in labels]
+        return frame
 
     def get_steps(self, x: str) -> pd.DataFrame:
         """Return `steps` with the column `x`: time (ending at stalls), sent (bytes), rounds, samples or energy."""
@@ -351,75 +363,124 @@ class Comparison:
                     points = np.union1d(points, [self.summary.get_curve_end(str(label))])
                 else:
                     points = points[(points > 0) & (points <= runs.groupby("seed")[x].max().min())]
-                if len(curve := compute_mean_curve(runs, points, x)):
+                curve = compute_mean_curve(runs, points, x)
+                if len(curve):
                     columns = (curve[name].to_numpy(float) for name in (x, "mean", "low", "high", "median"))
                     curves.append(Curve(str(label), runs["seed"].nunique(), *columns))
             self._curves[x] = curves
         return self._curves[x]
 
-    def _summarise_costs(self, label: str) -> AlgorithmSummary:
-        results, runs, costs, horizon = self.results, self._by_seed[label], self.costs[label], self.results.horizon.time
-        epochs = {seed: time for seed, time in runs.get(EPOCH_TIME, {}).items() if math.isfinite(time)}
-        medians = {name: cost.value for name, cost in costs.items() if math.isfinite(cost.value)}
-        times, ends, steps = runs["time"], get_early_ends(results), self.steps[self.steps["algorithm"] == label]
-        missed = {seed: ends.get((label, seed), horizon) for seed, time in times.items() if time == math.inf}
-        final = steps.groupby("seed")["score"].last()
+    def _get_metrics(self, label: str) -> pd.DataFrame:
+        """Return an algorithm's evaluations within the horizon."""
+        metrics = _select(self.results.metrics, label)
+        return metrics[metrics["time"] <= self.results.horizon.time]
+
+    def _get_median(self, label: str, quantity: str) -> float | None:
+        """Return the median of a quantity, or None if it is unknown or most seeds missed the target."""
+        estimate = self.costs[label].get(quantity)
+        if estimate is None or not math.isfinite(estimate.value):
+            return None
+        return estimate.value
+
+    def _get_median_timing(self, label: str) -> StepTiming | None:
         timings = [timing for (name, _), timing in self._timings.items() if name == label]
-        unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # too late to sustain the target
+        if not timings:
+            return None
+        timings.sort(key=lambda timing: timing.seconds)
+        return timings[len(timings) // 2]
+
+    def _summarise_costs(self, label: str) -> AlgorithmSummary:
+        """Return the statistics that the ranking needs. `_add_details` computes the others."""
+        results = self.results
+        horizon = results.horizon
+        times = self._by_seed[label]["time"]
+        steps = _select(self.steps, label)
+        timing = self._get_median_timing(label)
+
+        final = None
+        if not steps.empty:
+            final = compute_estimate(steps.groupby("seed")["score"].last(), "mean")
+
+        epoch_times = self._by_seed[label].get(EPOCH_TIME, {})
+        epoch_times = {seed: time for seed, time in epoch_times.items() if math.isfinite(time)}
+        epoch = None
+        if epoch_times:
+            epoch = compute_estimate(epoch_times.values())
+
+        # A run that missed the target is censored at its end, less the time that it needs to sustain the target.
+        early_ends = get_early_ends(results)
+        missed = {}
+        for seed, time in times.items():
+            if time == math.inf:
+                missed[seed] = early_ends.get((label, seed), horizon.time)
+        first_end = min([horizon.time, *missed.values()])
+        sustain_time = (horizon.sustain - 1) * horizon.evaluate_every
+
         return AlgorithmSummary(
             algorithm=label,
             num_seeds=len(times),
             num_reached=sum(map(math.isfinite, times.values())),
-            time=costs["time"],
+            time=self.costs[label]["time"],
             times=times,
-            bytes_to_target=medians.get("bytes"),
-            rounds=medians.get("rounds"),
-            samples=medians.get("samples"),
-            final=None if final.empty else compute_estimate(final, "mean"),
-            epoch=compute_estimate(epochs.values()) if epochs else None,
-            epoch_times=epochs,
-            limit=get_time_limits(results, horizon)[label],
-            timing=sorted(timings, key=lambda item: item.seconds)[len(timings) // 2] if timings else None,
+            bytes_to_target=self._get_median(label, "bytes"),
+            rounds=self._get_median(label, "rounds"),
+            samples=self._get_median(label, "samples"),
+            final=final,
+            epoch=epoch,
+            epoch_times=epoch_times,
+            limit=get_time_limits(results, horizon.time)[label],
+            timing=timing,
             is_control=label in results.controls,
-            lacks_metrics=label in list_silent_programs(results) or (results.lacks_dataset and not timings),
-            censored_at=max(0.0, min([horizon, *missed.values()]) - unconfirmed),
-            censored=compute_lower_bounds(steps, missed, results.horizon.target, METRICS[results.horizon.metric]),
+            lacks_metrics=label in list_silent_programs(results) or (results.lacks_dataset and timing is None),
+            censored_at=max(0.0, first_end - sustain_time),
+            censored=compute_lower_bounds(steps, missed, horizon.target, METRICS[horizon.metric]),
             resolution=get_time_resolution(results, label),
             sequential=self._sequential,
-            speedup=None, total_bytes=None, replicas=None, phase_fractions=None,
-        )  # fmt: skip
+            speedup=None,
+            total_bytes=None,
+            replicas=None,
+            phase_fractions=None,
+        )
 
-    def _compare_samples(self, label: str) -> Bottleneck:
-        """Return the bottleneck of an algorithm if it never waited: compute, or more samples than the fastest needs."""
-        needed = {name: row.samples for name, row in self.ranking.items() if row.samples and not row.is_control}
-        if not needed:
-            misses = math.isinf(self.ranking[label].time.value) and label in set(self.steps["algorithm"])
-            return Bottleneck("samples" if misses else "compute")
-        best, metrics = next(iter(needed)), self.results.metrics
-        totals = metrics[metrics["algorithm"] == label].groupby("seed")["samples"].max()
-        used = needed.get(label) or totals.clip(upper=pd.Series(self._by_seed[label]["samples"])).median()
-        ratio = used / needed[best]
-        return Bottleneck("samples", subject=best, value=ratio) if ratio >= MIN_SLOWDOWN else Bottleneck("compute")
+    def _add_details(self) -> tuple[AlgorithmSummary, ...]:
+        """Return the rows of `ranking` with the statistics that take longer. Those that fail are left out."""
+        results = self.results
+        guard = self.guard
+        sent = get_network_messages(results)
+        ends = get_active_ends(results)
+        downtime = get_worker_downtime(results)
+        outages = guard.call("the recovery times", summarise_outages, results, self.incidents) or {}
 
-    def _get_resolution(self, label: str, quantity: str) -> float:
-        """Return the amount of a quantity that accumulates between two evaluations."""
-        step, costs = 0.0 if quantity == EPOCH_TIME else self.ranking[label].resolution, self.costs[label]
-        return step if quantity == "time" else scale_resolution(step, costs["time"].value, costs[quantity].value)
+        rows = []
+        for label, row in self.ranking.items():
+            spans = _select(results.spans, label)
+            messages = _select(results.messages, label)
+            total_bytes = None
+            if not messages.empty:  # otherwise, they were not recorded
+                totals = _select(sent, label).groupby("seed")["bytes"].sum()
+                total_bytes = stats.sample_median(totals.reindex(list(row.times), fill_value=0))
+            phases = None
+            with guard.attempt("the time breakdown"):
+                phases = compute_mean_phases(spans, messages, results.horizon.time, ends, downtime)
+            replicas = None
+            with guard.attempt("the statistics of replicas"):
+                replicas = summarise_replicas(self._get_metrics(label), get_metric(results))
+            row = replace(
+                row,
+                total_bytes=total_bytes,
+                replicas=replicas,
+                phase_fractions=phases,
+                energy=guard.call("the energy", self._summarise_energy, label),
+                cost=guard.call("the cost", self._summarise_job, label),
+                scores=self.scores[label],
+                incidents=self.incidents.get(label, Incidents()),
+                outages=outages.get(label),
+            )
+            rows.append(row)
+        return tuple(rows)
 
-    def _compute_factors(self, label: str, base: str, quantity: str) -> tuple[float, float, float]:
-        """Return the ratio of the baseline's median to the algorithm's, and its confidence interval."""
-        row, reference = self.ranking[label], self.ranking[base]
-        median, base_median = (self.costs[name][quantity].value for name in (label, base))
-        undefined = row.speedup is None if quantity == "time" else math.isinf(median) and math.isinf(base_median)
-        if undefined or row.is_control:
-            return math.nan, math.nan, math.nan
-        values, others = (self._by_seed[name][quantity] for name in (label, base))
-        censored_at = (row.censored_at, reference.censored_at) if quantity == "time" else (0.0, 0.0)
-        resolution = self._get_resolution(label, quantity), self._get_resolution(base, quantity)
-        interval = (1.0, 1.0) if label == base else compute_ratio_interval(values, others, censored_at, resolution)
-        if quantity == "time" and row.sequential:
-            interval = compute_speedup_interval(row, reference)
-        return compute_ratio(median, base_median), *(interval or (0.0, math.inf))
+    def _get_target_costs(self, label: str) -> TargetCosts:
+        return TargetCosts(self.ranking[label], self.costs[label], self._by_seed[label])
 
     def _summarise_job(self, label: str) -> JobCost | None:
         if self.results.pricing == Pricing():
@@ -433,13 +494,13 @@ class Comparison:
     def _summarise_energy(self, label: str) -> EnergyUsage | None:
         if ENERGY not in self.costs[label]:
             return None
-        results, ends, by_seed = self.results, self.results.ends, self._by_seed[label][ENERGY]
-        totals = [
-            compute_energy(results, label, seed, [ends.get((label, seed), results.horizon.time)])[0] for seed in by_seed
-        ]
-        return EnergyUsage(
-            self.costs[label][ENERGY], by_seed, stats.sample_median(totals), self._get_resolution(label, ENERGY)
-        )
+        by_seed = self._by_seed[label][ENERGY]
+        totals = []
+        for seed in by_seed:
+            end = self.results.ends.get((label, seed), self.results.horizon.time)
+            totals.append(compute_energy(self.results, label, seed, [end])[0])
+        resolution = self._get_target_costs(label).get_resolution(ENERGY)
+        return EnergyUsage(self.costs[label][ENERGY], by_seed, stats.sample_median(totals), resolution)
 
 
 def summarise(results: Results | Comparison, baseline: str | None = None) -> Summary:
@@ -449,39 +510,22 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
         ValueError: If the runs have no spec or have different horizons, or if `baseline` has no finished run.
     """
     comparison = Comparison.of(results, baseline or "")
-    results, caveats = comparison.results, comparison.caveats
-    horizon, sent = get_common_horizon(results), get_network_messages(results)
-    metric, outages = get_metric(results), summarise_outages(results, comparison.incidents)
-    ends, downtime = get_active_ends(results), get_worker_downtime(results)
-
-    def complete(row: AlgorithmSummary) -> AlgorithmSummary:
-        label, tables = row.algorithm, (results.metrics, results.spans, results.messages, sent)
-        metrics, spans, messages, remote = (frame[frame["algorithm"] == label] for frame in tables)
-        metrics = metrics[metrics["time"] <= horizon.time]
-        totals = remote.groupby("seed")["bytes"].sum().reindex(list(row.times), fill_value=0)
-        return replace(
-            row,
-            total_bytes=None if messages.empty else stats.sample_median(totals),  # None means not recorded
-            replicas=summarise_replicas(metrics, metric),
-            phase_fractions=compute_mean_phases(spans, messages, horizon.time, ends, downtime),
-            energy=comparison._summarise_energy(label),
-            cost=comparison._summarise_job(label),
-            scores=comparison.scores[label],
-            incidents=comparison.incidents.get(label, Incidents()),
-            outages=outages.get(label),
-        )
+    results = comparison.results
+    horizon = get_common_horizon(results)
+    algorithms = comparison._add_details()
+    caveats = comparison.caveats
 
     def get_texts(*kinds: str) -> tuple[str, ...]:
         return tuple(str(caveat) for caveat in caveats if caveat.kind in kinds)
 
     return Summary(
         experiment=results.experiment,
-        metric=metric,
+        metric=get_metric(results),
         target=horizon.target,
         horizon=horizon.time,
         resolution=max(get_time_resolution(results, label) for label, _ in results.specs),
         baseline=comparison.baseline,
-        algorithms=tuple(map(complete, comparison.ranking.values())),
+        algorithms=algorithms,
         excluded=tuple(describe_excluded_runs(results)),
         unfinished=tuple(label for label in list_unfinished(results) if label not in results.controls),
         degraded=tuple(describe_degraded_runs(results)),
@@ -508,8 +552,11 @@ def summarise_sweep(
     name: str, configs: Iterable[tuple[AxisValues, Results | Comparison]], caveats: Iterable[Caveat] = ()
 ) -> SweepSummary:
     """Summarise the configurations of a sweep, each of which has a finished run. `caveats` are added to theirs."""
-    comparisons = ((values, Comparison.of(source)) for values, source in configs)
-    return build_sweep_summary(name, [(values, item.results, item.summary) for values, item in comparisons], caveats)
+    summaries = []
+    for values, source in configs:
+        comparison = Comparison.of(source)
+        summaries.append((values, comparison.results, comparison.summary))
+    return build_sweep_summary(name, summaries, caveats)
 
 
 def format_delivery_warning(results: Results | Comparison) -> str:
@@ -526,6 +573,15 @@ def needs_activity(results: Results) -> bool:
     return may_be_undelivered(results) or may_need_tuned_buffers(results)
 
 
+def _select(table: pd.DataFrame, label: str) -> pd.DataFrame:
+    return table[table["algorithm"] == label]
+
+
 def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, float, str]:
-    final = result.final.value if result.final else metric.worst_value
-    return not result.is_ranked, result.time.value, -final if metric.higher_is_better else final, result.algorithm
+    """Order by time to target and then by final score, with unranked entries last."""
+    final = metric.worst_value
+    if result.final:
+        final = result.final.value
+    if metric.higher_is_better:
+        final = -final
+    return not result.is_ranked, result.time.value, final, result.algorithm

@@ -51,7 +51,7 @@ def atlas(
         raise UserError("--add is empty; expected an algorithm such as my_idea")
     if engine:
         raise UserError("--add always uses the engine in the experiment file; omit --engine")
-    from testbed.analysis.text.sweep import describe_rank
+    from testbed.tools.studies.leaderboard import describe_rank
 
     with handle_interrupt():
         standings = add_to_atlas(add, file, results, ExecutionOptions(jobs, timeout), ProgressListener(), only or ())

@@ -20,6 +20,7 @@ from testbed.commands.options import (
     reject_engine_option,
 )
 from testbed.errors import UserError
+from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def report(
         comparison = _compare_experiment(file, results, engine, settings or (), name)
     if baseline is not None:
         comparison = with_baseline(comparison, baseline)
-    comparison = report_comparison(comparison, TerminalListener(verbose=verbose), target or "")
+    comparison = report_comparison(comparison, TerminalListener(verbose=verbose), target or "", TOOL_SECTIONS)
     if paper:
         out_dir, count = comparison.write_paper()
         for file_name, title in MAIN_PAPER_FILES.items():

@@ -24,6 +24,7 @@ from testbed.commands.options import (
     Timeout,
     Verbose,
 )
+from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
@@ -72,7 +73,9 @@ def run(
     from testbed.terminal.listener import TerminalListener
     from testbed.usercode.tracebacks import debug_checks
 
-    options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster, replace=replace, pdb=pdb)
+    options = ExecutionOptions(
+        jobs, timeout, keep_going, rerun_stale, cluster, replace=replace, pdb=pdb, sections=TOOL_SECTIONS
+    )
 
     def read(engine: str | None) -> Sweep:
         sweep = read_experiment(file, engine, only or (), settings=settings or (), name=name, results=results)

@@ -1,4 +1,4 @@
-"""Finding and loading of finished runs for a comparison, and writing of its figures, tables and report."""
+"""Finding and loading of finished runs for a comparison. `report_files` writes its outputs."""
 
 from __future__ import annotations
 
@@ -6,16 +6,13 @@ import logging
 import re
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-from testbed.atomic_write import write_atomically
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.errors import READ_ONLY, UserError, convert_write_errors
-from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.caveat import Caveat
 from testbed.record.symlinks import check_symlinks
 from testbed.runner.axis_values import find_axis_values
 from testbed.runner.finished_runs import (
@@ -33,6 +30,7 @@ if TYPE_CHECKING:
 
     from testbed.analysis.comparison import Comparison
     from testbed.analysis.measures.summary import Summary
+    from testbed.analysis.report.section import SectionBuilder
     from testbed.analysis.sweep import SweepSummary
     from testbed.record.results import Results
     from testbed.spec.horizon import Horizon
@@ -69,6 +67,8 @@ class _Base:
     """Label of the chosen reference algorithm for speedups; empty for the slowest."""
     advice: str = ""
     """A line with the command that settles an uncertain result; empty if none is needed."""
+    sections: Sequence[SectionBuilder] = ()
+    """Further sections for the report of an experiment without a matrix."""
 
     @property
     def configs(self) -> ConfigResults:
@@ -85,30 +85,6 @@ class _Base:
     def warnings(self) -> tuple[str, ...]:
         """Warnings about runs that used different code than the latest run."""
         return tuple(caveat.text for caveat in self.sweep.caveats if caveat.kind == "version")
-
-    def _plot_cost(self) -> Figure | None:
-        """Plot the duration, traffic and cost, or return None if there are neither costs nor step times."""
-        from testbed.analysis.figures.job_cost import list_plotted_jobs, plot_job_cost
-        from testbed.analysis.text.caption import describe_setup
-
-        if not list_plotted_jobs(self.sweep):
-            return None
-        return plot_job_cost(self.sweep, describe_setup(self.sweep, [results for _, results in self.configs]))
-
-    def _write_cost(self, out_dir: Path) -> Iterator[Path]:
-        """Write the table and the figure of costs and step times, or remove those of prices that no longer apply."""
-        from testbed.analysis.exports import escape_formulas
-        from testbed.analysis.figures.comparison import save_figure
-
-        frame = self.sweep.to_cost_frame()
-        figure = self._plot_cost()
-        if figure is None and (out_dir / "cost.csv").is_file():
-            for suffix in ("csv", "png", "pdf", "txt"):
-                (out_dir / f"cost.{suffix}").unlink(missing_ok=True)
-        if not frame.empty:
-            yield write_atomically(out_dir / "cost.csv", escape_formulas(frame).to_csv(index=False))
-        if figure is not None:
-            yield from save_figure(figure, out_dir, "cost")
 
 
 class ExperimentComparison(_Base):
@@ -139,40 +115,25 @@ class ExperimentComparison(_Base):
     def plot(self) -> Figure:
         """Plot accuracy against time and against bytes sent."""
         from testbed.analysis.figures.comparison import plot_time_to_accuracy
+        from testbed.runner.report_files import plot_cost
 
-        if self.summary.is_timing_only and (figure := self._plot_cost()):
+        if self.summary.is_timing_only and (figure := plot_cost(self.sweep, [self.results])):
             return figure
         return plot_time_to_accuracy(self.analysis)
 
     def write_files(self) -> Iterator[Path]:
         """Write the figures and the HTML report, yielding each path."""
-        from testbed.analysis.figures.class_distribution import save_class_distribution
-        from testbed.analysis.figures.comparison import save_comparison
-        from testbed.analysis.figures.energy import save_energy_figure
-        from testbed.analysis.figures.mechanisms import save_mechanism_figures
-        from testbed.analysis.report.build import write_report
+        from testbed.runner.report_files import write_experiment_files
 
-        out_dir = self.path / self.subdir
-        out_dir.mkdir(exist_ok=True)
-        yield from self._write_cost(out_dir)
-        mechanisms = save_mechanism_figures(self.analysis, out_dir)
-        page = write_report(self.analysis, out_dir / REPORT_FILE, _collect_descriptions(self.results), mechanisms)
-        if not self.results.metrics.empty:
-            yield from save_comparison(self.analysis, out_dir)
-        yield from mechanisms
-        yield from save_energy_figure(self.analysis, out_dir)
-        yield from save_class_distribution(self.results, out_dir)
-        yield page
+        return write_experiment_files(self.analysis, self.sweep, self.path / self.subdir / REPORT_FILE, self.sections)
 
     def write_paper(self) -> tuple[Path, int]:
-        """Write publication tables and figures, and return their directory and the file count."""
-        from testbed.analysis.exports import export
-        from testbed.analysis.figures.render import render_figures
+        """Write the publication tables and figures, and return their directory and the file count."""
+        from testbed.runner.report_files import write_experiment_paper
 
         out_dir = self.path / self.subdir / "paper"
         with convert_write_errors(WRITE_HINT), throttle_gc():
-            paths = list(export(self.analysis, out_dir))
-            paths += render_figures(self.analysis, out_dir)
+            paths = write_experiment_paper(self.analysis, out_dir)
         return out_dir, len(paths)
 
 
@@ -187,37 +148,17 @@ class SweepComparison(_Base):
 
     def write_files(self) -> Iterator[Path]:
         """Write the sweep's tables, figure and report, yielding each path. Configurations get no report."""
-        from testbed.analysis.exports import escape_formulas
-        from testbed.analysis.figures.comparison import save_figure
-        from testbed.analysis.figures.sweep_curves import compares_controllers, plot_sweep_curves
-        from testbed.analysis.report.build import write_sweep_report
-        from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdown
+        from testbed.runner.report_files import write_sweep_files
 
-        out_dir = self.path / self.subdir
-        out_dir.mkdir(exist_ok=True)
-        yield write_atomically(out_dir / "sweep.csv", escape_formulas(self.sweep.to_frame()).to_csv(index=False))
-        if curves := self.sweep.bandwidth_curves:
-            caveats = "".join(f"\n{line}.\n" for line in select_caveats(self.sweep.caveats))
-            yield write_atomically(out_dir / TABLE_FILE, format_bandwidth_markdown(curves) + caveats)
-            frame = escape_formulas(self.sweep.to_bandwidth_frame())
-            yield write_atomically(out_dir / "link_speed.csv", frame.to_csv(index=False))
-        yield from save_figure(self.plot(), out_dir, "sweep")
-        yield from self._write_cost(out_dir)
-        if compares_controllers(self.comparisons):
-            yield from save_figure(plot_sweep_curves(self.sweep, self.comparisons), out_dir, "learning_curves")
-        yield write_sweep_report(self.sweep, [item for _, item in self.comparisons], out_dir / REPORT_FILE)
+        return write_sweep_files(self.sweep, self.comparisons, self.path / self.subdir / REPORT_FILE)
 
     def write_paper(self) -> tuple[Path, int]:
-        """Write the publication tables and figure, and return their directory and the file count."""
-        from testbed.analysis.exports import export_sweep
-        from testbed.analysis.figures.render import write_figures
-        from testbed.analysis.figures.sweep import plot_sweep
+        """Write the publication tables and figures, and return their directory and the file count."""
+        from testbed.runner.report_files import write_sweep_paper
 
         out_dir = self.path / self.subdir / "paper"
-        results = [results for _, results in self.configs]
         with convert_write_errors(WRITE_HINT), throttle_gc():
-            paths = list(export_sweep(self.sweep, out_dir))
-            paths += write_figures({"sweep": partial(plot_sweep, self.sweep, results)}, out_dir)
+            paths = write_sweep_paper(self.sweep, [results for _, results in self.configs], out_dir)
         return out_dir, len(paths)
 
 
@@ -492,12 +433,14 @@ def _compare_configs(root: Path, configs: ConfigResults, missing: Sequence[str] 
     return _analyse(SweepComparison, root, done, caveats)
 
 
-def write_report(comparison: DirectoryComparison) -> Iterator[Path]:
+def write_report(comparison: DirectoryComparison, sections: Sequence[SectionBuilder] = ()) -> Iterator[Path]:
     """Write the report, yielding each path. Read-only results get a warning instead.
 
     Raises:
         UserError: If a file cannot be written for another reason.
     """
+    if sections:
+        comparison = replace(comparison, sections=sections)
     with convert_write_errors(WRITE_HINT), throttle_gc():
         try:
             for path in comparison.write_files():
@@ -509,22 +452,6 @@ def write_report(comparison: DirectoryComparison) -> Iterator[Path]:
             page = comparison.path / comparison.subdir / REPORT_FILE
             verb = "updated" if page.exists() else "written"
             log.warning("%s cannot be %s: %s; %s", page, verb, error.strerror, WRITE_HINT)
-
-
-def _collect_descriptions(records: Results) -> dict[str, str]:
-    """Return descriptions of built-in algorithms and programs by label, without importing user code."""
-    from testbed.node.algorithm_info import read_summary
-    from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
-    from testbed.spec.run import AlgorithmConfig
-
-    descriptions = {}
-    for choice in {run.algorithm.label: run.algorithm for run in records.specs.values()}.values():
-        with suppress(AlgorithmLoadError):
-            if choice.programs:
-                descriptions[choice.label] = "; ".join(program.run for program in choice.programs)
-            elif not choice.file and choice.name in list_algorithm_names():
-                descriptions[choice.label] = read_summary(find_algorithm(AlgorithmConfig(choice.name, choice.name)))
-    return descriptions
 
 
 def log_incomplete_runs(*experiments: Results) -> None:

@@ -47,6 +47,7 @@ from testbed.runner.tuning import (
 from testbed.runner.tuning_trials import run_trials
 
 if TYPE_CHECKING:
+    from testbed.analysis.report.section import SectionBuilder
     from testbed.runner.executor import WorkItems
     from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
@@ -80,6 +81,8 @@ class ExecutionOptions:
     """Whether an exception in a run opens the debugger."""
     quiet: bool = False
     """Whether to omit remarks on the settings and on finished runs, for a sweep that the user did not write."""
+    sections: Sequence[SectionBuilder] = ()
+    """Further sections of the report."""
 
     def __post_init__(self) -> None:
         for name, value in (("jobs", self.jobs), ("timeout", self.timeout)):
@@ -153,7 +156,9 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
             log_captures(plan.sweep, results, sweep.pcap)
         comparison = None
         if options.report:
-            comparison = report_experiment(_add_options(plan.sweep, options), results, listener)
+            comparison = report_experiment(
+                _add_options(plan.sweep, options), results, listener, sections=options.sections
+            )
         return Outcome(num_failed, comparison)
 
 
@@ -357,7 +362,9 @@ def _import_analysis(finished: Event) -> None:
             importlib.import_module(f"testbed.analysis.{module}")
 
 
-def report_experiment(sweep: Sweep, results: Path, listener: Listener, target: str = "") -> DirectoryComparison | None:
+def report_experiment(
+    sweep: Sweep, results: Path, listener: Listener, target: str = "", sections: Sequence[SectionBuilder] = ()
+) -> DirectoryComparison | None:
     """Compare the finished runs and write the report, or return None if there are none.
 
     A non-empty `target`, such as "75%", overrides the experiment's target.
@@ -366,14 +373,16 @@ def report_experiment(sweep: Sweep, results: Path, listener: Listener, target: s
     comparison = compare(sweep, results)
     if comparison is None:
         return None
-    return report_comparison(comparison, listener, target)
+    return report_comparison(comparison, listener, target, sections)
 
 
-def report_comparison(comparison: DirectoryComparison, listener: Listener, target: str = "") -> DirectoryComparison:
+def report_comparison(
+    comparison: DirectoryComparison, listener: Listener, target: str = "", sections: Sequence[SectionBuilder] = ()
+) -> DirectoryComparison:
     """Apply an optional target override, notify the listener and write the report."""
     if target:
         comparison = retarget_comparison(comparison, target)
     listener.compared(comparison)
-    paths = list(write_report(comparison))
+    paths = list(write_report(comparison, sections))
     listener.reported(comparison, paths)
     return comparison

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from testbed.errors import UserError
 from testbed.scripting.experiment import Experiment, build_document, parse_experiment
 from testbed.scripting.results import Results
+from testbed.scripting.sections import TOOL_SECTIONS
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
@@ -74,7 +75,9 @@ def run(
     jobs, timeout = at_once if jobs is None else jobs, limit if timeout is None else timeout
     if at_once not in (None, jobs) or limit not in (ExecutionOptions.timeout, timeout):
         raise UserError("conflicting arguments: at_once is an alias of jobs, and limit of timeout; pass one of each")
-    options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale or again, cluster, replace=replace, pdb=pdb)
+    options = ExecutionOptions(
+        jobs, timeout, keep_going, rerun_stale or again, cluster, replace=replace, pdb=pdb, sections=TOOL_SECTIONS
+    )
     if not isinstance(experiment, (str, Path)):
         document = experiment.document() if isinstance(experiment, Experiment) else build_document(experiment)
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"

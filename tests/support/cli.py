@@ -142,7 +142,7 @@ def _run_child(request: dict[str, Any]) -> None:
         os.dup2(fd, target_fd)
         os.close(fd)
     if SKIP_REPORT in os.environ:
-        sys.modules["testbed.runner.experiment"].write_report = lambda comparison: iter(())
+        sys.modules["testbed.runner.experiment"].write_report = lambda comparison, sections: iter(())
     sys.path[:1] = [request["cwd"], str(ROOT)]
     sys.argv = ["testbed", *request["arguments"]]
     runpy.run_module("testbed", run_name="__main__", alter_sys=True)

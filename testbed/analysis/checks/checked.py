@@ -8,6 +8,7 @@ from typing import Protocol
 import pandas as pd
 
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
+from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.measures.replicas import ScoreOutcome
 from testbed.analysis.measures.resilience import Incidents
 from testbed.analysis.measures.summary import AlgorithmSummary
@@ -39,6 +40,8 @@ class Ranked(Scored, Protocol):
 
 class Checked(Ranked, Protocol):
     """The parts of `testbed.analysis.comparison.Comparison` that the checks read."""
+
+    guard: ErrorGuard
 
     @property
     def ignored_settings(self) -> tuple[str, ...]: ...

@@ -52,7 +52,11 @@ CHECKS = (
 
 def find_caveats(comparison: Checked) -> tuple[Caveat, ...]:
     """Run all checks and return their caveats, most severe first."""
-    return sort_caveats(caveat for check in CHECKS for caveat in check(comparison))
+    caveats: list[Caveat] = []
+    for check in CHECKS:
+        with comparison.guard.attempt(f"the warnings of {check.__name__}"):
+            caveats += check(comparison)
+    return sort_caveats([*caveats, *comparison.guard.caveats])
 
 
 def format_cell(caveats: Iterable[Caveat], label: str) -> str:

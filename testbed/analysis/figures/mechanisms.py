@@ -33,9 +33,12 @@ def save_mechanism_figures(comparison: Comparison, out_dir: Path) -> list[Path]:
     """Write each figure that applies as PNG and PDF, and return their paths. Remove old files of the others."""
     paths = []
     for stem, mechanism in MECHANISMS.items():
-        if (figure := mechanism.plot(comparison)) is not None:
-            paths += save_figure(figure, out_dir, stem)
-        else:
+        saved = []
+        with comparison.guard.attempt(f"{stem}.png"):
+            if (figure := mechanism.plot(comparison)) is not None:
+                saved = save_figure(figure, out_dir, stem)
+        if not saved:
             for suffix in ("png", "pdf", "txt"):
                 (out_dir / f"{stem}.{suffix}").unlink(missing_ok=True)
+        paths += saved
     return paths

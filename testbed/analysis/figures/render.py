@@ -27,6 +27,7 @@ from testbed.analysis.figures.time_to_target import plot_time_to_target
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import plot_traffic
 from testbed.analysis.figures.utilisation_map import plot_utilisation_map
+from testbed.analysis.guard import ErrorGuard
 from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 
@@ -68,16 +69,18 @@ def write_figures(plots: Mapping[str, PlotFunction], out_dir: Path) -> list[Path
 
     Page-width figures go to `out_dir`, and column-width figures to its `column` subdirectory.
     """
+    guard = ErrorGuard()
     paths = []
     for subdir, width in WIDTHS.items():
         directory, environments = out_dir / subdir, []
         for name, plot in plots.items():
-            figure = plot(width=width)
-            if figure is None:
-                continue
-            finalise_layout(figure)
-            paths += [*save_figure(figure, directory, name), directory / f"{name}.txt"]
-            environments.append(_format_latex(name, figure.caption, "figure*" if width == PAGE_WIDTH else "figure"))
+            with guard.attempt(f"{name}.pdf"):
+                figure = plot(width=width)
+                if figure is None:
+                    continue
+                finalise_layout(figure)
+                paths += [*save_figure(figure, directory, name), directory / f"{name}.txt"]
+                environments.append(_format_latex(name, figure.caption, "figure*" if width == PAGE_WIDTH else "figure"))
         if environments:
             paths.append(write_atomically(directory / "figures.tex", "\n".join(environments)))
     return paths

@@ -35,6 +35,7 @@ from testbed.analysis.report.job_cost import build_job_table
 from testbed.analysis.report.network_map import build_network_map
 from testbed.analysis.report.peers import plot_peer_selection
 from testbed.analysis.report.plotly_helpers import DASH_NAMES, get_line_styles, serialise_figures
+from testbed.analysis.report.section import SectionBuilder
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.report.sweep import format_configuration, list_plotted, plot_sweep
 from testbed.analysis.report.timelines import build_timelines
@@ -49,7 +50,6 @@ from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.atomic_write import write_atomically
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.results import Results
-from testbed.tools.what_if.report import build_what_if
 
 MAX_EXPLAINED = 100
 """Number of rows of a sweep's table above which bottlenecks are omitted, as each takes a fraction of a second."""
@@ -60,6 +60,7 @@ def write_report(
     path: Path,
     descriptions: Mapping[str, str] = MappingProxyType({}),
     mechanisms: Sequence[Path] = (),
+    sections: Sequence[SectionBuilder] = (),
 ) -> Path:
     """Write a self-contained HTML report and return its path.
 
@@ -68,18 +69,31 @@ def write_report(
         path: Output file.
         descriptions: One-line description of each algorithm, by label.
         mechanisms: Files from `save_mechanism_figures`, whose PNG images are embedded.
+        sections: Functions that build further sections.
 
     Raises:
         ValueError: If the runs cannot be compared; see `summarise`.
     """
     comparison = Comparison.of(results)
     results = comparison.results
-    context = _build_provenance(comparison, comparison.caveats)
-    context |= {"experiment": results.experiment, "headline": f"No run of {results.experiment} has finished."}
-    context |= (_build_comparison(comparison) | {"descriptions": descriptions}) if results.specs else {}
-    images = [file for file in mechanisms if file.suffix == ".png"]
-    context["images"] = {MECHANISMS[file.stem].description: b64encode(file.read_bytes()).decode() for file in images}
-    return _write_page(path, "page.html.j2" if results.specs else "", context)
+    if not results.specs:
+        context = _build_provenance(comparison, comparison.caveats)
+        context |= {"experiment": results.experiment, "headline": f"No run of {results.experiment} has finished."}
+        return _write_page(path, "", context)
+
+    images = {}
+    for file in mechanisms:
+        if file.suffix == ".png":
+            images[MECHANISMS[file.stem].description] = b64encode(file.read_bytes()).decode()
+    extra_sections = []
+    for build in sections:
+        if section := comparison.guard.call("a tool's section of the report", build, results):
+            extra_sections.append(section)
+    context = _build_comparison(comparison)
+    context |= _build_provenance(comparison, comparison.caveats)  # last, to list the parts that failed
+    context.update(experiment=results.experiment, descriptions=descriptions, images=images)
+    context["extra_sections"] = extra_sections
+    return _write_page(path, "page.html.j2", context)
 
 
 def write_sweep_report(sweep: SweepSummary, comparisons: Sequence[Comparison], path: Path) -> Path:
@@ -92,7 +106,10 @@ def write_sweep_report(sweep: SweepSummary, comparisons: Sequence[Comparison], p
         explained = []
     causes = [{label: describe_bottleneck(item, label, True) for label in item.bottlenecks} for item in explained]
     scopes = [format_configuration(values) for values, _ in sweep.configs]
-    context = _build_provenance(comparisons[0], sweep.caveats, [item.results for item in comparisons])
+    caveats = list(sweep.caveats)
+    for item in comparisons:
+        caveats += item.guard.caveats
+    context = _build_provenance(comparisons[0], caveats, [item.results for item in comparisons])
     matrix = [f"{axis}: {', '.join(values)}" for axis, values in sweep.axes.items()]
     example = Path(comparisons[0].results.runs["path"].iloc[0]).parents[1]
     context |= {
@@ -153,28 +170,30 @@ def _compress_plotly() -> str:
 
 def _build_comparison(comparison: Comparison) -> dict[str, Any]:
     """Return the template variables for the comparison of runs."""
-    results, summary, scores = comparison.results, comparison.summary, plot_scores(comparison)
+    summary = comparison.summary
+    guard = comparison.guard
     # Messages are repeatedly filtered by node, which is faster on categorical columns.
-    results = replace(results, messages=results.messages.astype({"source": "category", "target": "category"}))
-    charts = {
-        "speedup": plot_speedups(results, summary),
-        "time": plot_time_breakdown(comparison.worker_phases, results, summary),
-        "classes": plot_class_counts(results),
-        "schedule": plot_schedule(results),
-        "shares": plot_update_shares(results, summary),
-    }
-    labels, peers = [result.algorithm for result in summary.algorithms], plot_peer_selection(comparison)
-    spec = next(iter(results.specs.values()))
-    network, scale = spec.network, spec.workload.scale
+    messages = comparison.results.messages.astype({"source": "category", "target": "category"})
+    results = replace(comparison.results, messages=messages)
+    labels = [result.algorithm for result in summary.algorithms]
     runs = {label: run for label in labels if (run := select_run(results, label)) is not None}
-    loads = [compute_utilisation(run) for run in runs.values()]
-    maps = {f"traffic-{index}": plot_traffic_matrix(results, label) for index, label in enumerate(labels)}
-    maps |= {f"links-{index}": plot_link_utilisation(ports, network, scale) for index, ports in enumerate(loads)}
+
+    scores = guard.call("the report's curves", plot_scores, comparison) or []
+    peers = guard.call("the chart of peer selection", plot_peer_selection, comparison) or []
+    charts = {
+        "speedup": guard.call("the chart of speedups", plot_speedups, results, summary),
+        "time": guard.call(
+            "the time breakdown", lambda: plot_time_breakdown(comparison.worker_phases, results, summary)
+        ),
+        "classes": guard.call("the chart of classes", plot_class_counts, results),
+        "schedule": guard.call("the chart of outages", plot_schedule, results),
+        "shares": guard.call("the chart of accepted updates", plot_update_shares, results, summary),
+    }
+    network_map, heatmaps = guard.call("the network's charts", _plot_network, results, runs) or (None, {})
     figures = {chart.name: chart.figure for chart in [*scores, *peers, *charts.values()] if chart}
-    figures |= {name: figure for name, figure in maps.items() if figure is not None}
-    style, named = get_line_styles(results), summary.with_display_names()
-    reached = [result.algorithm for result in summary.ranked if math.isfinite(result.time.value)]
-    slower = reached[len(summary.leaders) :]  # neither a tie nor a bound can be decomposed
+
+    style = get_line_styles(results)
+    named = summary.with_display_names()
     score_title = "Consensus and per-worker scores of decentralised methods"
     return {
         **charts,
@@ -184,26 +203,45 @@ def _build_comparison(comparison: Comparison) -> dict[str, Any]:
         "other_scores": scores[1:],
         "names": summary.display_names,
         "table": tables.build_result_table(summary),
-        "job_table": build_job_table([({}, summary)]),
+        "job_table": guard.call("the table of prices", build_job_table, [({}, summary)]),
         "reasons": {label: describe_bottleneck(comparison, label) for label in comparison.bottlenecks},
-        "speedups": list(filter(None, (explain_speedup(comparison, reached[0], other) for other in slower[-1:]))),
-        "costs": tables.build_cost_table(comparison),
+        "speedups": guard.call("the explanation of the speedup", _explain_largest_speedup, comparison) or [],
+        "costs": guard.call("the table of costs", tables.build_cost_table, comparison),
         "score_table": convert_rows(score_title, format_score_table(named), format_score_note(named)),
-        "outage_table": convert_rows(
-            "Failures", format_outage_table(named.outages, named.incidents), OUTAGE_NOTE
-        ),
-        "trials": build_trial_tables(comparison),
+        "outage_table": convert_rows("Failures", format_outage_table(named.outages, named.incidents), OUTAGE_NOTE),
+        "trials": guard.call("the table of trials", build_trial_tables, comparison),
         "style": style,
         "legend": [(label, *style[label]) for label in labels],
         "slowest": summary.ranked[-1].algorithm if summary.ranked else "",
-        "breakdown": _describe_phases(comparison),
-        "timelines": build_timelines(runs),
+        "breakdown": guard.call("the description of waiting times", _describe_phases, comparison),
+        "timelines": guard.call("the timelines", build_timelines, runs) or {},
         "peers": peers,
-        "what_if": build_what_if(results),
-        "map": build_network_map(network, loads, scale),
-        "has_heatmaps": any(figure is not None for figure in maps.values()),
-        "figures": Markup(serialise_figures(figures)),
+        "map": network_map,
+        "has_heatmaps": bool(heatmaps),
+        "figures": Markup(serialise_figures(figures | heatmaps)),
     }
+
+
+def _plot_network(results: Results, runs: Mapping[str, Results]) -> tuple[object, dict[str, Any]]:
+    """Return the map of the network, and the heatmaps by name. `runs` has one run of each algorithm."""
+    spec = next(iter(results.specs.values()))
+    loads = []
+    heatmaps = {}
+    for index, (label, run) in enumerate(runs.items()):
+        load = compute_utilisation(run)
+        loads.append(load)
+        heatmaps[f"traffic-{index}"] = plot_traffic_matrix(results, label)
+        heatmaps[f"links-{index}"] = plot_link_utilisation(load, spec.network, spec.workload.scale)
+    network_map = build_network_map(spec.network, loads, spec.workload.scale)
+    return network_map, {name: figure for name, figure in heatmaps.items() if figure is not None}
+
+
+def _explain_largest_speedup(comparison: Comparison) -> list[str]:
+    summary = comparison.summary
+    reached = [result.algorithm for result in summary.ranked if math.isfinite(result.time.value)]
+    if len(reached) <= len(summary.leaders):  # neither a tie nor a bound can be decomposed
+        return []
+    return list(filter(None, [explain_speedup(comparison, reached[0], reached[-1])]))
 
 
 def _describe_phases(comparison: Comparison) -> dict[str, str]:
@@ -233,11 +271,13 @@ def _build_provenance(
         for entry in read_network_errors(item)
     ]
     rows = [["Run", "RTT", "Goodput"], *([entry.run, *entry.format_cells()] for entry in errors)]
+    guard = comparison.guard
+    settings = guard.call("the list of settings", list_settings, comparison) or {}
     return {
-        "problems": select_caveats(caveats),
+        "problems": select_caveats(list(dict.fromkeys([*caveats, *guard.caveats]))),
         "notes": list(map(str, select_caveats(caveats, ["note"]))),
         "setup_line": format_setup_line(configs or [results]),
-        "settings": list_settings(comparison),
+        "settings": settings,
         "fidelity": describe_fidelity(results, errors, sum(len(item.done) for item in configs)),
         "network_errors": convert_rows("Network errors", rows if errors else []),
         "versions": provenance.collect_versions(results),

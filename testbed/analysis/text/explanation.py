@@ -31,6 +31,10 @@ _NAMES = {
 
 def describe_bottleneck(comparison: Comparison, label: str, brief: bool = False) -> str:
     """Name an algorithm's bottleneck in a sentence or, if `brief`, a phrase. Return "" if it has none."""
+    return comparison.guard.call("the explanation", _describe_bottleneck, comparison, label, brief) or ""
+
+
+def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str:
     if (item := comparison.bottlenecks.get(label)) is None:
         return ""
     name = comparison.display_names.get(label, label)

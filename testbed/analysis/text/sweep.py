@@ -14,7 +14,6 @@ from testbed.analysis.text.headline import format_headline, format_outcome, form
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.record.caveat import select_quoted_caveats
-from testbed.tools.studies.leaderboard import RankEntry
 
 MAX_NAMED = 3
 """Maximum number of algorithms named in the headline of a sweep with many algorithms."""
@@ -153,22 +152,3 @@ def _list_lead_variants(summary: Summary) -> list[str]:
     if summary.verdict is Verdict.UNCERTAIN and not summary.has_one_seed:  # the headline covers a single seed
         return [*(f"{text} (uncertain)" for text in variants), "uncertain"]
     return variants
-
-
-def describe_rank(entry: RankEntry) -> str:
-    """Describe a leaderboard entry, such as "2nd, 1.3x behind nbsync (41 s vs 31.5 s)"."""
-    if math.isinf(entry.time):
-        if not entry.baseline:
-            return "no algorithm reaches the target"
-        status = f"ends after {format_time(entry.limit)}" if entry.limit < entry.baseline_time else "misses the target"
-        return f"{status}; {entry.baseline} takes {format_time(entry.baseline_time)}"
-    if not entry.baseline:
-        return f"1st, after {format_time(entry.time)}; others miss the target"
-    times = f"({format_time(entry.time)} vs {format_time(entry.baseline_time)})"
-    if not entry.significant:
-        return f"no significant difference from {entry.baseline} {times}"
-    if entry.rank == 1:
-        return f"1st, {entry.baseline_time / entry.time:.2g}x ahead of {entry.baseline} {times}"
-    suffix = "th" if entry.rank % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(entry.rank % 10, "th")
-    rank = "behind all ranked algorithms" if entry.rank > entry.num_others else f"{entry.rank}{suffix}"
-    return f"{rank}, {entry.time / entry.baseline_time:.2g}x behind {entry.baseline} {times}"

@@ -12,6 +12,7 @@ import pandas as pd
 
 from testbed.analysis.measures.confidence_intervals import compute_ratio_interval
 from testbed.analysis.measures.summary import Estimate
+from testbed.analysis.quantities import format_time
 from testbed.analysis.sweep import AxisValues, SweepSummary, get_axis_column
 from testbed.analysis.text.formatting import unescape_formula
 from testbed.spec.parsing.key_aliases import find_spelling
@@ -103,3 +104,22 @@ def compute_ranks(sweep: SweepSummary, reference: ReferenceTimes) -> list[RankEn
         name = baseline if math.isfinite(best.value) else ""
         rows.append(RankEntry(dict(config), result.value, limit, rank, len(others), name, best.value, differs))
     return rows
+
+
+def describe_rank(entry: RankEntry) -> str:
+    """Describe a leaderboard entry, such as "2nd, 1.3x behind nbsync (41 s vs 31.5 s)"."""
+    if math.isinf(entry.time):
+        if not entry.baseline:
+            return "no algorithm reaches the target"
+        status = f"ends after {format_time(entry.limit)}" if entry.limit < entry.baseline_time else "misses the target"
+        return f"{status}; {entry.baseline} takes {format_time(entry.baseline_time)}"
+    if not entry.baseline:
+        return f"1st, after {format_time(entry.time)}; others miss the target"
+    times = f"({format_time(entry.time)} vs {format_time(entry.baseline_time)})"
+    if not entry.significant:
+        return f"no significant difference from {entry.baseline} {times}"
+    if entry.rank == 1:
+        return f"1st, {entry.baseline_time / entry.time:.2g}x ahead of {entry.baseline} {times}"
+    suffix = "th" if entry.rank % 100 in (11, 12, 13) else {1: "st", 2: "nd", 3: "rd"}.get(entry.rank % 10, "th")
+    rank = "behind all ranked algorithms" if entry.rank > entry.num_others else f"{entry.rank}{suffix}"
+    return f"{rank}, {entry.time / entry.baseline_time:.2g}x behind {entry.baseline} {times}"

@@ -15,6 +15,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.sweep import Sweep
 from testbed.tools.what_if.figure import plot_gains
 from testbed.tools.what_if.findings import SUFFIX, Findings, read_findings, write_findings
+from testbed.tools.what_if.report import build_section
 
 log = logging.getLogger(__name__)
 
@@ -48,4 +49,4 @@ def _update_report(root: Path) -> bool:
         log.info("the report of %s was not updated, because its runs have other settings or code", root)
         return False
     with restore_ownership(root):
-        return root / REPORT_FILE in list(write_report(comparison))
+        return root / REPORT_FILE in list(write_report(comparison, [build_section]))

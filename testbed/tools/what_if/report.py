@@ -6,6 +6,11 @@ from base64 import b64encode
 from io import BytesIO
 from typing import Any
 
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from markupsafe import Markup
+
+from testbed.analysis.report.plotly_helpers import get_line_styles
+from testbed.analysis.report.section import ReportSection
 from testbed.record.results import Results
 from testbed.tools.what_if.figure import plot_gains
 from testbed.tools.what_if.findings import read_findings
@@ -24,3 +29,13 @@ def build_what_if(results: Results) -> dict[str, Any] | None:
         "image": b64encode(png.getvalue()).decode(),
         "remarks": list_remarks(findings),
     }
+
+
+def build_section(results: Results) -> ReportSection | None:
+    """Return the section, or None if no stored findings apply to these runs."""
+    variables = build_what_if(results)
+    if variables is None:
+        return None
+    env = Environment(loader=PackageLoader(str(__package__), ""), autoescape=True, undefined=StrictUndefined)
+    html = env.get_template("section.html.j2").render(variables, style=get_line_styles(results))
+    return ReportSection("what-if", "What if", "What would make it faster", Markup(html))

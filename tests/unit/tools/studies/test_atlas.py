@@ -12,12 +12,11 @@ import pytest
 import testbed
 from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.sweep import describe_rank
 from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
-from testbed.tools.studies.leaderboard import NOT_REACHED, compute_ranks
+from testbed.tools.studies.leaderboard import NOT_REACHED, compute_ranks, describe_rank
 from tests.support.cli import run_cli, run_without_report
 
 pytestmark = pytest.mark.exhaustive

@@ -1,0 +1,25 @@
+"""The sections that tools add to reports. A tool is imported only if it has stored something."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from testbed.analysis.report.section import ReportSection, SectionBuilder
+    from testbed.record.results import Results
+
+
+def _build_what_if(results: Results) -> ReportSection | None:
+    if results.done.empty:
+        return None
+    experiment_dir = Path(results.done["path"].iloc[0]).absolute().parents[1]
+    # The configurations of a sweep are one level deeper.
+    if not any(experiment_dir.parent.glob("*-what-if")) and not any(experiment_dir.parent.parent.glob("*-what-if")):
+        return None
+    from testbed.tools.what_if.report import build_section
+
+    return build_section(results)
+
+
+TOOL_SECTIONS: tuple[SectionBuilder, ...] = (_build_what_if,)
