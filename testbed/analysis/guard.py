@@ -48,7 +48,7 @@ class ErrorGuard:
         result = None
         with self.attempt(part):
             result = function(*args, **kwargs)
-        return result
+        return result  # noqa: RET504 - the block may be skipped
 
     def _warn(self, part: str, error: Exception) -> None:
         frame = traceback.extract_tb(error.__traceback__)[-1]

@@ -140,7 +140,9 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     )
     run = next(iter(results.specs.values()))
     network = run.network if run.workload.scale == 1 else scale_network(run.network, 1 / run.workload.scale)
-    unit = draw_network(network_axes, network, culprit, "links change over time" if run.events else "")
+    unit = ""
+    with comparison.guard.attempt("the figure's map of the network"):
+        unit = draw_network(network_axes, network, culprit, "links change over time" if run.events else "")
     faint = [result.algorithm for result in summary.ranked[NUM_HIGHLIGHTED:-1]] if len(rows) > MAX_DETAILED else []
     _draw_time(curve_axes, comparison, styles, faint)
     _set_title(network_axes, f"Network ({unit})" if unit else "Network")

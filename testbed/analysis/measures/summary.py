@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import astuple, dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
-from itertools import takewhile
 
 import numpy as np
 import pandas as pd
@@ -128,9 +127,15 @@ class AlgorithmSummary:
     def bounds(self) -> Estimate:
         """`time` with a lower bound in place of each infinite value. The median may lie between two seeds."""
         times = [min(self.censored.get(seed, time), self.limit) for seed, time in self.times.items()]
-        bounds = (stats.sample_median(times), *stats.compute_interval(times)) if times else (self.limit,) * 3
-        pairs = zip(astuple(self.time), bounds, strict=True)
-        return Estimate(*(round_time_bound(bound) if math.isinf(time) else time for time, bound in pairs))
+        bounds = (self.limit,) * 3
+        if times:
+            bounds = (stats.sample_median(times), *stats.compute_interval(times))
+        values = []
+        for time, bound in zip(astuple(self.time), bounds, strict=True):
+            if math.isinf(time):
+                time = round_time_bound(bound)
+            values.append(time)
+        return Estimate(*values)
 
     @property
     def is_ranked(self) -> bool:
@@ -225,16 +230,23 @@ class Summary:
         slower in every seed, but there are too few seeds to be certain. Under `seeds: auto`, the leaders tie only
         once every one of them is known to be within the margin.
         """
-        if self.leaders and self.leaders[0].sequential:
-            first, *rivals = self.leaders
-            return self.leaders if all(is_practical_tie(first, row) for row in rivals) else [first]
+        if not self.leaders:
+            return []
+        first, *rivals = self.leaders
+        if first.sequential:
+            if all(is_practical_tie(first, row) for row in rivals):
+                return self.leaders
+            return [first]
 
-        def ties(row: AlgorithmSummary) -> bool:
-            first = self.ranked[0].time  # a time is rounded up by less than the resolution
-            overlaps = row.time.low < first.high + self.resolution or row.time.value <= first.value + self.resolution
-            return row in self.leaders and math.isfinite(row.time.value) and overlaps
-
-        return list(takewhile(ties, self.ranked))
+        winners = []
+        for row in self.ranked:
+            # A time is rounded up by less than the resolution.
+            ranges_overlap = row.time.low < first.time.high + self.resolution
+            medians_agree = row.time.value <= first.time.value + self.resolution
+            if row not in self.leaders or math.isinf(row.time.value) or not (ranges_overlap or medians_agree):
+                break
+            winners.append(row)
+        return winners
 
     @property
     def verdict(self) -> Verdict:
@@ -256,7 +268,9 @@ class Summary:
         if other in self.winners:
             return Verdict.TIE
         has_one_seed = min(self.winners[0].num_seeds, other.num_seeds) == 1
-        return Verdict.UNCERTAIN if other in self.leaders or has_one_seed else Verdict.SIGNIFICANT
+        if other in self.leaders or has_one_seed:
+            return Verdict.UNCERTAIN
+        return Verdict.SIGNIFICANT
 
     @property
     def has_one_seed(self) -> bool:
@@ -288,7 +302,11 @@ class Summary:
     @property
     def stalls(self) -> dict[tuple[str, int], Stall]:
         """The completely stalled runs, by algorithm and seed."""
-        return {(label, seed): stall for label, entry in self.incidents.items() for seed, stall in entry.stalls.items()}
+        stalls = {}
+        for label, incidents in self.incidents.items():
+            for seed, stall in incidents.stalls.items():
+                stalls[label, seed] = stall
+        return stalls
 
     def get_curve_end(self, label: str) -> float:
         """Return the time in seconds at which an algorithm's last run ended, stalled or diverged."""
@@ -301,7 +319,9 @@ class Summary:
     @property
     def ranked_score(self) -> str:
         """The key of `AlgorithmSummary.scores` by which algorithms are ranked."""
-        return CONSENSUS if self.score == AVERAGE else self.score
+        if self.score == AVERAGE:
+            return CONSENSUS
+        return self.score
 
     def get_score_bound(self, result: AlgorithmSummary, score: str) -> float:
         """Return a lower bound in seconds on an algorithm's median time to target under one of `result.scores`."""
@@ -309,13 +329,16 @@ class Summary:
             return result.bounds.value
         if (bound := result.scores[score].bound) is not None:
             return bound
-        return round_time_bound(result.bounds.value if self.end_times else result.limit)  # runs last at least so long
+        if self.end_times:  # runs that stop early last at least until their ranked score meets the target
+            return round_time_bound(result.bounds.value)
+        return round_time_bound(result.limit)
 
     def get_stall_points(self, steps: pd.DataFrame) -> dict[str, list[tuple[float, float]]]:
         """Return the stall time and the last score in `steps` of each algorithm's stalled runs."""
         points: dict[str, list[tuple[float, float]]] = {}
         for (label, seed), stall in self.stalls.items():
-            if len(scores := steps["score"][(steps["algorithm"] == label) & (steps["seed"] == seed)]):
+            scores = steps["score"][(steps["algorithm"] == label) & (steps["seed"] == seed)]
+            if len(scores):
                 points.setdefault(label, []).append((stall.time, float(scores.iloc[-1])))
         return points
 
@@ -347,7 +370,9 @@ class Summary:
     @property
     def short_goal(self) -> str:
         """The formatted target without the metric name, such as "80%" or "0.5"."""
-        return self.goal if self.is_timing_only else self.metric.format_value(self.target)
+        if self.is_timing_only:
+            return self.goal
+        return self.metric.format_value(self.target)
 
 
 def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
@@ -385,7 +410,9 @@ def _compute_sequential_interval(
 def get_tie_margin(first: AlgorithmSummary, other: AlgorithmSummary) -> float:
     """Return the relative margin of a tie under `seeds: auto`, which is at least one evaluation interval."""
     assert first.sequential is not None
-    interval = max(first.resolution, other.resolution) / first.time.value if first.time.value else 0.0
+    if not first.time.value:
+        return first.sequential.rule.margin
+    interval = max(first.resolution, other.resolution) / first.time.value
     return max(first.sequential.rule.margin, interval)
 
 
@@ -428,9 +455,10 @@ def compute_ratio_interval(
         return None
     if values is others:
         return 1.0, 1.0
-    samples = [[by_seed[seed] for seed in sorted(by_seed)] for by_seed in (values, others)]
+    sample = [values[seed] for seed in sorted(values)]
+    other_sample = [others[seed] for seed in sorted(others)]
     paired = values.keys() == others.keys()
-    return stats.compute_ratio_interval(samples[0], samples[1], paired, censored_at=censored_at, resolution=resolution)
+    return stats.compute_ratio_interval(sample, other_sample, paired, censored_at=censored_at, resolution=resolution)
 
 
 def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
@@ -442,7 +470,10 @@ def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, r
     if math.isinf(other.time.value) and other.bounds.value < result.time.value:
         return False
     interval = compute_speedup_interval(result, other)
-    significant = interval[0] > 1 if interval else result.time.high < other.time.low
+    if interval:
+        significant = interval[0] > 1
+    else:
+        significant = result.time.high < other.time.low
     return significant and other.time.value - result.time.value > resolution
 
 
@@ -465,5 +496,8 @@ def describe_interval(num_seeds: int) -> str:
 
 def compute_estimate(values: Iterable[float], kind: str = "median") -> Estimate:
     """Compute the median or mean of `values` and its interval."""
-    statistic, sample = stats.mean if kind == "mean" else stats.median, list(values)
-    return Estimate(float(statistic(np.array([sample], np.float64))[0]), *stats.compute_interval(sample, statistic))
+    sample = list(values)
+    statistic = stats.mean if kind == "mean" else stats.median
+    value = statistic(np.array([sample], np.float64))[0]
+    low, high = stats.compute_interval(sample, statistic)
+    return Estimate(float(value), low, high)

@@ -19,7 +19,14 @@ from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS, describe_events
 from testbed.analysis.text.failures import describe_failures
-from testbed.analysis.text.formatting import capitalise, format_count, format_label, join_names, join_truncated
+from testbed.analysis.text.formatting import (
+    add_remarks,
+    capitalise,
+    format_count,
+    format_label,
+    join_names,
+    join_truncated,
+)
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_model_size, describe_partition, describe_training, strip_directory
 from testbed.network.model import Channel, Network, Tcp
@@ -34,7 +41,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, SCORES
 from testbed.spec.network.presets import PRESETS
 from testbed.spec.parsing.units import DURATION, FLOP_RATE, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
-from testbed.spec.run import Compute, RunSpec
+from testbed.spec.run import Compute, RunSpec, Workload
 from testbed.spec.sim_limits import BUFFER
 
 ENGINE_CAPTIONS = {
@@ -66,18 +73,21 @@ def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
     LAN is included if it is slower than all links, or if a link is unshaped. Settings in `ignored` were not simulated
     and are omitted.
     """
-    parts = [
-        format_count(len(network.workers), "worker"),
-        _format_name(network),
-        *list_link_ranges(network, ignored=ignored),
-    ]
-    return ", ".join(parts + describe_limits(network, ignored))
+    parts = [name_network(network), *list_link_ranges(network, ignored=ignored), *describe_limits(network, ignored)]
+    return ", ".join(parts)
+
+
+def name_network(network: Network) -> str:
+    """Return the size and name of a network, such as "8 workers, star"."""
+    return f"{format_count(len(network.workers), 'worker')}, {_format_name(network)}"
 
 
 def _format_name(network: Network) -> str:
     """Return the name of a built-in network as it is, and mark any other, which may be any word, as a name."""
-    is_builtin = network.name in (*PRESETS, "custom") or network.name in {path.stem for path in NETWORKS.glob("*.yaml")}
-    return network.name if is_builtin else f'topology "{network.name}"'
+    builtin_names = {path.stem for path in NETWORKS.glob("*.yaml")}
+    if network.name in (*PRESETS, "custom", *builtin_names):
+        return network.name
+    return f'topology "{network.name}"'
 
 
 def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> list[str]:
@@ -85,33 +95,55 @@ def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> 
     channels: list[Channel] = []
     access_links: list[Channel] = []
     rtts: list[float] = []
-    to_server = True
+    rtt_name = "RTT to the server"
     for network in networks:
-        own = [channel for link in network.links for channel in (link.forward, link.backward)]
-        lans = [site.lan for site in network.sites if site.hosts or not own]
-        if own and not any(link.is_unshaped for link in network.links):
-            slowest = min(channel.rate or 0.0 for channel in own)
-            lans = [lan for lan in lans if (lan.rate or slowest) < slowest]
-        channels += own + lans
-        access_links += [
-            lan for site in network.sites if site.hosts and site.up_rate for lan in (site.uplink, site.lan)
-        ]
-        paths = _compute_rtts(network) if own else []
-        to_server &= bool(paths) and network.server is not None
-        rtts += paths or [link.rtt for link in network.links] or [2 * lan.delay for lan in lans]
+        lans = _list_limiting_lans(network)
+        channels += _list_wan_channels(network) + lans
+        for site in network.sites:
+            if site.hosts and site.up_rate:
+                access_links += [site.uplink, site.lan]
+        path_rtts = []
+        if network.links:
+            path_rtts = _compute_rtts(network)
+            rtts += path_rtts or [link.rtt for link in network.links]
+        else:
+            rtts += [2 * lan.delay for lan in lans]
+        if not path_rtts or network.server is None:
+            rtt_name = "RTT"
+
     parts = _format_bandwidths(channel.rate for channel in channels + access_links)
     if any(rtts):
-        parts.append(f"RTT{' to the server' if to_server else ''} {format_range(1e3 * rtt for rtt in rtts)} ms")
+        parts.append(f"{rtt_name} {format_range(1e3 * rtt for rtt in rtts)} ms")
     losses = [100 * channel.loss for channel in channels]
-    return [*parts, f"loss {format_range(losses)}%"] if any(losses) and LOSS not in ignored else parts
+    if any(losses) and LOSS not in ignored:
+        parts.append(f"loss {format_range(losses)}%")
+    return parts
+
+
+def _list_wan_channels(network: Network) -> list[Channel]:
+    channels = []
+    for link in network.links:
+        channels += [link.forward, link.backward]
+    return channels
+
+
+def _list_limiting_lans(network: Network) -> list[Channel]:
+    """Return the LANs that are slower than all links, or all LANs in use if a link is unshaped."""
+    if not network.links:
+        return [site.lan for site in network.sites]
+    lans = [site.lan for site in network.sites if site.hosts]
+    if any(link.is_unshaped for link in network.links):
+        return lans
+    slowest = min(channel.rate or 0.0 for channel in _list_wan_channels(network))
+    return [lan for lan in lans if lan.rate and lan.rate < slowest]
 
 
 def describe_limits(network: Network, ignored: Collection[str] = ()) -> list[str]:
     """Describe the limits per connection and per host, the MTU, ECN and ECMP, if they are set and not `ignored`."""
     parts = []
     if network.has_connection_limits and "connection_bandwidth" not in ignored:
-        channels = [channel for link in network.links for channel in (link.forward, link.backward)]
-        limits = [channel.connection_bandwidth for channel in channels + [site.lan for site in network.sites]]
+        channels = _list_wan_channels(network) + [site.lan for site in network.sites]
+        limits = [channel.connection_bandwidth for channel in channels]
         parts += [f"{text} per connection" for text in _format_bandwidths(limits)]
     hosts = [site.processing for site in network.sites if site.hosts]
     parts += [f"hosts process {text}" for text in _format_bandwidths(host.throughput for host in hosts)]
@@ -121,7 +153,10 @@ def describe_limits(network: Network, ignored: Collection[str] = ()) -> list[str
         parts.append(f"MTU {network.framing.mtu}")
     if network.has_ecn and "ecn" not in ignored:
         thresholds = [channel.ecn_threshold / 1e3 for channel in network.list_channels() if channel.ecn_threshold]
-        parts.append(f"ECN from {format_range(thresholds)} kB" if thresholds else "ECN")
+        if thresholds:
+            parts.append(f"ECN from {format_range(thresholds)} kB")
+        else:
+            parts.append("ECN")
     if network.ecmp and "ecmp" not in ignored:
         parts.append("ECMP")
     return parts
@@ -158,13 +193,18 @@ def choose_rate_unit(rate: float) -> tuple[float, str]:
 def format_range(values: Iterable[float]) -> str:
     """Format the range of `values` to three significant digits: "10-100", or "10" if they are all equal."""
     numbers = list(values)
-    low, high = _format_number(min(numbers)), _format_number(max(numbers))
-    return low if low == high else f"{low}\N{EN DASH}{high}"
+    low = _format_number(min(numbers))
+    high = _format_number(max(numbers))
+    if low == high:
+        return low
+    return f"{low}\N{EN DASH}{high}"
 
 
 def _format_number(value: float) -> str:
     """Format a number to three significant digits, writing large numbers in full."""
-    return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
+    if abs(value) >= 100:
+        return f"{value:.0f}"
+    return f"{value:.3g}"
 
 
 def describe_compute(compute: Compute) -> str:
@@ -179,10 +219,12 @@ def describe_compute(compute: Compute) -> str:
         text = "zero compute time"
     else:
         text = f"modelled compute {_format_number(1e3 * compute.step)} ms/step"
-    notes = [compute.profile] if compute.profile else []
-    notes += [f"{_format_number(1e3 * compute.base)} ms for any batch size"] if compute.base else []
-    if notes:
-        text += f" ({'; '.join(notes)})"
+    notes = []
+    if compute.profile:
+        notes.append(compute.profile)
+    if compute.base:
+        notes.append(f"{_format_number(1e3 * compute.base)} ms for any batch size")
+    text = add_remarks(text, notes)
     if any(factor != 1 for factor in compute.slowdown):
         text += f", slowdown {format_range(compute.slowdown)}x"
     if compute.jitter.kind != "none":
@@ -196,8 +238,14 @@ def describe_compute(compute: Compute) -> str:
 
 def describe_tcp(tcp: Tcp) -> str:
     """Describe TCP settings, such as "cubic, slow start after idle, 4 streams"."""
-    streams = f", {tcp.streams} streams" if tcp.streams > 1 else ""
-    return f"{tcp.congestion}, {'' if tcp.slow_start_after_idle else 'no '}slow start after idle{streams}"
+    parts = [tcp.congestion]
+    if tcp.slow_start_after_idle:
+        parts.append("slow start after idle")
+    else:
+        parts.append("no slow start after idle")
+    if tcp.streams > 1:
+        parts.append(f"{tcp.streams} streams")
+    return ", ".join(parts)
 
 
 def format_buffers(run: RunSpec, ignored: Collection[str] = (BUFFER,)) -> str:
@@ -231,7 +279,7 @@ def describe_seeds(*comparisons: Comparison) -> str:
     if any(item.results.stopping_rule for item in comparisons):
         return f"{_count_seeds(comparisons)} per algorithm, chosen by a sequential test"
     fewer = [f"{name}: {format_seeds(own)}" for name, own in by_name.items() if own != seeds]
-    return format_seeds(seeds) + (f" ({'; '.join(fewer)})" if fewer else "")
+    return add_remarks(format_seeds(seeds), fewer)
 
 
 def _count_seeds(comparisons: Sequence[Comparison]) -> str:
@@ -240,9 +288,12 @@ def _count_seeds(comparisons: Sequence[Comparison]) -> str:
     for item in comparisons:
         by_label = item.results.done["algorithm"].value_counts()
         ranked = by_label.drop(item.results.controls, errors="ignore")
-        counts += list(ranked if len(ranked) else by_label)
-    low, high = min(counts, default=0), max(counts, default=0)
-    return format_count(high, "seed") if low == high else f"{low} to {high} seeds"
+        counts += list(ranked) or list(by_label)
+    low = min(counts, default=0)
+    high = max(counts, default=0)
+    if low == high:
+        return format_count(high, "seed")
+    return f"{low} to {high} seeds"
 
 
 def format_subtitle(results: Results | Comparison, *, scores: bool = True, caveats: bool = True) -> list[str]:
@@ -256,12 +307,16 @@ def format_subtitle(results: Results | Comparison, *, scores: bool = True, cavea
     if not results.specs or results.done.empty:
         return [results.experiment]
     setup = _describe_runs([comparison])
-    settings = select_caveats(comparison.caveats, ["note"]) if caveats else []
-    settings = [caveat for caveat in settings if caveat.kind != "simulation"]
-    simulation = [caveat for caveat in comparison.caveats if caveats and caveat.kind == "simulation"]
-    notes = (setup.tuning, describe_replica_scores(results) if scores else "", *setup.rules)
-    optional = filter(None, (*map(str, settings), *notes, *map(str, simulation)))
-    return [f"{results.experiment}: {setup.network}; {setup.workload}", setup.engine, *optional]
+    lines = [f"{results.experiment}: {setup.network}; {setup.workload}", setup.engine]
+    if caveats:
+        lines += [str(note) for note in select_caveats(comparison.caveats, ["note"]) if note.kind != "simulation"]
+    lines.append(setup.tuning)
+    if scores:
+        lines.append(describe_replica_scores(results))
+    lines += setup.rules
+    if caveats:
+        lines += [str(caveat) for caveat in comparison.caveats if caveat.kind == "simulation"]
+    return list(filter(None, lines))
 
 
 def format_setup_line(configs: Sequence[Results], by_size: bool = False) -> str:
@@ -274,7 +329,7 @@ def format_setup_line(configs: Sequence[Results], by_size: bool = False) -> str:
     if not runs:
         return ""
     tasks = dict.fromkeys(_name_task(run, by_size) for run in runs)
-    network = _merge(f"{format_count(len(run.network.workers), 'worker')}, {_format_name(run.network)}" for run in runs)
+    network = _merge(name_network(run.network) for run in runs)
     engine = "simulated" if ENGINES[runs[0].engine].simulated else "emulated"
     return f"{join_truncated(list(tasks))}; {network}; {_count_seeds(finished)}, {engine}"
 
@@ -300,38 +355,66 @@ class _Setup(NamedTuple):
 
 def _describe_runs(comparisons: Sequence[Comparison]) -> _Setup:
     """Describe the setup of one or more configurations, with ranges for the numbers that differ between them."""
-    runs = [next(iter(item.results.specs.values())) for item in comparisons]
-    ignored = {setting for item in comparisons for setting in item.ignored_settings}
-    # Dividing by the scale restores the configured bandwidths.
-    scaled = dict.fromkeys((run.network, run.workload.scale) for run in runs)
-    networks = [network if scale == 1 else scale_network(network, 1 / scale) for network, scale in scaled]
-    events = [[scale_event(event, 1 / run.workload.scale) for event in run.events] for run in runs]
-    network = [
-        _merge(f"{format_count(len(network.workers), 'worker')}, {_format_name(network)}" for network in networks),
-        *list_link_ranges(*networks, ignored=ignored),
-        _merge(", ".join(describe_limits(network, ignored)) for network in networks),
-        _merge(describe_events(own, run.traffic, ignored) for own, run in zip(events, runs, strict=True)),
-        _merge(describe_failures(item.results) for item in comparisons),
-    ]
-    rates = [_get_learning_rates(item.results) for item in comparisons]
-    values = [rate for by_name in rates for rate in by_name.values()]
-    common = rates[0] if all(by_name == rates[0] for by_name in rates) else None
-    training = _merge(
-        _describe_training(item.results, common or {"": rate})
-        for item, by_name in zip(comparisons, rates, strict=True)
-        for rate in ({min(values), max(values)} if by_name else ())  # unknown for programs
-    )
-    seeds = describe_seeds(*comparisons)
+    configs = [item.results for item in comparisons]
+    runs = list(map(_get_first_run, configs))
+    ignored: set[str] = set()
+    for item in comparisons:
+        ignored.update(item.ignored_settings)
+
+    engine = ENGINE_CAPTIONS.get(runs[0].engine, runs[0].engine)
     tcp = _merge(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
     compute = _merge(describe_compute(run.compute) for run in runs)
-    rules = zip(*(_list_rules(run, item.results) for run, item in zip(runs, comparisons, strict=True)), strict=True)
+    rules = []
+    for variants in zip(*map(_list_rules, configs), strict=True):
+        if any(variants):
+            rules.append(_merge(variants))
     return _Setup(
-        ", ".join(filter(None, network)),
-        f"{training or 'external programs'}, {seeds}",
-        f"{ENGINE_CAPTIONS.get(runs[0].engine, runs[0].engine)} ({tcp}), {compute}",
-        _merge(describe_tuning(item.results) for item in comparisons),
-        [text for variants in rules if (text := _merge(variants))],
+        network=_describe_networks(configs, ignored),
+        workload=f"{_describe_workloads(configs)}, {describe_seeds(*comparisons)}",
+        engine=f"{engine} ({tcp}), {compute}",
+        tuning=_merge(map(describe_tuning, configs)),
+        rules=rules,
     )
+
+
+def _get_first_run(results: Results) -> RunSpec:
+    return next(iter(results.specs.values()))
+
+
+def _describe_networks(configs: Sequence[Results], ignored: Collection[str]) -> str:
+    runs = list(map(_get_first_run, configs))
+    # Dividing by the scale restores the configured bandwidths.
+    networks = []
+    for network, scale in dict.fromkeys((run.network, run.workload.scale) for run in runs):
+        if scale != 1:
+            network = scale_network(network, 1 / scale)
+        networks.append(network)
+    changes = []
+    for run in runs:
+        events = [scale_event(event, 1 / run.workload.scale) for event in run.events]
+        changes.append(describe_events(events, run.traffic, ignored))
+
+    parts = [
+        _merge(map(name_network, networks)),
+        *list_link_ranges(*networks, ignored=ignored),
+        _merge(", ".join(describe_limits(network, ignored)) for network in networks),
+        _merge(changes),
+        _merge(map(describe_failures, configs)),
+    ]
+    return ", ".join(filter(None, parts))
+
+
+def _describe_workloads(configs: Sequence[Results]) -> str:
+    rates = list(map(_get_learning_rates, configs))
+    variants = [rates[0]]
+    if any(by_name != rates[0] for by_name in rates):  # give only their range
+        values = [rate for by_name in rates for rate in by_name.values()]
+        variants = [{"": min(values)}, {"": max(values)}]
+    texts = []
+    for results, by_name in zip(configs, rates, strict=True):
+        if by_name:  # unknown for programs
+            texts += [_describe_training(results, variant) for variant in variants]
+    return _merge(texts) or "external programs"
 
 
 def _get_learning_rates(results: Results) -> dict[str, float]:
@@ -350,17 +433,23 @@ def _describe_training(results: Results, rates: dict[str, float]) -> str:
     return describe_training(workload, rates, has_split)
 
 
-def _list_rules(run: RunSpec, results: Results) -> list[str]:
-    stop = "runs stop at the target" if run.stops_at_target else ""
+def _list_rules(results: Results) -> list[str]:
+    """Describe containers and each way of stopping, in a fixed order, with "" for those that do not apply."""
+    run = _get_first_run(results)
+    rules = dict.fromkeys(["container", "target", "rounds", "samples"], "")
+    if run.container and not results.done["degraded"].any():
+        rules["container"] = "each worker runs in a container"
     if run.horizon.sustain > 1:
-        suffix = "; runs then stop" if stop else ""
-        stop = f"the target must hold for {run.horizon.sustain} consecutive evaluations{suffix}"
-    return [
-        "each worker runs in a container" if run.container and not results.done["degraded"].any() else "",
-        stop,
-        f"runs end after round {run.max_rounds}" if run.max_rounds and not run.workload.parameters else "",
-        f"runs end after {run.max_samples:,} samples" if run.max_samples else "",
-    ]
+        rules["target"] = f"the target must hold for {run.horizon.sustain} consecutive evaluations"
+        if run.stops_at_target:
+            rules["target"] += "; runs then stop"
+    elif run.stops_at_target:
+        rules["target"] = "runs stop at the target"
+    if run.max_rounds and not run.workload.parameters:
+        rules["rounds"] = f"runs end after round {run.max_rounds}"
+    if run.max_samples:
+        rules["samples"] = f"runs end after {run.max_samples:,} samples"
+    return list(rules.values())
 
 
 def _merge(descriptions: Iterable[str]) -> str:
@@ -373,15 +462,21 @@ def _merge(descriptions: Iterable[str]) -> str:
         repeats: Counter[tuple[str, ...]] = Counter()
         for part in filter(None, re.split(r", (?![^(]*\))", text)):  # not within parentheses
             pieces = _NUMBERS.split(part)
-            repeats[words := tuple(pieces[::2])] += 1
+            words = tuple(pieces[::2])
+            repeats[words] += 1
             groups.setdefault((repeats[words], words), []).append(pieces[1::2])
     common: list[str] = []
     others: list[str] = []
     for (_, words), variants in groups.items():
         numbers = [_merge_numbers(column) for column in zip(*variants, strict=True)]
         merged = "".join(word + number for word, number in zip(words, [*numbers, ""], strict=True))
-        (common if len(variants) == len(texts) else others).append(merged)
-    return ", ".join([*common, f"in some configurations {' or '.join(others)}"] if others else common)
+        if len(variants) == len(texts):
+            common.append(merged)
+        else:
+            others.append(merged)
+    if others:
+        common.append(f"in some configurations {' or '.join(others)}")
+    return ", ".join(common)
 
 
 def _merge_numbers(numbers: Iterable[str]) -> str:
@@ -392,29 +487,47 @@ def _merge_numbers(numbers: Iterable[str]) -> str:
 
 def describe_replica_scores(results: Results) -> str:
     """Describe how the algorithms that are not scored by a global model are scored, or return "" if there are none."""
-    trained = results.metrics[results.metrics["version"] > 0]
-    replicas = [str(label) for label in trained["algorithm"][trained["node"] == MEAN].unique()]
-    rest = trained[~trained["algorithm"].isin(replicas)].groupby("algorithm", sort=False)["node"].nunique()
-    averaged = [str(label) for label in rest.index[rest > 1]]
-    mode = results.horizon.score if results.specs else CONSENSUS
-    score = "score of the average of the workers' models" if mode == AVERAGE else SCORES[mode]
-    groups = (replicas, score), (averaged, "mean score of the workers' local models")
     names = get_display_names(results)
-    return "; ".join(f"{', '.join(names[label] for label in labels)}: {note}" for labels, note in groups if labels)
+    trained = results.metrics[results.metrics["version"] > 0]
+    parts = []
+
+    with_replicas = trained["algorithm"][trained["node"] == MEAN].unique()
+    if len(with_replicas):
+        mode = results.horizon.score if results.specs else CONSENSUS
+        score = SCORES[mode]
+        if mode == AVERAGE:
+            score = "score of the average of the workers' models"
+        parts.append(f"{', '.join(names[label] for label in with_replicas)}: {score}")
+
+    others = trained[~trained["algorithm"].isin(with_replicas)]
+    num_nodes = others.groupby("algorithm", sort=False)["node"].nunique()
+    with_local_models = [names[label] for label in num_nodes.index[num_nodes > 1]]
+    if with_local_models:
+        parts.append(f"{', '.join(with_local_models)}: mean score of the workers' local models")
+    return "; ".join(parts)
 
 
 class SweepSetup(Comparison):
     """What a sweep's caption describes: the setups of its configurations, and the problems of all."""
 
     def __init__(self, sweep: SweepSummary, configs: Sequence[Results]) -> None:
-        notes = (select_caveats(summary.caveats, ["note"]) for _, summary in sweep.configs)
-        by_kind: dict[tuple[str, tuple[str, ...], str], list[Caveat]] = {}
-        for note in (note for own in notes for note in own):
-            by_kind.setdefault((note.kind, note.subject, _NUMBERS.sub("", note.text)), []).append(note)
-        merged = [replace(items[0], text=_merge(item.text for item in items)) for items in by_kind.values()]
-        self.sweep, self.configs = sweep, [Comparison(results) for results in configs]
-        name = sweep.name if len(configs) == len(sweep.configs) else f"{sweep.name}, first configuration"
-        super().__init__(replace(configs[0], experiment=name), caveats=[*select_caveats(sweep.caveats), *merged])
+        self.sweep = sweep
+        self.configs = [Comparison(results) for results in configs]
+
+        # Notes that differ only in their numbers become one, with ranges.
+        similar: dict[tuple[str, tuple[str, ...], str], list[Caveat]] = {}
+        for _, summary in sweep.configs:
+            for note in select_caveats(summary.caveats, ["note"]):
+                key = note.kind, note.subject, _NUMBERS.sub("", note.text)
+                similar.setdefault(key, []).append(note)
+        caveats = select_caveats(sweep.caveats)
+        for notes in similar.values():
+            caveats.append(replace(notes[0], text=_merge(note.text for note in notes)))
+
+        name = sweep.name
+        if len(configs) != len(sweep.configs):
+            name += ", first configuration"
+        super().__init__(replace(configs[0], experiment=name), caveats=caveats)
 
 
 def describe_setup(sweep: SweepSummary, first: Results | Sequence[Results]) -> Comparison:
@@ -437,12 +550,17 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
     Figures that show a score must explain in `notes` how replicas are evaluated.
     """
     comparison = Comparison.of(results)
-    sentences, configs, scope = [finding, *notes], [comparison], ""
+    sentences = [finding, *notes]
+    configs = [comparison]
+    scope = ""
     if isinstance(comparison, SweepSetup):
-        configs, sweep = comparison.configs, comparison.sweep
+        configs = comparison.configs
+        sweep = comparison.sweep
         varied = [_describe_axis(axis, values) for axis, values in sweep.axes.items() if len(values) > 1]
-        sentences += [f"The configurations differ in {join_names(varied)}"] if varied else []
-        scope = " of the first configuration" if len(configs) < len(sweep.configs) else ""
+        if varied:
+            sentences.append(f"The configurations differ in {join_names(varied)}")
+        if len(configs) < len(sweep.configs):
+            scope = " of the first configuration"
     if comparison.results.specs and not comparison.results.done.empty:
         setup = _describe_runs(configs)
         sentences += [
@@ -452,10 +570,11 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
         ]
         sentences += map(capitalise, [setup.tuning, *setup.rules])
     problems = [caveat.text for caveat in select_caveats(comparison.caveats) if caveat.text not in finding]
-    sentences += [
-        capitalise(caveat.text) if not caveat.subject else caveat.text
-        for caveat in select_caveats(comparison.caveats, ["note"])
-    ]
+    for note in select_caveats(comparison.caveats, ["note"]):
+        if note.subject:  # it may start with a name, whose case must stay
+            sentences.append(note.text)
+        else:
+            sentences.append(capitalise(note.text))
     sentences += problems[:MAX_WARNINGS]
     if others := problems[MAX_WARNINGS:]:
         sentences.append(f"{format_count(len(others), 'more warning')} omitted")
@@ -468,40 +587,70 @@ def format_footnote(comparison: Comparison, key: str, width: int) -> tuple[str, 
     It has the most severe problem in full, a count of the others, `key`, and the task if it fits on the last line.
     A problem that is longer than `MAX_FOOTNOTE_CHARS` is only counted.
     """
-    configs = comparison.configs if isinstance(comparison, SweepSetup) else [comparison]
+    configs = [comparison]
+    compares_sizes = comparison.results.lacks_dataset
+    if isinstance(comparison, SweepSetup):
+        configs = comparison.configs
+        compares_sizes = compares_sizes or bool(comparison.sweep.bandwidth_curves)
     runs = [run for item in configs for run in item.results.specs.values()]
-    problems = [caveat for caveat in select_caveats(comparison.caveats) if caveat.kind != "simulation"]
     workloads = [run.workload for run in runs if not run.algorithm.programs]
-    tasks = {f"{strip_directory(item.model)} on {strip_directory(item.data)}" for item in workloads}
-    splits = {describe_partition(item.partition, item.partition_by) for item in workloads}
-    task = ", ".join(text for texts in (tasks, splits) if len(texts) == 1 for text in texts)
-    compares_bandwidths = isinstance(comparison, SweepSetup) and bool(comparison.sweep.bandwidth_curves)
-    is_size_only = all(item.payload for item in workloads) and (compares_bandwidths or comparison.results.lacks_dataset)
+    problems = [caveat for caveat in select_caveats(comparison.caveats) if caveat.kind != "simulation"]
+
+    seeds = _count_seeds(configs)
+    if any(ENGINES[run.engine].simulated for run in runs):
+        seeds = f"Simulated, {seeds}"
+    text = ". ".join(filter(None, [*_summarise_problems(problems), key, seeds]))
+
+    is_size_only = compares_sizes and all(item.payload for item in workloads)
     if is_size_only:
         task = " or ".join(dict.fromkeys(map(describe_model_size, workloads)))
-    seeds = _count_seeds(configs)
-    seeds = f"Simulated, {seeds}" if any(ENGINES[run.engine].simulated for run in runs) else seeds
-    first = [problem.text for problem in problems[:1] if len(problem.text) <= MAX_FOOTNOTE_CHARS]
-    num_others = len(problems) - len(first)
-    rest = [f"{format_count(num_others, 'more warning' if first else 'warning')} in the caption"] if num_others else []
-    options = [(key, f"{seeds}, {task}" if task else seeds), (key, seeds)]
-    if is_size_only:  # the figure means nothing without the size
-        options = options[:1]
-    texts = [" ".join(f"{part}." for part in (*first, *rest, *option) if part) for option in options]
-    text = min(texts, key=lambda text: len(textwrap.wrap(text, width)))
-    return text, bool(problems) and problems[0].severity == "error"
+    else:
+        task = _name_common_task(workloads)
+    fits = len(textwrap.wrap(f"{text}, {task}.", width)) <= len(textwrap.wrap(f"{text}.", width))
+    if task and (fits or is_size_only):  # such a figure means nothing without the size
+        text += f", {task}"
+    return f"{text}.", bool(problems) and problems[0].severity == "error"
+
+
+def _summarise_problems(problems: Sequence[Caveat]) -> list[str]:
+    """Quote the first problem if it is short enough, and count the others."""
+    if not problems:
+        return []
+    first, *others = problems
+    if len(first.text) > MAX_FOOTNOTE_CHARS:
+        return [f"{format_count(len(problems), 'warning')} in the caption"]
+    if others:
+        return [first.text, f"{format_count(len(others), 'more warning')} in the caption"]
+    return [first.text]
+
+
+def _name_common_task(workloads: Sequence[Workload]) -> str:
+    """Name the model with its data, and the partition, as far as all workloads share them."""
+    tasks = {f"{strip_directory(item.model)} on {strip_directory(item.data)}" for item in workloads}
+    partitions = {describe_partition(item.partition, item.partition_by) for item in workloads}
+    parts: list[str] = []
+    for texts in (tasks, partitions):
+        if len(texts) == 1:
+            parts += texts
+    return ", ".join(parts)
 
 
 def format_time_label(summary: Summary | SweepSummary) -> str:
     """Return the label of an axis of time to target, such as "Time to 92% accuracy (s)"."""
-    metric = (summary if isinstance(summary, Summary) else summary.configs[0][1]).metric
-    return f"Time to {re.sub('%', '% accuracy', summary.goal) if metric.is_percentage else summary.goal} (s)"
+    goal = summary.goal
+    if isinstance(summary, SweepSummary):
+        _, summary = summary.configs[0]
+    if summary.metric.is_percentage:
+        goal = goal.replace("%", "% accuracy")
+    return f"Time to {goal} (s)"
 
 
 def format_axis(axis: str, values: Sequence[str]) -> tuple[str, list[str]]:
     """Return the label and the ticks of a matrix axis, such as "Bandwidth (Mbit/s)" and ["2", "1000"]."""
     name, unit, ticks = _split_axis(axis, values)
-    return capitalise(name) + (f" ({unit})" if unit else ""), ticks
+    if unit:
+        name += f" ({unit})"
+    return capitalise(name), ticks
 
 
 def format_axis_value(axis: str, value: str) -> str:
@@ -522,15 +671,19 @@ def _split_axis(axis: str, values: Sequence[str]) -> tuple[str, str, list[str]]:
             numbers = [parse_quantity(value, kind) for value in values]
             unit = format_quantity(min(filter(None, numbers)), kind).split()[-1]
             ticks = [f"{number / parse_quantity(f'1 {unit}', kind):.6g}" for number in numbers]
-            return "packet loss" if (key, kind) == ("loss", PERCENTAGE) else name, unit, ticks
+            if key == "loss" and kind == PERCENTAGE:
+                name = "packet loss"
+            return name, unit, ticks
     return name, "", [format_label(value) for value in values]
 
 
 def _describe_axis(axis: str, values: Sequence[str]) -> str:
     """Describe a matrix axis, such as "bandwidth (2 to 200 Mbit/s)" or "partition (iid, skewed)"."""
     name, unit, ticks = _split_axis(axis, values)
-    with suppress(ValueError):
-        return (
-            f"{name} ({min(ticks, key=float)} to {max(ticks, key=float)}{unit if unit == '%' else f' {unit}'.rstrip()})"
-        )
-    return f"{name} ({', '.join(ticks)})"
+    try:
+        extent = f"{min(ticks, key=float)} to {max(ticks, key=float)}"
+    except ValueError:
+        return f"{name} ({', '.join(ticks)})"
+    if unit not in ("", "%"):
+        extent += " "
+    return f"{name} ({extent}{unit})"

@@ -92,3 +92,10 @@ def format_image(description: str, path: str) -> str:
 def format_markdown_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Format a table whose cells are Markdown, with a trailing newline."""
     return "".join(f"| {' | '.join(cells)} |\n" for cells in [header, ["---"] * len(header), *rows])
+
+
+def add_remarks(text: str, remarks: Sequence[str]) -> str:
+    """Append remarks in parentheses, if there are any: "23 s (22 to 24; 2 of 3 seeds)"."""
+    if not remarks:
+        return text
+    return f"{text} ({'; '.join(remarks)})"

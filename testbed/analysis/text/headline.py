@@ -22,7 +22,7 @@ from testbed.analysis.quantities import (
 )
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
-from testbed.analysis.text.formatting import join_names, join_truncated
+from testbed.analysis.text.formatting import add_remarks, join_names, join_truncated
 from testbed.record.caveat import select_caveats
 from testbed.spec.metric import Metric
 
@@ -39,8 +39,9 @@ def format_outcome(result: AlgorithmSummary) -> str:
 
 def format_time_or_failure(result: AlgorithmSummary, time: float, bound: float) -> str:
     """Format a time of an algorithm as `format_outcome` does, such as that under another score."""
-    failure = describe_failure(result) if math.isinf(time) else ""
-    return failure or format_time(time, bound)
+    if math.isinf(time) and (failure := describe_failure(result)):
+        return failure
+    return format_time(time, bound)
 
 
 def describe_failure(result: AlgorithmSummary) -> str:
@@ -49,7 +50,9 @@ def describe_failure(result: AlgorithmSummary) -> str:
         return "no metrics"
     if 2 * len(result.incidents.divergences) >= result.num_seeds:
         return "diverged"
-    return "stalled" if 2 * len(result.incidents.stalls) >= result.num_seeds else ""
+    if 2 * len(result.incidents.stalls) >= result.num_seeds:
+        return "stalled"
+    return ""
 
 
 def format_verdict(summary: Summary, max_names: int = 0) -> str:
@@ -61,22 +64,26 @@ def format_verdict(summary: Summary, max_names: int = 0) -> str:
     if summary.verdict is Verdict.MISSED:
         return MISSING
     if summary.verdict is Verdict.TIE:
-        return f"{join_truncated(names, max_names)} (tie)" if max_names else "tie"
-    return f"{names[0]} (uncertain)" if summary.verdict is Verdict.UNCERTAIN else names[0]
+        if max_names:
+            return f"{join_truncated(names, max_names)} (tie)"
+        return "tie"
+    if summary.verdict is Verdict.UNCERTAIN:
+        return f"{names[0]} (uncertain)"
+    return names[0]
 
 
 def format_time_to_target(result: AlgorithmSummary) -> str:
     """Format the median time to target and its range: "23.4 s (22.9 to 24.1)", "> 120 s"."""
-    notes = format_time_range(result)
-    return format_outcome(result) + (f" ({'; '.join(notes)})" if notes else "")
+    return add_remarks(format_outcome(result), format_time_range(result))
 
 
 def format_time_range(result: AlgorithmSummary) -> list[str]:
     """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
     notes = []
     if result.num_seeds > 1 and result.num_reached:
-        ends = (result.time.low, result.bounds.low), (result.time.high, result.bounds.high)
-        notes.append(" to ".join(format_time(*end).removesuffix(" s") for end in ends))
+        low = format_time(result.time.low, result.bounds.low).removesuffix(" s")
+        high = format_time(result.time.high, result.bounds.high).removesuffix(" s")
+        notes.append(f"{low} to {high}")
     if 0 < result.num_reached < result.num_seeds:
         notes.append(f"{result.num_reached} of {result.num_seeds} seeds")
     return notes
@@ -87,39 +94,47 @@ def format_score(metric: Metric, final: Estimate | None, num_seeds: int) -> str:
     if final is None:
         return MISSING
     notes = format_score_range(metric, final, num_seeds)
-    return metric.format_value(final.value, 1) + (f" ({notes[0]})" if notes else "")
+    return add_remarks(metric.format_value(final.value, 1), notes)
 
 
 def format_score_range(metric: Metric, final: Estimate, num_seeds: int) -> list[str]:
     """Format the range of a score over seeds; empty for a single seed."""
-    low, high = (metric.format_value(end, 1).rstrip(" %") for end in (final.low, final.high))
-    return [f"{low} to {high}"] if num_seeds > 1 else []
+    if num_seeds < 2:
+        return []
+    low = metric.format_value(final.low, 1).rstrip(" %")
+    high = metric.format_value(final.high, 1).rstrip(" %")
+    return [f"{low} to {high}"]
 
 
 def format_title(summary: Summary) -> str:
     """State the result in one short line: "FedAvg and NBSync tie for the shortest time to 75%"."""
     summary = summary.with_display_names()
-    leaders, goal = summary.winners, summary.goal
-    if summary.is_timing_only and summary.ranked:
-        return _describe_steps(summary.ranked[:1], len(summary.ranked) > 1)
-    if summary.learned_nothing and summary.ranked:
+    goal = summary.goal
+    if not summary.ranked:
+        return "No ranked run has finished"
+    first, *rivals = summary.ranked
+    if summary.is_timing_only:
+        return _describe_steps((first,), is_fastest=bool(rivals))
+    if summary.learned_nothing:
         return f"Nothing was learned within {_format_limit(summary)}"
-    if not leaders:
-        subject = (
-            f"{summary.ranked[0].algorithm} does not reach" if len(summary.ranked) == 1 else "No algorithm reaches"
-        )
-        return f"{subject} {goal} within {_format_limit(summary)}" if summary.ranked else "No ranked run has finished"
-    first = leaders[0]
-    if len(leaders) > 1:
-        names = [row.algorithm for row in leaders]
-        subject = join_names(names) if len(names) <= MAX_NAMED else f"{len(names)} algorithms"
-        return f"{subject} tie for the shortest time to {goal}"
-    if len(summary.ranked) == 1:
+    if not summary.winners:
+        if rivals:
+            return f"No algorithm reaches {goal} within {_format_limit(summary)}"
+        return f"{first.algorithm} does not reach {goal} within {_format_limit(summary)}"
+
+    names = [row.algorithm for row in summary.winners]
+    if len(names) > MAX_NAMED:
+        return f"{len(names)} algorithms tie for the shortest time to {goal}"
+    if len(names) > 1:
+        return f"{join_names(names)} tie for the shortest time to {goal}"
+    if not rivals:
         return f"{first.algorithm} reaches {goal} in {format_time(first.time.value)}"
-    doubt = ""
-    if summary.verdict is Verdict.UNCERTAIN:
-        doubt = " (one seed)" if summary.has_one_seed else " (uncertain)"
-    return f"{first.algorithm} reaches {goal} first, in {format_time(first.time.value)}{doubt}"
+    title = f"{first.algorithm} reaches {goal} first, in {format_time(first.time.value)}"
+    if summary.verdict is not Verdict.UNCERTAIN:
+        return title
+    if summary.has_one_seed:
+        return f"{title} (one seed)"
+    return f"{title} (uncertain)"
 
 
 def format_headline(summary: Summary, brief: bool = False, advice: bool = True) -> str:
@@ -129,13 +144,17 @@ def format_headline(summary: Summary, brief: bool = False, advice: bool = True) 
     undelivered models, for outputs that list the caveats next to the headline. Captions omit the `advice`.
     """
     summary = summary.with_display_names()
-    ranking = _describe_ranking(summary, advice)
-    sentences = [ranking, format_stall_headline(summary.incidents), format_energy_headline(summary)]
-    sentences.append(format_cost_headline(summary))
-    if summary.excluded and not brief:
-        sentences.append(f"{len(summary.excluded)} of {summary.num_runs} runs failed or are missing.")
-    kinds = () if brief else ("control", "delivery", "snapshot")
-    sentences += [f"{caveat}." for kind in kinds for caveat in select_caveats(summary.caveats) if caveat.kind == kind]
+    sentences = [
+        _describe_ranking(summary, advice),
+        format_stall_headline(summary.incidents),
+        format_energy_headline(summary),
+        format_cost_headline(summary),
+    ]
+    if not brief:
+        if summary.excluded:
+            sentences.append(f"{len(summary.excluded)} of {summary.num_runs} runs failed or are missing.")
+        for kind in ("control", "delivery", "snapshot"):
+            sentences += [f"{caveat}." for caveat in select_caveats(summary.caveats) if caveat.kind == kind]
     return " ".join(filter(None, sentences))
 
 
@@ -151,25 +170,34 @@ def _describe_ranking(summary: Summary, advice: bool) -> str:
     if not summary.ranked:
         return "Only the control has finished runs, and it is not ranked."
     if summary.is_timing_only:
-        return _describe_steps(summary.ranked[:MAX_NAMED], False) + "."
-    if failure := next((caveat for caveat in summary.caveats if caveat.kind == "learning"), None):
-        return f"{failure if advice else failure.text}."
-    if not (leaders := summary.winners):
+        return _describe_steps(summary.ranked[:MAX_NAMED], is_fastest=False) + "."
+    for caveat in summary.caveats:
+        if caveat.kind == "learning":
+            return f"{caveat}." if advice else f"{caveat.text}."
+    if not summary.winners:
         return _describe_missed_target(summary) + "."
-    first, others = leaders[0], [row for row in summary.ranked if row not in leaders]
+    return " ".join(_describe_winners(summary, advice))
+
+
+def _describe_winners(summary: Summary, advice: bool) -> list[str]:
+    followers = [row for row in summary.ranked if row not in summary.winners]
+    if len(summary.winners) > 1:
+        sentences = _describe_tie(summary, summary.winners, advice)
+        if followers:
+            sentences.append(_describe_follower(followers[0], None, summary.is_untuned))
+        return sentences
+
+    first = summary.winners[0]
     time = format_time(first.time.value)
-    seeds = f" ({first.num_reached} of {first.num_seeds} seeds)" if first.num_reached < first.num_seeds else ""
-    if len(leaders) > 1:
-        sentences = _describe_tie(summary, leaders, advice)
-    elif not others:
-        return f"{first.algorithm} reaches {summary.goal} in {time}{seeds}."
-    else:
-        sentences = [f"{first.algorithm} reaches {summary.goal} first, in {time}{seeds}."]
-    if others:
-        sentences.append(_describe_follower(others[0], None if leaders[1:] else first, summary.is_untuned))
-    if len(leaders) == 1:
-        sentences.append(_describe_certainty(summary))
-    return " ".join(sentences)
+    if first.num_reached < first.num_seeds:
+        time += f" ({first.num_reached} of {first.num_seeds} seeds)"
+    if not followers:
+        return [f"{first.algorithm} reaches {summary.goal} in {time}."]
+    return [
+        f"{first.algorithm} reaches {summary.goal} first, in {time}.",
+        _describe_follower(followers[0], first, summary.is_untuned),
+        _describe_certainty(summary),
+    ]
 
 
 def _describe_steps(rows: tuple[AlgorithmSummary, ...], is_fastest: bool) -> str:
@@ -177,22 +205,26 @@ def _describe_steps(rows: tuple[AlgorithmSummary, ...], is_fastest: bool) -> str
     if not rows:
         return "No step was timed"
     times = join_names([f"{format_time(row.time.value)} with {row.algorithm}" for row in rows])
-    return f"{'The shortest' if is_fastest else 'A'} step takes {times}"
+    if is_fastest:
+        return f"The shortest step takes {times}"
+    return f"A step takes {times}"
 
 
 def _describe_certainty(summary: Summary) -> str:
     """State whether the lead of a single winner is certain."""
     first, *rivals = summary.leaders
     if summary.verdict is Verdict.SIGNIFICANT:
-        method = f" (sequential test, {first.num_seeds} seeds)" if first.sequential else ""
-        return f"The lead is statistically significant{method}."
+        if first.sequential:
+            return f"The lead is statistically significant (sequential test, {first.num_seeds} seeds)."
+        return "The lead is statistically significant."
     if summary.has_one_seed:
         return "With one seed, the lead is uncertain."
     if summary.unfinished:
         return f"The lead is uncertain until {join_truncated(summary.unfinished)} can be compared."
     if first.sequential:
-        ending = ", the maximum" if first.num_seeds >= first.sequential.rule.max_seeds else ""
-        return f"The lead is uncertain after {first.num_seeds} seeds{ending}."
+        if first.num_seeds >= first.sequential.rule.max_seeds:
+            return f"The lead is uncertain after {first.num_seeds} seeds, the maximum."
+        return f"The lead is uncertain after {first.num_seeds} seeds."
     if all(first.time.high < row.bounds.low for row in rivals):
         seeds = "both" if first.num_seeds == 2 else f"all {first.num_seeds}"
         return f"The lead holds in {seeds} seeds, which are too few to be certain."
@@ -201,14 +233,19 @@ def _describe_certainty(summary: Summary) -> str:
 
 def _describe_tie(summary: Summary, leaders: list[AlgorithmSummary], advice: bool) -> list[str]:
     entries = [f"{row.algorithm} ({format_time(row.time.value)})" for row in leaders]
-    names = join_names(entries) if len(entries) <= MAX_NAMED + 1 else join_truncated(entries, MAX_NAMED)
+    names = join_names(entries)
+    if len(entries) > MAX_NAMED + 1:
+        names = join_truncated(entries, MAX_NAMED)
     sentences = [f"{names} tie for the shortest time to {summary.goal}."]
     if leaders[0].sequential:
         return [*sentences, _describe_margin(leaders, summary.resolution)]
-    first, last = leaders[0].time.value, leaders[-1].time.value
+    first = leaders[0].time.value
+    last = leaders[-1].time.value
     if advice and last > MAX_TIE_RATIO * first:
-        is_coarse = last - first <= 2 * summary.resolution
-        sentences.append(f"More {'frequent evaluations' if is_coarse else 'seeds'} may separate them.")
+        if last - first <= 2 * summary.resolution:
+            sentences.append("More frequent evaluations may separate them.")
+        else:
+            sentences.append("More seeds may separate them.")
     return sentences
 
 
@@ -225,20 +262,29 @@ def _describe_margin(tied: list[AlgorithmSummary], resolution: float) -> str:
 
 def _describe_follower(row: AlgorithmSummary, leader: AlgorithmSummary | None, is_untuned: bool) -> str:
     """Describe the fastest algorithm that does not lead, relative to the `leader` if there is only one."""
-    if leader and math.isinf(row.time.value) and row.limit < leader.time.value:
+    if math.isfinite(row.time.value):
+        text = f"{row.algorithm} takes {format_time(row.time.value)}"
+        if leader and leader.time.value:
+            text += f", {format_factor(row.time.value / leader.time.value)} as long"
+            if is_untuned:
+                text += " (untuned)"
+        return f"{text}."
+
+    if leader and row.limit < leader.time.value:
         return f"{row.algorithm} stops short of the target after {format_time(row.limit)}."
-    if math.isinf(row.time.value):
-        extent = "half of the" if 2 * row.num_reached == row.num_seeds else "most"
-        limit = format_time(round_time_bound(min(row.censored.values(), default=row.limit)))
-        return f"{row.algorithm} does not reach it within {limit}{f' in {extent} seeds' if row.num_reached else ''}."
-    ratio = row.time.value / leader.time.value if leader and leader.time.value else 0.0
-    comparison = f", {format_factor(ratio)} as long" + (" (untuned)" if is_untuned else "") if ratio else ""
-    return f"{row.algorithm} takes {format_time(row.time.value)}{comparison}."
+    limit = round_time_bound(min(row.censored.values(), default=row.limit))
+    text = f"{row.algorithm} does not reach it within {format_time(limit)}"
+    if 2 * row.num_reached == row.num_seeds:
+        text += " in half of the seeds"
+    elif row.num_reached:
+        text += " in most seeds"
+    return f"{text}."
 
 
 def _describe_missed_target(summary: Summary) -> str:
     """Describe an experiment in which no median time to target is within the horizon."""
-    target, limit = summary.goal, _format_limit(summary)
+    target = summary.goal
+    limit = _format_limit(summary)
     if partial := [row for row in summary.ranked if row.num_reached]:
         counts = join_names([f"{row.algorithm} in {row.num_reached} of {row.num_seeds} seeds" for row in partial])
         return f"No algorithm reaches {target} within {limit} in most seeds, only {counts}"
@@ -248,7 +294,8 @@ def _describe_missed_target(summary: Summary) -> str:
         return f"No program reported a metric. Order of completion: {', '.join(ends)}"
     if not scores:
         return f"No algorithm has an evaluated model within {limit}"
-    best, final = scores[0][0], summary.metric.format_value(scores[0][1], 1)
+    best, score = scores[0]
+    final = summary.metric.format_value(score, 1)
     if len(summary.ranked) == 1:
         return f"{best} does not reach {target} within {limit}; it ends at {final}"
     return f"No algorithm reaches {target} within {limit}. {best} comes closest, with {final}"
@@ -267,8 +314,9 @@ def format_energy_headline(summary: Summary) -> str:
     amounts = {label: format_joules(usage.to_target.value) for label, usage in energy.items()}
     if not others:
         return f"{best} uses {amounts[best]} to reach {summary.goal}."
-    fastest = next(iter(energy))
-    other = others[0] if best == fastest else fastest
+    other = next(iter(energy))  # the fastest
+    if other == best:
+        other = others[0]
     interval = compute_energy_ratio(energy[best], energy[other]).interval
     if interval and interval[0] <= 1:
         return f"{best} ({amounts[best]}) and {other} ({amounts[other]}) tie for the least energy."
@@ -286,4 +334,6 @@ def format_speedup(ratio: Speedup | None) -> str:
 
 def format_short_speedup(ratio: Speedup | None) -> str:
     """Format a speedup without its interval, for tables: "2.31x", "> 5.13x", "-"."""
-    return MISSING if ratio is None else f"{ratio.bound} {ratio.rounded:.2f}x".strip()
+    if ratio is None:
+        return MISSING
+    return f"{ratio.bound} {ratio.rounded:.2f}x".strip()
