@@ -2,8 +2,11 @@
 
     python benchmarks/stock_mininet.py --links 40 --seed 1
 
-Each link carries one TCP flow. Its goodput and loaded RTT must agree within 10%, or the import must warn of a
+Each link carries one TCP flow. Its goodput and loaded RTT must agree within 10%, or the import must mention a
 difference in that direction. The exit code is 1 otherwise. Stock Mininet needs mnexec, ethtool and brctl.
+
+With --rounds, four workers instead exchange 1 MB with a server in each round. The durations must agree within 10%, or
+the import must give a warning rather than a note.
 """
 
 from __future__ import annotations
@@ -37,8 +40,11 @@ from mininet.nodelib import LinuxBridge
 net = Mininet(link=TCLink, switch=LinuxBridge, controller=None, autoStaticArp=True)
 nodes = [net.addHost("h1"), net.addSwitch("s1"), net.addSwitch("s2"), net.addHost("h2")]
 links = [net.addLink(nodes[i], nodes[i + 1], **({options} if i == {index} else dict())) for i in range(3)]
+for number in range(3, {num_workers} + 2):
+    links.append(net.addLink(nodes[2], net.addHost(f"h{{number}}"), **({options} if {index} == 2 else dict())))
 net.start()
-for end in (links[{index}].intf1, links[{index}].intf2):
+shaped = links[2:] if {index} == 2 else [links[{index}]]
+for end in [link.intf1 for link in shaped] + [link.intf2 for link in shaped]:
     for command in {commands}:
         end.cmd("tc " + command.replace("add", "add dev " + end.name))
 """
@@ -55,9 +61,11 @@ class Case:
     keys: dict[str, Any] = field(default_factory=dict)
     """Further keys of the imported network."""
 
-    def write(self, path: Path) -> str:
+    def write(self, path: Path, num_workers: int = 1) -> str:
         """Write the case as a Mininet script, and return its path."""
-        path.write_text(SCRIPT.format(index=PLACES.index(self.place), options=self.options, commands=self.commands))
+        index = PLACES.index(self.place)
+        text = SCRIPT.format(index=index, options=self.options, commands=self.commands, num_workers=num_workers)
+        path.write_text(text)
         return str(path)
 
 
@@ -133,6 +141,26 @@ def compare(cases: Sequence[Case], directory: Path, duration: int = 20) -> list[
     return [Result(*row) for row in zip(rows[: len(cases)], rows[len(cases) :], warnings, strict=True)]
 
 
+def compare_rounds(cases: Sequence[Case], directory: Path) -> int:
+    """Print the duration of a round in stock Mininet and as imported, and return the number of missing warnings."""
+    num_missed = 0
+    for number, case in enumerate(cases):
+        script = case.write(directory / f"case{number}.py", num_workers=4)
+        topology = load_topology(Path(f"{script}:__main__"), {"server": "h1", **case.keys})
+        plan = serialise(plan_network(topology.network, topology.tcp))
+        stock, imported = (row["round"] for row in measure([script, plan], directory, 0))
+        assert topology.network.script is not None
+        outcome = "differs" if abs(imported / stock - 1) > TOLERANCE else "agrees"
+        if any(caveat.is_warning for caveat in topology.network.script.caveats):
+            outcome += ", warned"
+        elif outcome == "differs":
+            outcome = "MISSED"
+            num_missed += 1
+        link = case.options or "; ".join(case.commands)
+        print(f"{stock:7.2f} {imported:7.2f} s  {outcome:15}  {case.place} {link}", flush=True)
+    return num_missed
+
+
 def format_result(case: Case, result: Result) -> str:
     """Format one row: the stock and the imported value of each quantity, the outcome and the link."""
     if result.differences - result.warned:
@@ -151,10 +179,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--links", type=int, default=40)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--rounds", action="store_true")
     options = parser.parse_args()
     rng = random.Random(options.seed)
     cases = [generate(rng) for _ in range(options.links)]
     with tempfile.TemporaryDirectory() as directory:
+        if options.rounds:
+            return int(compare_rounds(cases, Path(directory)) > 0)
         results = compare(cases, Path(directory))
     for case, result in zip(cases, results, strict=True):
         print(format_result(case, result))

@@ -1,4 +1,4 @@
-"""Guest script of `stock_mininet.py`, which measures one TCP flow from h1 to h2 on each network of a list."""
+"""Guest script of `stock_mininet.py`, which measures one TCP flow, or rounds of transfers, on each network of a list."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import struct
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,8 @@ from testbed.spec.serialisation import deserialise
 WARMUP = 3
 """Seconds before the first ping."""
 PING_INTERVAL = 0.2
+MESSAGE_SIZE = 1_000_000
+NUM_ROUNDS = 3
 BYTES_RECEIVED = 128
 """Offset of `tcpi_bytes_received` in `struct tcp_info`."""
 
@@ -84,18 +87,46 @@ def measure(net: Any, source: int, target: int, duration: int) -> dict[str, floa
     return {"goodput": goodput, "rtt": sum(rtts) / len(rtts)}
 
 
+def measure_rounds(net: Any, server: int, workers: list[int]) -> dict[str, float]:
+    """Return the goodput of rounds in which h1 sends a message to every worker, and then receives one from each."""
+    uplinks = [connect(worker, server, (net["h1"].IP(), port), 60) for port, worker in enumerate(workers, 5001)]
+    downlinks = [(receiver, sender) for sender, receiver in uplinks]
+    for end, _ in uplinks + downlinks:
+        end.setblocking(True)
+    message = bytes(MESSAGE_SIZE)
+    start = time.monotonic()
+    with ThreadPoolExecutor(2 * len(workers)) as pool:
+        for pairs in [downlinks, uplinks] * NUM_ROUNDS:
+            tasks = [pool.submit(receiver.recv, MESSAGE_SIZE, socket.MSG_WAITALL) for _, receiver in pairs]
+            for sender, _ in pairs:
+                pool.submit(sender.sendall, message)
+            for task in tasks:
+                task.result()
+    duration = (time.monotonic() - start) / NUM_ROUNDS
+    net.stop()
+    return {"goodput": 16 * MESSAGE_SIZE * len(workers) / duration, "round": duration}
+
+
+def measure_hosts(net: Any, namespaces: dict[str, int], duration: int) -> dict[str, float]:
+    """Measure one flow from h1 if there is only one other host, and rounds otherwise."""
+    first, *others = (namespaces[name] for name in sorted(namespaces))
+    if len(others) == 1:
+        return measure(net, first, others[0], duration)
+    return measure_rounds(net, first, others)
+
+
 def measure_script(path: str, duration: int) -> dict[str, float]:
     """Measure the network that a script starts in stock Mininet."""
     net = runpy.run_path(path, run_name="__main__")["net"]
-    source, target = (os.open(f"/proc/{net[name].pid}/ns/net", os.O_RDONLY) for name in ("h1", "h2"))
-    return measure(net, source, target, duration)
+    namespaces = {host.name: os.open(f"/proc/{host.pid}/ns/net", os.O_RDONLY) for host in net.hosts}
+    return measure_hosts(net, namespaces, duration)
 
 
 def measure_plan(plan: Plan, duration: int) -> dict[str, float]:
     """Measure one of the testbed's networks."""
     net = build_network(plan)
     apply_shaping(net, plan)
-    return measure(net, net["h1"].namespace, net["h2"].namespace, duration)
+    return measure_hosts(net, {host.name: net[host.name].namespace for host in plan.hosts}, duration)
 
 
 def main(path: str, duration: str) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 SUPPLIED_APPLICATIONS = ("app.simple_switch_13", "app.simple_switch")
 """Modules of Ryu that os-ken lacks, and for which the testbed has a learning switch."""
@@ -28,6 +28,8 @@ class Controller:
     """Whether hosts know each other's MAC addresses, as with `mn --arp`."""
     observe_links: bool = True
     """Whether the topology API discovers links, as with `ryu-manager --observe-links`."""
+    is_arp_explicit: bool = field(default=False, compare=False, metadata={"transient": True})
+    """Whether the user set `static_arp`, which then overrides a Mininet script."""
 
     @property
     def files(self) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
+from testbed.network.controller import Controller
 from testbed.network.model import Network
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
@@ -17,7 +18,7 @@ from testbed.spec.sweep import Sweep
 
 
 def parse_as_stored(parse: Callable[[], Sweep], results: Path) -> Sweep:
-    """Parse an experiment with the latest importer, unless its stored runs have a network from the first.
+    """Parse an experiment with the latest importer, unless its stored runs have a network from an earlier one.
 
     Raises:
         SpecError: If the experiment is invalid.
@@ -26,43 +27,65 @@ def parse_as_stored(parse: Callable[[], Sweep], results: Path) -> Sweep:
         try:
             sweep = parse()
         except SpecError:  # for example, a worker that the file names is now the server
-            if default.is_used and (earlier := _parse_with_first_version(parse, results)):
+            if default.is_used and (earlier := _parse_with_earlier_version(parse, results, None)):
                 return earlier
             raise
-    if default.is_used and _list_earlier_networks(sweep, results):
-        return _parse_with_first_version(parse, results) or sweep
+    if default.is_used and _list_stored_networks(sweep, results).keys() - {LATEST_VERSION}:
+        return _parse_with_earlier_version(parse, results, sweep) or sweep
     return sweep
 
 
-def _parse_with_first_version(parse: Callable[[], Sweep], results: Path) -> Sweep | None:
-    """Return the experiment as the first importer reads it, if that reproduces the network of a stored run."""
+def _parse_with_earlier_version(parse: Callable[[], Sweep], results: Path, latest: Sweep | None) -> Sweep | None:
+    """Return the experiment as an earlier importer reads it, if a stored run needs that importer."""
     if not results.is_dir():
         return None
-    with use_default_version(1), suppress(SpecError):
-        sweep = parse()
-        networks = (config.experiment.network.network for config in sweep.configs)
-        if {_strip(network) for network in networks if network.script} & _list_earlier_networks(sweep, results):
-            return sweep
+    for version in range(LATEST_VERSION - 1, 0, -1):
+        if latest is not None and not _list_dependent_networks(latest, results, version, latest):
+            continue
+        with use_default_version(version), suppress(SpecError):
+            sweep = parse()
+            if _list_networks(sweep) & _list_dependent_networks(sweep, results, version, latest):
+                return sweep
     return None
 
 
-def _list_earlier_networks(sweep: Sweep, results: Path) -> set[Network]:
-    """Return the networks of finished runs and trials, or none if any is from the latest importer.
+def _list_dependent_networks(sweep: Sweep, results: Path, version: int, latest: Sweep | None) -> set[Network]:
+    """Return the stored networks that need a version of the importer. `latest` is the result of the latest one."""
+    stored = _list_stored_networks(sweep, results)
+    networks = stored.get(version, set())
+    if version == 1:  # it also places data differently, so an equal network is not enough
+        return networks if len(stored) == 1 else set()
+    if latest is None:
+        return networks
+    return networks - _list_networks(latest)
+
+
+def _list_networks(sweep: Sweep) -> set[Network]:
+    """Return the networks of an experiment that come from scripts, as its runs would store them."""
+    networks = {id(run.network): run.network for run in sweep.runs}
+    return {_strip(network) for network in networks.values() if network.script}
+
+
+def _list_stored_networks(sweep: Sweep, results: Path) -> dict[int, set[Network]]:
+    """Return the networks of finished runs and trials, by the version of the importer.
 
     Results on other engines count only if the experiment has none on its own.
     """
+    networks: dict[int, set[Network]] = {}
     for name in (sweep.name, sweep.tuning_dir, *(f"{sweep.tuning_dir}-{engine}" for engine in ENGINES)):
         markers = chain.from_iterable((results / name).glob(f"{'*/' * depth}seed=*/DONE") for depth in range(1, 5))
         one_per_configuration = {marker.parents[2]: marker.parent for marker in sorted(markers)}
-        networks = set()
         for run in filter(None, (RunDir(path).spec.read() for path in one_per_configuration.values())):
-            if run.network.script and run.network.script.version == LATEST_VERSION:
-                return set()
-            networks.add(_strip(run.network))
+            version = run.network.script.version if run.network.script else 1
+            networks.setdefault(version, set()).add(_strip(run.network))
         if networks:
-            return networks
-    return set()
+            break
+    return networks
 
 
 def _strip(network: Network) -> Network:
-    return replace(network, name="", script=None)
+    """Remove the names, the caveats and the locations of files, which may change while the runs stay valid."""
+    controller = None
+    if network.controller is not None:
+        controller = Controller((), static_arp=network.controller.static_arp)
+    return replace(network, name="", script=None, controller=controller)

@@ -97,7 +97,8 @@ def _parse_controller(value: Any, info: ValidationInfo) -> Controller | None:
     section = ControllerSection.model_validate(value, context=info.context)
     if section.warmup > MAX_WARMUP:
         raise field_error(f"expected at most {MAX_WARMUP} s, got {section.warmup:g} s.", "warmup")
-    return Controller(section.use, section.warmup, section.static_arp, section.observe_links)
+    is_arp_explicit = "static_arp" in section.model_fields_set
+    return Controller(section.use, section.warmup, section.static_arp, section.observe_links, is_arp_explicit)
 
 
 ControllerKey: TypeAlias = Annotated[Controller | None, PlainValidator(_parse_controller), Field(examples=["./app.py"])]

@@ -48,10 +48,16 @@ from testbed.spec.parsing.units import RATE, Duration, Rate, format_quantity
 
 CHANGING_LINK_RATE = 10e9
 """Bandwidth in bit/s of a link that has none but is changed by events, which the engines apply only to shaped links."""
+MAX_COMPARED_HOPS = 16
+"""Distance up to which the surroundings of two hosts are compared."""
 _SERVER_NAME = re.compile(r"(server|srv|ps)-?\d*")
 _SERVER_WORD = re.compile(
     r"(?<!ob)server|aggregator|coordinator|master|(?<![a-z])(srv|serv|ps)(?![a-z])", re.IGNORECASE
 )
+_EARLIER_IMPORTERS = {
+    1: "with which goodput and loaded RTT can be lower than in Mininet",
+    2: "which takes the first host by name, and ignores static ARP and some tc commands",
+}
 _HOST = "a host of this topology"
 
 
@@ -129,7 +135,7 @@ class MininetSection(Preset):
         default_factory=dict
     )
     """Arguments of the topology's constructor, or the script's command line."""
-    importer: Annotated[int, Field(ge=1, le=LATEST_VERSION, examples=["2"])] = Field(
+    importer: Annotated[int, Field(ge=1, le=LATEST_VERSION, examples=["3"])] = Field(
         default_factory=get_default_version
     )
     """Version of the rules by which the script is read."""
@@ -157,6 +163,22 @@ class MininetSection(Preset):
 
     def build(self) -> Network:
         return self._layout.network
+
+    def to_network(self) -> Network:
+        """Build the network, and give its controller what the script has prepared."""
+        network = super().to_network()
+        controller = network.controller
+        if controller is None:
+            return network
+        if self._applies_static_arp:
+            controller = replace(controller, static_arp=True)
+        return replace(network, controller=controller)
+
+    @property
+    def _applies_static_arp(self) -> bool:
+        if self.controller is None or self.controller.is_arp_explicit:
+            return False
+        return self.mininet.static_arp == "all" and self.importer > 2
 
     def apply_limits(self, network: Network) -> Network:
         """Apply the limits. As on other networks, `connection_bandwidth` does not apply to the hosts' own links."""
@@ -231,11 +253,11 @@ class MininetSection(Preset):
         self._note_ignored_settings(notes)
         for old, name in names.items():
             if name not in nodes:
-                notes.add("omitted nodes that are not connected to the workers", old)
+                notes.inform("omitted nodes that are not connected to the workers", old)
             elif old != name:
                 notes.inform("renamed", f"{old} to {name}")
             if name in nodes and old in self._routers:
-                notes.add('routers, which train only if "workers" lists them', name)
+                notes.inform('routers, which train only if "workers" lists them', name)
         forwarders = nodes - set(hosts)
         leaves = {h: neighbours[h][0] for h in hosts if len(neighbours[h]) == 1 and neighbours[h][0] in forwarders}
         edges = {ends: directions for ends, directions in edges.items() if ends[0] in nodes}
@@ -249,10 +271,12 @@ class MininetSection(Preset):
         unshaped = self._check_shaping(links)
         links = [_limit_link(link, notes) if self._is_changed(link.a, link.b) else link for link in links]
         if len(links) >= len(nodes) and not self.controller:
-            notes.add("the topology has loops; no link is blocked as by STP, and routes follow the metric", self.routes)
+            text = "the topology has loops; no link is blocked as by STP, and routes follow the metric"
+            is_chosen = "routes" in self.model_fields_set
+            notes.add(ImportCaveat(text, 'choose the paths with "routes" or "controller"', not is_chosen), self.routes)
         for host in hosts:
             if len(neighbours[host]) > 1:
-                notes.add("hosts with several links, which also forward packets", host)
+                notes.inform("hosts with several links, which also forward packets", host)
         order = [name for name in names.values() if name in nodes]
         sites, links = _assign_sites(order, host_set, lan_hosts, links, self._is_changed, notes)
         name = self.name or self.mininet.name
@@ -260,7 +284,9 @@ class MininetSection(Preset):
         network = Network(
             name, sites, tuple(links), workers, server, routes=self.routes, script=self._describe_script(nodes, caveats)
         )
-        return _Layout(network, frozenset(leaves), (summary, *map(str, caveats)))
+        warnings = [f"warning: {caveat}" for caveat in caveats if caveat.is_warning]
+        details = [str(caveat) for caveat in caveats if not caveat.is_warning]
+        return _Layout(network, frozenset(leaves), (summary, *warnings, *details))
 
     def _describe_script(self, kept: Collection[str], caveats: tuple[ImportCaveat, ...]) -> Script:
         """Return the script's names, addresses and ports of the nodes that are part of the network."""
@@ -280,28 +306,40 @@ class MininetSection(Preset):
         for node in self.mininet.nodes:
             for option in node.options:
                 if option not in honoured:
-                    notes.ignore(option, node.name)
+                    notes.ignore_node_option(option, node.name)
             if node.cls:
-                notes.ignore(f"class {node.cls}", node.name)
+                notes.ignore_node_option(f"class {node.cls}", node.name)
         if not self.controller:
             for controller in self.mininet.controllers:
-                notes.add("fixed routes replace the controller", controller, 'name its application in "controller"')
+                notes.inform('fixed routes replace the controller, unless "controller" names its file', controller)
+        elif self._applies_static_arp:
+            notes.inform("hosts have static ARP entries for each other, as in the script")
+        elif self.mininet.static_arp == "some" and not self.controller.is_arp_explicit:
+            text = "ignored the static ARP entries, which do not cover all pairs of hosts"
+            notes.add(text, action='set "static_arp" in "controller"')
         if self.importer < LATEST_VERSION:
-            text = "read by version 1 of the importer, with which goodput and loaded RTT can be lower than in Mininet"
+            text = f"read by version {self.importer} of the importer, {_EARLIER_IMPORTERS[self.importer]}"
             notes.add(text, action=f'for new results, set "importer: {LATEST_VERSION}" next to "use"')
 
     def _check_shaping(self, links: list[Link]) -> list[ImportCaveat]:
-        """Return a caveat if no link has a bandwidth."""
+        """Return a caveat if no link is shaped."""
         if any(link.forward.rate or link.backward.rate for link in links):
             return []
-        problem = "no link has a bandwidth" if any(link.rtt for link in links) else "no link is shaped"
+        channels = [channel for link in links for channel in (link.forward, link.backward)]
+        if any(channel.delay or channel.loss for channel in channels):
+            return []  # another note lists the links without a bandwidth
         action = 'set "default_bandwidth"'
         if not self.mininet.is_main:
             action += f', or use "./{self.mininet.path.name}:__main__" if a main block shapes them'
-        return [ImportCaveat(f"{problem}, so the size of messages hardly matters", action)]
+        # The links of a Topo class may be shaped by the options of mn, which are unknown here.
+        is_warning = not self.mininet.is_main
+        return [ImportCaveat("no link is shaped, so the size of messages hardly matters", action, is_warning)]
 
     def _guess_server(self, hosts: list[str], notes: Notes) -> str:
         """Return the host whose name suggests a server, or else the first."""
+        if self.importer > 2:
+            positions = {self._rename(name): position for position, name in enumerate(self.mininet.order)}
+            hosts = sorted(hosts, key=positions.__getitem__)
         matches = list(filter(_SERVER_NAME.fullmatch, hosts))
         if len(matches) == 1 or len(hosts) == 1:
             return (matches or hosts)[0]
@@ -310,8 +348,30 @@ class MininetSection(Preset):
             matches = [host for host in hosts if host in suggested]
         server = (matches or hosts)[0]
         reason = "from its name" if matches else "as it is the first host"
-        notes.add(f"guessed that {server} is the server, {reason}", action='set "server" next to "use"')
+        text = f"guessed that {server} is the server, {reason}"
+        is_warning = not self._are_interchangeable(matches or hosts)
+        notes.add(ImportCaveat(text, 'set "server" next to "use"', is_warning))
         return server
+
+    def _are_interchangeable(self, hosts: list[str]) -> bool:
+        """Return whether the network looks the same from each of the hosts, by colour refinement."""
+        ports: dict[str, list[tuple[int, str]]] = {name: [] for name in self._names.values()}
+        kinds: dict[tuple[Egress, Egress], int] = {}
+        for link in self.mininet.links:
+            a, b = self._rename(link.a), self._rename(link.b)
+            ports[a].append((kinds.setdefault((link.forward, link.backward), len(kinds)), b))
+            ports[b].append((kinds.setdefault((link.backward, link.forward), len(kinds)), a))
+        colours = dict.fromkeys(ports, 0) | dict.fromkeys(hosts, 1)
+        for _ in range(MAX_COMPARED_HOPS):
+            palette: dict[object, int] = {}
+            refined = {}
+            for name, own in ports.items():
+                surroundings = sorted((kind, colours[peer]) for kind, peer in own)
+                refined[name] = palette.setdefault((colours[name], *surroundings), len(palette))
+            if len(palette) == len(set(colours.values())):
+                break
+            colours = refined
+        return len({colours[host] for host in hosts}) == 1
 
     def _check_hosts(self, hosts: Collection[str]) -> None:
         workers = self.workers if isinstance(self.workers, tuple) else ()
@@ -404,7 +464,9 @@ class MininetSection(Preset):
                     raise field_error(problem, "events", index, "slowdown")
                 for link in (link for link in selected if link.is_unshaped):
                     notes.add(
-                        "slowdown events have little effect on links without a bandwidth", f"{link.a} to {link.b}"
+                        "slowdown events have little effect on links without a bandwidth",
+                        f"{link.a} to {link.b}",
+                        'set "default_bandwidth"',
                     )
 
 
@@ -439,7 +501,7 @@ def _limit_link(link: Link, notes: Notes) -> Link:
     if not link.is_unshaped:
         return link
     rate = format_quantity(CHANGING_LINK_RATE, RATE)
-    notes.add(f"links without a bandwidth that get {rate}, so that events can change them", f"{link.a} to {link.b}")
+    notes.inform(f"links without a bandwidth that get {rate}, so that events can change them", f"{link.a} to {link.b}")
     queue = max(TX_QUEUE_SIZE, round(CHANGING_LINK_RATE * link.rtt / 8))
     forward, backward = (
         channel if channel.rate else replace(channel, rate=CHANGING_LINK_RATE, queue=queue)

@@ -14,12 +14,14 @@ import math
 import re
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
+from copy import deepcopy
 from dataclasses import replace
 from decimal import Decimal
 from typing import Any
 
 from testbed.network.model import Channel
-from testbed.spec.importers.mininet.notes import Notes
+from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, Notes
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.tc import TcError, TcTree
 from testbed.spec.parsing.diagnostics import format_expected
@@ -49,32 +51,42 @@ def read_egress(interface: Mapping[str, Any], notes: Notes, link: str, version: 
     tree: TcTree | None = None
     previous: Mapping[str, Any] = {}
     has_failed = False
+    is_status_known = False
     for index, step in enumerate(interface.get("steps", ())):
+        line = f"line {step['line']}"
+        if step.get("is_conditional") and not (step["follows_tc"] and is_status_known):
+            notes.add(DEPENDENT_SHAPING, line)
         if step.get("is_fallback") and not has_failed:
             continue
         if "options" in step and not _reshapes(step["options"], interface["is_shaped"]):
             _read_interface({**interface, **step}, notes, link, version)  # for its notes
             continue
-        line = f"line {step['line']}"
-        if egress != Egress() and _is_later_change(step, previous):
+        replaces_qdisc = _replaces_qdisc(step, tree, egress, version)
+        if egress != Egress() and _is_later_change(step, previous, replaces_qdisc):
             notes.add(f"kept the initial state of links that change later ({line})", link, _USE_EVENTS)
             break
         if index and (step["num_workloads"] or step["time"] >= SETUP_TIME):
-            notes.add(f"applied from the start the shaping that follows a wait or a program ({line})", link)
+            notes.add("applied from the start the shaping that follows a wait or a program", line, _USE_EVENTS)
+        if replaces_qdisc:
+            notes.inform(f'"add" on {line} replaces the earlier shaping, as in Mininet', interface["name"])
         previous = {**step, "is_creation": index == 0}
         if "options" in step:
             egress = _read_interface({**interface, **step}, notes, link, version)
             tree = None
             continue
-        edited = tree or TcTree(egress, lambda option: notes.ignore(option, link))
+        edited = tree or TcTree(egress, lambda option: notes.ignore(option, link), version)
+        num_nodes = len(edited.nodes)
         try:
             edited.apply(step["tc"])
         except TcError as error:
             has_failed = True
+            is_status_known = True
             if not any(following.get("is_fallback") for following in interface["steps"][index + 1 : index + 2]):
-                notes.add(f"ignored the tc command on {line} ({error})", interface["name"])
+                notes.add(f"ignored the tc command on {line} ({error})", interface["name"], "correct or remove it")
         else:
             has_failed = False
+            is_deletion = not {"del", "delete"}.isdisjoint(step["tc"])
+            is_status_known = not is_deletion or len(edited.nodes) < num_nodes
             tree = edited
             egress = tree.to_egress()
     if tree and tree.lacks_default_class:
@@ -87,9 +99,22 @@ def _reshapes(options: Mapping[str, Any], is_shaped: bool) -> bool:
     return is_shaped and any(key in options for key in ("bw", "delay", "loss", "max_queue_size"))
 
 
-def _is_later_change(step: Mapping[str, Any], previous: Mapping[str, Any]) -> bool:
+def _replaces_qdisc(step: Mapping[str, Any], tree: TcTree | None, egress: Egress, version: int) -> bool:
+    """Return whether a step is an "add" that takes the place of an existing qdisc."""
+    if "add" not in step.get("tc", ()):
+        return False
+    trial = TcTree(egress, lambda _: None, version)
+    if tree:
+        trial.nodes = deepcopy(tree.nodes)
+    before = dict(trial.nodes)
+    with suppress(TcError):
+        trial.apply(step["tc"])
+    return any(trial.nodes.get(handle) is not node for handle, node in before.items())
+
+
+def _is_later_change(step: Mapping[str, Any], previous: Mapping[str, Any], replaces_qdisc: bool) -> bool:
     """Return whether the script has used a shaped link before this step, which therefore is not part of its setup."""
-    if "add" in step.get("tc", ()):
+    if "add" in step.get("tc", ()) and not replaces_qdisc:
         return False
     if step["num_workloads"] > previous["num_workloads"]:
         return True
@@ -111,14 +136,14 @@ def _read_interface(interface: Mapping[str, Any], notes: Notes, link: str, versi
         if key not in known and (value or key in ("txo", "rxo", "up")):
             notes.ignore(key, link)
     if not interface["is_shaped"]:
-        if options.keys() & _SHAPING:
+        if any(options.get(key) for key in _SHAPING):
             notes.add("unshaped, as in Mininet, because the link's class is not TCLink", link, "pass cls=TCLink")
         return Egress()
     bandwidth = _read_number(options, "bw", "a bandwidth in Mbit/s such as 10")
     if bandwidth == 0:
-        notes.add("read bw=0 as unlimited", link)
+        notes.inform("read bw=0 as unlimited", link)
     elif bandwidth and bandwidth > 1000:
-        notes.add("applied bw above 1000, which stock Mininet ignores, so goodput is lower here", link)
+        notes.add("applied bw above 1000, which stock Mininet ignores, so goodput is lower here", link, "remove it")
     if bandwidth and interface["node"].startswith("s"):
         bandwidth = _read_number(options, "speedup", "a bandwidth in Mbit/s such as 10") or bandwidth
     loss = _read_number(options, "loss", "a percentage from 0 to 100 such as 0.5", maximum=100) or 0
@@ -128,12 +153,14 @@ def _read_interface(interface: Mapping[str, Any], notes: Notes, link: str, versi
     channel = Channel(rate, delay, None, float(Decimal(str(loss)).scaleb(-2)), jitter)
     egress = Egress(channel, "delay" in options, None if limit is None else int(limit))
     if options.get("enable_ecn") and version > 1:
-        notes.add(
+        notes.inform(
             "enable_ecn makes hosts use ECN, so the loaded RTT can be lower than in Mininet without tcp_ecn=1", link
         )
         return replace(egress, channel=replace(channel, ecn=True, ecn_threshold=ECN_THRESHOLD))
     if options.get("enable_red") or options.get("enable_ecn"):
-        notes.add('approximated RED by "qdisc: red", which drops from 12 kB rather than 30 kB, and more gently', link)
+        notes.inform(
+            'approximated RED by "qdisc: red", which drops from 12 kB rather than 30 kB, and more gently', link
+        )
         if options.get("enable_ecn"):
             notes.ignore("enable_ecn", link)
         return replace(egress, channel=replace(channel, discipline="red"))
@@ -163,12 +190,12 @@ def _read_delay(options: Mapping[str, Any], notes: Notes, link: str) -> tuple[fl
     text = f"{options.get('delay', 0)} {options.get('jitter', '')}".lower()
     text, num_spaces = re.subn(rf"(?<=[\d.])\s+(?={_UNIT}\b)", "", text)
     if num_spaces:
-        notes.add("accepted a space before a unit of time, which tc rejects", link)
+        notes.add("accepted a space before a unit of time, which tc rejects", link, "remove it")
     words, times = text.split(), list[float]()
     while words and len(times) < 2 and (match := _TIME.fullmatch(words[0])):
         times.append(float(Decimal(match[1]).scaleb(_EXPONENTS[(match[2] or "u")[0]])))
         if times[-1] and not match[2]:
-            notes.add("read times without a unit as microseconds, as tc does", link)
+            notes.inform("read times without a unit as microseconds, as tc does", link)
         del words[0]
     is_valid = math.isfinite(sum(times)) and (not words or _NETEM_ARGUMENT.fullmatch(words[0]))
     if len(times) < 1 + ("jitter" in options) or not is_valid:
@@ -182,6 +209,6 @@ def _read_delay(options: Mapping[str, Any], notes: Notes, link: str) -> tuple[fl
         notes.ignore("jitter without a delay", link)
         return 0.0, 0.0
     if jitter and "distribution" not in words:
-        notes.add("replaced uniform jitter by normal jitter with the same standard deviation (jitter / 1.73)", link)
+        notes.inform("replaced uniform jitter by normal jitter with the same standard deviation (jitter / 1.73)", link)
         jitter /= math.sqrt(3)
     return delay, jitter

@@ -1,4 +1,8 @@
-"""Notes on what the import of a Mininet script drops, changes or guesses. They become caveats of the results."""
+"""Notes on what the import of a Mininet script drops, changes or guesses. They become caveats of the results.
+
+A warning means that a result can differ from the one that the script asks for, and it names an action. Everything else,
+such as how the file was read, is a note.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +11,22 @@ from dataclasses import dataclass, field, replace
 from testbed.network.script import ImportCaveat
 from testbed.spec.importers.columns import format_names
 
+DEPENDENT_SHAPING = ImportCaveat(
+    "shaping may depend on the output or status of a command, but commands are not run",
+    'compare the links in "testbed network show" with the script, or shape them unconditionally',
+)
 _ADDRESSING = "addresses, interface names and routes are assigned automatically"
 _FORWARDING = 'switches forward along fixed routes, unless "controller" is set'
+_CONTAINERS = 'containers are plain hosts, so name their image in "workers.container"'
+_PLAIN_NODES = "all hosts and switches are of one kind"
+_UNKNOWN = "correct or remove them"
+_NAT = 'addresses are translated only with the key "nat"'
+_HARMLESS = (_ADDRESSING, _FORWARDING, _CONTAINERS, _PLAIN_NODES, _NAT)
+"""Hints of the options that do not affect performance."""
 _CONTAINER_LIMITS = ("cpu_quota", "cpu_period", "cpu_shares", "cpuset_cpus", "mem_limit", "memswap_limit")
 _HINTS = {
     **dict.fromkeys(("ip", "ip6", "mac", "defaultRoute", "intfName", "ifconfig"), _ADDRESSING),
-    **dict.fromkeys(("subnet", "inetIntf", "localIntf"), _ADDRESSING),
+    **dict.fromkeys(("subnet", "inetIntf", "localIntf", "addr", "port", "prefixLen"), _ADDRESSING),
     **dict.fromkeys(
         ("cpu", "cores", "sched", "period_us", *_CONTAINER_LIMITS), 'set the speed of workers in "compute"'
     ),
@@ -20,10 +34,10 @@ _HINTS = {
     **dict.fromkeys(("dpid", "protocols", "failMode", "stp"), _FORWARDING),
     **dict.fromkeys(
         ("dimage", "dcmd", "volumes", "environment", "ports", "port_bindings"),
-        'containers are plain hosts, so name their image in "workers.container"',
+        _CONTAINERS,
     ),
     "enable_ecn": "packets are dropped instead of marked",
-    "class NAT": 'addresses are translated only with the key "nat"',
+    "class NAT": _NAT,
 }
 
 
@@ -47,8 +61,12 @@ class Notes:
         self.add(ImportCaveat(text, is_warning=False), subject)
 
     def ignore(self, option: str, subject: str) -> None:
-        """Record an option of a node or link that is not honoured."""
-        self.ignored.setdefault(_HINTS.get(option, ""), {}).setdefault(option, {})[subject] = None
+        """Record an option of a link that is not honoured."""
+        self.ignored.setdefault(_HINTS.get(option, _UNKNOWN), {}).setdefault(option, {})[subject] = None
+
+    def ignore_node_option(self, option: str, node: str) -> None:
+        """Record an option or class of a node. Unlike those of links, unknown ones are taken to be harmless."""
+        self.ignored.setdefault(_HINTS.get(option, _PLAIN_NODES), {}).setdefault(option, {})[node] = None
 
     def list_caveats(self) -> list[ImportCaveat]:
         """Return one caveat per note."""
@@ -57,7 +75,7 @@ class Notes:
             caveats.append(replace(caveat, text=f"{caveat.text}: {format_names(subjects)}") if subjects else caveat)
         for hint, options in self.ignored.items():
             names = ", ".join(f"{option} ({format_names(subjects)})" for option, subjects in options.items())
-            caveats.append(ImportCaveat(f"not honoured: {names}", hint, hint not in (_ADDRESSING, _FORWARDING)))
+            caveats.append(ImportCaveat(f"not honoured: {names}", hint, hint not in _HARMLESS))
         return caveats
 
     def format(self) -> list[str]:

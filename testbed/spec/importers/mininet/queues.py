@@ -32,6 +32,7 @@ MIN_PACKET_FRAMES = 2
 RED_QUEUE_SIZE = 70_000
 """Queue size in bytes at which the upper threshold of `qdisc: red` equals Mininet's 35 kB."""
 
+_RAISE_LIMIT = "raise max_queue_size or netem's limit"
 _LOWER_RTT = ("rtt", "lower")
 _HIGHER_RTT = ("rtt", "higher")
 _LOWER_GOODPUT = ("goodput", "lower")
@@ -97,28 +98,51 @@ class Egress:
         return round((self.limit or DEFAULT_LIMIT) * frames * channel.frame_size - byte_rate * channel.delay)
 
     def list_differences(self, channel: Channel, is_lan: bool) -> Iterator[ImportCaveat]:
-        """Yield the reasons why a flow's goodput or loaded RTT may differ from Mininet's by more than 10%."""
+        """Yield the reasons why one endless flow's goodput or loaded RTT may differ from Mininet's by more than 10%.
+
+        They are warnings only if the duration of a round of transfers differs too.
+        """
+        if caveat := self._check_limit(channel):
+            yield caveat  # it outweighs all other differences
+            return
         if 0 < channel.loss < 1:
             text = "goodput and loaded RTT are lower than in Mininet, which loses whole GSO packets less often"
-            yield ImportCaveat(text, "lower the loss to match Mininet", effects=(_LOWER_GOODPUT, _LOWER_RTT))
+            yield ImportCaveat(
+                text, "lower the loss to match Mininet", is_warning=False, effects=(_LOWER_GOODPUT, _LOWER_RTT)
+            )
         if channel.jitter:
             text = "goodput and loaded RTT can be lower than in Mininet, as jitter reorders packets differently"
-            yield ImportCaveat(text, effects=(_LOWER_GOODPUT, _LOWER_RTT))
+            yield ImportCaveat(text, is_warning=False, effects=(_LOWER_GOODPUT, _LOWER_RTT))
         if self.burst > LINUX_SEGMENTS * channel.frame_size:
             text = "the goodput of short transfers is lower than in Mininet, as tbf's burst is not applied"
-            yield ImportCaveat(text, effects=(_LOWER_GOODPUT,))
+            yield ImportCaveat(text, "lower the burst to match", effects=(_LOWER_GOODPUT,))
         if channel.rate is None:
-            if self.limit and channel.delay:
-                text = "goodput is higher than in Mininet, where the queue's limit also caps the packets in flight"
-                yield ImportCaveat(text, effects=(_HIGHER_GOODPUT,))
             return
         if channel.qdisc == "red":
             text = "goodput and loaded RTT can be lower than with Mininet's RED"
-            yield ImportCaveat(text, effects=(_LOWER_GOODPUT, _LOWER_RTT))
+            yield ImportCaveat(text, is_warning=False, effects=(_LOWER_GOODPUT, _LOWER_RTT))
         if channel.delay:
             yield from self._compare_delayed(channel, channel.rate, is_lan)
         else:
             yield self._compare_undelayed(channel, is_lan)
+
+    def _check_limit(self, channel: Channel) -> ImportCaveat | None:
+        """Return a warning if the packets in flight leave little room in Mininet's queue."""
+        if not channel.delay:
+            return None
+        if channel.rate is None:
+            is_full = self.limit is not None
+        else:
+            in_flight = channel.rate * channel.delay / 8
+            is_full = replace(self, byte_limit=None)._get_room(channel) < 1.5 * in_flight
+        if not is_full:
+            return None
+        limit = self.limit or DEFAULT_LIMIT
+        text = f"goodput and loaded RTT can be higher than in Mininet, whose {limit:,} packets include those in flight"
+        ceiling = float(f"{8 * limit * channel.mss / channel.delay:.2g}")
+        if channel.rate and ceiling < channel.rate:
+            text += f" and may carry only about {format_quantity(ceiling, RATE)}"
+        return ImportCaveat(text, _RAISE_LIMIT, effects=(_HIGHER_GOODPUT, _HIGHER_RTT))
 
     def _compare_undelayed(self, channel: Channel, is_lan: bool) -> ImportCaveat:
         direction = "higher" if self.byte_limit or self._get_room(channel) > UNDELAYED_BACKLOG else "lower"
@@ -127,30 +151,23 @@ class Egress:
         if is_lan and direction == "higher":
             text += " for a host's downloads, and lower for its uploads"
             effects.append(_LOWER_RTT)
-        return ImportCaveat(text, "give them a delay", effects=tuple(effects))
+        return ImportCaveat(text, "give them a delay", is_warning=False, effects=tuple(effects))
 
     def _compare_delayed(self, channel: Channel, rate: float, is_lan: bool) -> Iterator[ImportCaveat]:
         in_flight = rate * channel.delay / 8
         limit = self.limit or DEFAULT_LIMIT
-        action = "raise max_queue_size or netem's limit"
         if is_lan:
             text = "the loaded RTT is lower than in Mininet, and goodput can be, as hosts' links queue less"
-            yield ImportCaveat(text, 'set "backpressure: false" to match', effects=(_LOWER_RTT, _LOWER_GOODPUT))
+            yield ImportCaveat(
+                text, 'set "backpressure: false" to match', is_warning=False, effects=(_LOWER_RTT, _LOWER_GOODPUT)
+            )
         if self.shaper == "netem":
             text = "the loaded RTT of a flow's first seconds can be lower than with netem's rate in Mininet"
-            yield ImportCaveat(text, "limit the rate with htb or tbf", effects=(_LOWER_RTT,))
+            yield ImportCaveat(text, "limit the rate with htb or tbf", is_warning=False, effects=(_LOWER_RTT,))
         if self.byte_limit and self.byte_limit < 2 * in_flight:
             text = "goodput can be lower than in Mininet, as a short queue drops whole GSO packets"
             yield ImportCaveat(text, "raise tbf's latency or limit", effects=(_LOWER_GOODPUT,))
-        if replace(self, byte_limit=None)._get_room(channel) < 1.5 * in_flight:
-            text = (
-                f"goodput and loaded RTT can be higher than in Mininet, whose {limit:,} packets include those in flight"
-            )
-            ceiling = float(f"{8 * limit * channel.mss / channel.delay:.2g}")
-            if ceiling < rate:
-                text += f" and may carry only about {format_quantity(ceiling, RATE)}"
-            yield ImportCaveat(text, action, effects=(_HIGHER_GOODPUT, _HIGHER_RTT))
-        elif limit < DEFAULT_LIMIT:
+        if limit < DEFAULT_LIMIT:
             text = "the loaded RTT, and rarely goodput, can be higher than in Mininet, whose limit counts GSO packets"
             text += " (the RTT is occasionally lower instead)"
-            yield ImportCaveat(text, action, effects=(_HIGHER_RTT, _HIGHER_GOODPUT))
+            yield ImportCaveat(text, _RAISE_LIMIT, is_warning=False, effects=(_HIGHER_RTT, _HIGHER_GOODPUT))

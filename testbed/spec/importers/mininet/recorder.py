@@ -47,7 +47,7 @@ PING_TIME = 1e-3
 """Seconds that a ping takes, which separate the changes to a link before and after it."""
 _LIBRARIES = tuple({sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")})
 _COMMAND_WRAPPERS = (
-    "cmd cmdPrint sendCmd pexec tc ifconfig dpctl vsctl quietRun errFail run checkRun sh configLinkStatus"
+    "cmd cmdPrint sendCmd pexec tc ifconfig dpctl vsctl quietRun errFail run checkRun sh configLinkStatus setARP"
 )
 """Functions of Mininet that pass on their caller's command."""
 _SYSTEM_METHODS = (
@@ -127,8 +127,12 @@ class Recorder:
         """What was neither run nor applied, by category."""
         self.routers: set[str] = set()
         self.random_macs: set[str] = set()
+        self.has_static_arp = False
+        self.arp_entries: dict[str, set[str]] = defaultdict(set)
+        """Arguments of the commands that add ARP entries, by node."""
         self.clock = effects.Clock()
         self.is_started = False
+        self.started_switches: set[str] = set()
         self.num_workloads = 0
         self.num_repeats = 0
 
@@ -164,7 +168,8 @@ class Recorder:
 
         def popen(node: Any, *args: Any, **options: Any) -> effects.FinishedProcess:
             words = list(map(str, args[0] if isinstance(args[0], list) else args))
-            self._record(node, words[0] if len(words) == 1 else shlex.join(words))
+            text = words[0] if len(words) == 1 else shlex.join(words)
+            self._record(node, f"{text} &")
             return effects.FinishedProcess(words, **options)
 
         for cls in (*vars(mininet.node).values(), *vars(nodelib).values()):
@@ -177,6 +182,7 @@ class Recorder:
         Node.popen = CPULimitedHost.popen = popen
         Node.monitor = Node.read = Node.readline = lambda *_, **__: ""
         CPULimitedHost.setCPUFrac = lambda node, f, sched=None: node.params.update(cpu=f if f > 0 else None)
+        OVSSwitch.start = lambda node, *_, **__: self.started_switches.add(node.name)
         OVSSwitch.batchStartup = staticmethod(lambda switches, **_: switches)
         OVSSwitch.vsctl = lambda node, *args, **_: node.cmd("ovs-vsctl", *args)
         OVSSwitch.detach = lambda node, intf: node.cmd("ovs-vsctl del-port", node, intf)
@@ -261,11 +267,15 @@ class Recorder:
             if self.links:
                 self.finish("")
 
+        def set_static_arp(_: Any) -> None:
+            self.has_static_arp = True
+
         Mininet.__init__ = create_network
+        Mininet.staticArp = set_static_arp
         Mininet.start = start_network
         CLI.__init__ = open_cli
         Mininet.stop = vars(signal)["pause"] = stop
-        Mininet.init = Mininet.staticArp = Mininet.startTerms = Mininet.runCpuLimitTest = do_nothing
+        Mininet.init = Mininet.startTerms = Mininet.runCpuLimitTest = do_nothing
         Mininet.randMac = staticmethod(record_mac)
         Mininet.ping = ping
         Mininet.pingFull = ping_full
@@ -322,11 +332,24 @@ class Recorder:
         if not (_is_called_by_script() or re.search(r"\btc\s", text)):  # a library may shape links for the script
             return
         self._note_progress()
+        previous: Command | None = None
+        is_compound = False
         for command in split_commands(text):
-            if command.program == "tc" and not command.is_harmless:
-                self._record_tc(node, command)
+            is_compound = is_compound or command.is_compound
+            is_harmless = command.is_harmless
+            if command.program == "tc" and not is_harmless:
+                self._record_tc(node, command, previous, is_compound)
+                previous = command
                 continue
-            self.skipped["harmless" if command.is_harmless else "command"][command.label] = None
+            previous = None
+            if command.wraps_tc:
+                self.skipped["wrapped"][f"line {self.locate()[1]}"] = None
+            elif not is_harmless:
+                self.skipped["command"][command.label] = None
+            elif node and command.sets_arp_entry:
+                self.arp_entries[node.name].update(command.arguments)
+            elif command.program[:1].isalnum():
+                self.skipped["harmless"][command.program] = None
             if command.program == "ping":
                 self.clock.slept += PING_TIME
             elif command.program == "sleep":
@@ -337,7 +360,12 @@ class Recorder:
             if node and command.is_workload:
                 self.num_workloads += 1
 
-    def _record_tc(self, node: Any, command: Command) -> None:
+    def _record_tc(self, node: Any, command: Command, previous: Command | None, is_compound: bool) -> None:
+        """Record a tc command. `previous` is the command before it on its line, if that also changes a qdisc."""
+        follows_tc = previous is not None and previous.device == command.device
+        # The failure of any tc command but a deletion has its own warning.
+        follows_success = previous is not None and not {"del", "delete"}.intersection(previous.arguments)
+        is_conditional = command.is_fallback or (command.needs_success and not follows_success)
         if node and node.inNamespace:
             owners = [node]
         else:
@@ -345,7 +373,15 @@ class Recorder:
         for owner in owners:
             interface = owner.nameToIntf.get(command.device)
             if interface and interface.link:
-                self._add_step(interface, tc=command.arguments, is_fallback=command.is_fallback)
+                self._add_step(
+                    interface,
+                    tc=command.arguments,
+                    is_fallback=command.is_fallback,
+                    is_conditional=is_conditional or is_compound,
+                    follows_tc=follows_tc and not is_compound,
+                )
+                if isinstance(owner, OVSSwitch) and not self.is_started and owner.name not in self.started_switches:
+                    self.skipped["early"][interface.name] = None
                 return
         self.skipped["device"][f"{command.device or command} on {node or 'the machine itself'}"] = None
 
@@ -362,7 +398,25 @@ class Recorder:
                 links.append({"interfaces": list(map(self._describe_interface, ends)), "file": file, "line": line})
         names = sorted(self.nodes, key=lambda name: util.natural(name.casefold()))
         nodes = [self._describe_node(self.nodes[name]) for name in names]
-        return {"nodes": nodes, "links": links, "skipped": self.skipped}
+        return {
+            "nodes": nodes,
+            "links": links,
+            "skipped": self.skipped,
+            "order": list(self.nodes),
+            "static_arp": self._describe_static_arp(nodes),
+        }
+
+    def _describe_static_arp(self, nodes: list[dict[str, Any]]) -> str:
+        """Return whether "all" or only "some" hosts have ARP entries for each other; empty if none has any."""
+        if self.has_static_arp:
+            return "all"
+        if not self.arp_entries:
+            return ""
+        addresses = {node["name"]: node["ip"].partition("/")[0] for node in nodes if not node["is_switch"]}
+        for name, own in addresses.items():
+            if set(addresses.values()) - {own} - self.arp_entries[name]:
+                return "some"
+        return "all"
 
     def _describe_node(self, node: Any) -> dict[str, Any]:
         is_switch = isinstance(node, Switch)

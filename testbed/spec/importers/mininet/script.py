@@ -28,6 +28,7 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 from testbed.mininet_import import import_mininet
+from testbed.spec.importers.mininet.dependence import ShapingCode
 from testbed.spec.importers.mininet.recorder import (
     MININET,
     TESTBED,
@@ -36,8 +37,16 @@ from testbed.spec.importers.mininet.recorder import (
     has_custom_shaping,
     is_user_file,
 )
-from testbed.spec.importers.mininet.shell import build_command_line, is_option
-from testbed.spec.importers.mininet.source import ConstantScope, Scope, get_callee, is_in_loop, list_calls, walk_scope
+from testbed.spec.importers.mininet.shell import build_command_line, is_option, mentions_network_change
+from testbed.spec.importers.mininet.source import (
+    ConstantScope,
+    Scope,
+    get_callee,
+    is_in_loop,
+    list_calls,
+    sets_static_arp,
+    walk_scope,
+)
 from testbed.usercode.errors import format_user_error
 
 import_mininet()
@@ -215,6 +224,8 @@ class _Reader:
             if list_calls(self.tree, "Mininet"):
                 fix += f". Alternatively, {self.main_hint}"
             return f"{problem}; {fix}."
+        if self.recorder and self.recorder.skipped.get("harmless") and isinstance(error, AssertionError):
+            return f"{problem}; commands are not run here and have no output, so remove any check of it."
         if isinstance(error, EOFError):
             return f"{problem}; there is no input, so make the value an argument."
         if isinstance(error, IndexError | ValueError) and _is_in_traceback("argv", error):
@@ -233,7 +244,7 @@ class _Reader:
         sys.argv[:] = [str(self.path), *build_command_line(words, options, source)]
         sys.path.insert(0, str(self.path.parent))
         if sys.argv[1:] and not _READS_ARGUMENTS.search(source):
-            self.note(f"the file does not appear to read its command line ({' '.join(sys.argv[1:])})")
+            self.note(f"the file does not appear to read its command line ({' '.join(sys.argv[1:])})", "remove it")
         random.seed(0)
         self._watch()
         if is_main:
@@ -272,13 +283,35 @@ class _Reader:
             reason = f"it raises {type(error).__name__}, perhaps because commands have no output here"
         if reason and not self.recorder.links:
             self.fail(f"the script creates no link, as {reason}; commands are not run here, so do not wait for them.")
+        code = self._parse_shaping()
         if reason:
-            self.note(f"read only up to line {location[1]}, where {reason}", "shape all links before that line")
+            text = f"read only up to line {location[1]}, where {reason}"
+            is_incomplete = any(code.shapes_after(frame.f_code.co_filename, line) for frame, line in _list_stack())
+            if error or is_incomplete or not self.recorder.is_started:
+                self.note(text, "shape all links before that line")
+            else:
+                self.note(text, is_warning=False)
         elif self._may_start_another_network():
             self.note("read only the first network that the script starts", 'sweep "network.args" for any others')
+        skipped = self.recorder.skipped
+        for task in skipped.pop("task", {}):
+            skipped["task" if code.may_shape(task) else "harmless task"][task] = None
+        for file, line in code.find_dependent_lines():
+            place = f"line {line}" if file == str(self.path) else f"{Path(file).name}:{line}"
+            skipped["dependent"][place] = None
         if re.search(r"\b(import|from) random\b", ast.unparse(self.tree)):
             self._note_random_numbers()
         self.reply(name=self.path.stem, notes=self.notes, **self.recorder.describe())
+
+    def _parse_shaping(self) -> ShapingCode:
+        """Find the shaping in the script and in the user's modules that it has imported."""
+        modules = {str(self.path): self.tree}
+        for module in list(sys.modules.values()):
+            file = str(getattr(module, "__file__", ""))
+            if file.endswith(".py") and file not in modules and is_user_file(file):
+                with suppress(OSError, SyntaxError):
+                    modules[file] = ast.parse(Path(file).read_bytes())
+        return ShapingCode(modules)
 
     def _may_start_another_network(self) -> bool:
         """Return whether the code that is running is in a loop, has several callers or is one of several launches."""
@@ -289,7 +322,11 @@ class _Reader:
 
     def _note_random_numbers(self) -> None:
         if not re.search(r"\bseed\(", ast.unparse(self.tree)):
-            self.note("the file's random numbers are seeded with 0 in every run", "call random.seed to choose others")
+            self.note(
+                "the file's random numbers are seeded with 0 in every run",
+                "call random.seed to choose others",
+                is_warning=False,
+            )
 
     def _find_arguments(self, name: str) -> tuple[list[Any], dict[str, Any]]:
         """Return the arguments that the script passes to the class `name`, if they are constant and unambiguous."""
@@ -333,11 +370,13 @@ class _Reader:
             for key in sorted(keys, key=lambda key: natural(str(key).casefold()))
         ]
         if registries := [key for key in _REGISTRIES if isinstance(names.get(key), dict)]:
-            self.note(f"not honoured: the file's additions to mn ({', '.join(registries)})")
+            self.note(f"not honoured: the file's additions to mn ({', '.join(registries)})", is_warning=False)
         unknown = (0, str(self.path), None)
         infos = [(self.link_sources.get(id(info), unknown), info) for _, _, info in topo.links(withInfo=True)]
         links = [self._describe_link(info, defaults, at[1:]) for at, info in sorted(infos, key=lambda item: item[0][0])]
-        self.reply(name=name, nodes=nodes, links=links, notes=self.notes)
+        static_arp = "all" if sets_static_arp(tree) else ""
+        order = list(map(str, hosts))
+        self.reply(name=name, nodes=nodes, links=links, notes=self.notes, order=order, static_arp=static_arp)
 
     def _select(self, name: str, tree: ast.Module) -> tuple[str, Any]:
         """Return the name and the constructor of the requested topology."""
@@ -375,7 +414,7 @@ class _Reader:
                 if all(key not in inspect.signature(function).parameters for function in (factory, topo.build)):
                     other = factory(*args, **{name: value for name, value in kwargs.items() if name != key})
                     if (other.g.node, other.g.edge) == (topo.g.node, topo.g.edge):
-                        self.note(f'the argument "{key}" has no effect on the topology')
+                        self.note(f'the argument "{key}" has no effect on the topology', "remove it")
 
     def _read_launch(self, tree: ast.Module, cls: type, has_arguments: bool) -> dict[str, Any]:
         """Return `link` and `intf` from the script's own call of `Mininet`, and report the rest of that code."""
@@ -391,17 +430,20 @@ class _Reader:
                     self.note(
                         f"used the default arguments, not {ast.unparse(call)} from line {call.lineno}", self.main_hint
                     )
+        executed = {(file, line) for _, file, line in self.link_sources.values()}
+        is_incomplete = self._parse_shaping().shapes_outside(executed) or mentions_network_change(ast.unparse(tree))
         if not launches:
             if any(isinstance(node, ast.If) and _MAIN in ast.unparse(node.test) for node in tree.body):
-                self.note("not run: the main block", self.main_hint)
+                self.note("not run: the main block", self.main_hint, is_incomplete)
             return {}
         keywords = [{item.arg: item.value for item in call.keywords} for _, call in launches]
         ignored = dict.fromkeys(
-            key or "**" for items in keywords for key in items if key not in ("topo", "link", "intf")
+            key or "**" for items in keywords for key in items if key not in ("topo", "link", "intf", "autoStaticArp")
         )
         lines = ", ".join(str(call.lineno) for _, call in launches)
         options = f", including its options {', '.join(ignored)}" if ignored else ""
-        self.note(f"not run: the code that starts and configures Mininet (line {lines}){options}", self.main_hint)
+        text = f"not run: the code that starts and configures Mininet (line {lines}){options}"
+        self.note(text, self.main_hint, is_incomplete or "**" in ignored)
         settings = [{str(key): items[key] for key in ("link", "intf") if key in items} for items in keywords]
         texts = [", ".join(f"{key}={ast.unparse(value)}" for key, value in items.items()) for items in settings]
         with suppress(Exception, SystemExit):

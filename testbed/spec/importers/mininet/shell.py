@@ -6,8 +6,16 @@ import os
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
+SHAPING_TEXT = re.compile(
+    r"\b(qdisc|class|filter)\W+(add|change|replace|del(ete)?)\b|\btc (qdisc|class) [{%]"
+    r"|\b(netem|tbf|htb)\W+(delay|rate|loss)\b|\b(ifconfig|ip link)\b.*\bdown\b|\b(wondershaper|tcset)\b"
+)
+"""Part of a command that changes a link, as it appears in a source file."""
+MAX_SOURCE_SIZE = 1_000_000
+"""Characters of a launched script that are searched for such commands."""
 _REDIRECTION = re.compile(r"(?:(?<=\s)\d|&)?>>?\s*(?:&\d|/dev/null)")
 _HOUSEKEEPING = re.compile(
     r"arp|cat|cd|chmod|clear|cp|echo|export|grep|ifconfig|ip|kill|killall|ls|mkdir|mn|modprobe|ping|pkill|rm|route"
@@ -15,6 +23,16 @@ _HOUSEKEEPING = re.compile(
 )
 _CONFIGURATION = re.compile(r"ethtool|iptables|brctl|ovs-\w+|tc")
 _AFFECTS_TRAFFIC = re.compile(r"\b(down|mtu|txqueuelen|initcwnd|nexthop|netns exec|tcp_\w+|mptcp\w*|[rw]mem_\w+)\b")
+_CHANGES_NETWORK = re.compile(
+    r"(ip|ifconfig) .*\b(down|mtu|txqueuelen|initcwnd|nexthop)\b"
+    r"|(sysctl|echo|tee) (?=.*[=>/]).*\b(tcp_|mptcp|[rw]mem_)|sysctl (-p|--system)|ip mptcp"
+    r"|ovs-vsctl .*(?i:qos|queue|policing|del-port|del-br|add-bond|type=patch)"
+    r"|ovs-ofctl .*\b(add|mod|replace)-(?!flow.*actions?=(?i:normal|flood)$)"
+    r"|(iptables|ebtables) .*\b(DROP|REJECT|TCPMSS)\b|ethtool -[KGs]|(nft|wondershaper|tcset|mm-\w+) "
+)
+_SENDS_TRAFFIC = re.compile(r"\biperf3? (.* )?(-c|--client)\b|\b(netperf|hping3|ITGSend|tcpreplay)\b")
+_CALLS_TC = re.compile(r"\btc (-\S+ )*(qdisc|class|filter) (?!show|list|ls)")
+_KEYWORDS = ("if", "for", "while", "until", "case")
 _ENABLES_FORWARDING = re.compile(r"(ip_forward|\.forwarding) ?= ?1|echo 1 > \S*ip_forward")
 
 
@@ -26,6 +44,11 @@ class Command:
     arguments: tuple[str, ...]
     is_fallback: bool = False
     """Whether it follows `||`, and therefore runs only if the previous command fails."""
+    needs_success: bool = False
+    """Whether it follows `&&`."""
+    is_background: bool = False
+    path: str = ""
+    """The program as the script spells it."""
 
     def __str__(self) -> str:
         return " ".join((self.program, *self.arguments))
@@ -39,9 +62,32 @@ class Command:
     @property
     def is_harmless(self) -> bool:
         """Whether omitting the command leaves the network's performance unchanged."""
-        if _CONFIGURATION.fullmatch(self.program):
-            return not {"show", "list", "ls", "dump-flows", "dump-ports"}.isdisjoint(self.arguments)
-        return bool(_HOUSEKEEPING.fullmatch(self.label))
+        if self.program == "tc":
+            words = [word for word in self.arguments if not word.startswith("-")]
+            is_listing = words in ([], ["qdisc"]) and not {"-b", "-batch"}.intersection(self.arguments)
+            return is_listing or not {"show", "list", "ls"}.isdisjoint(words)
+        if _CHANGES_NETWORK.search(str(self)) or self.wraps_tc:
+            return False
+        if not self.is_workload:
+            return True
+        if self.is_background and _SENDS_TRAFFIC.search(str(self)):
+            return False
+        return not any(map(_may_change_network, (self.path or self.program, *self.arguments)))
+
+    @property
+    def wraps_tc(self) -> bool:
+        """Whether another program, or a construct of the shell, calls tc."""
+        return self.program not in ("tc", "echo") and bool(_CALLS_TC.search(str(self)))
+
+    @property
+    def is_compound(self) -> bool:
+        """Whether the command starts a branch or a loop of the shell."""
+        return self.program in _KEYWORDS
+
+    @property
+    def sets_arp_entry(self) -> bool:
+        """Whether the command adds a static ARP entry."""
+        return bool(re.match(r"arp (.* )?-s |ip (-4 )?n(eigh\w*)? (add|replace) ", str(self)))
 
     @property
     def is_workload(self) -> bool:
@@ -57,6 +103,20 @@ class Command:
     def device(self) -> str:
         """The argument after `dev`; empty if there is none."""
         return self.arguments[self.arguments.index("dev") + 1] if "dev" in self.arguments[:-1] else ""
+
+
+def mentions_network_change(source: str) -> bool:
+    """Return whether source code contains a command that changes the network's performance, or names a shell script."""
+    return bool(SHAPING_TEXT.search(source) or _CHANGES_NETWORK.search(source) or re.search(r"\w\.sh\b", source))
+
+
+def _may_change_network(word: str) -> bool:
+    """Return whether a word names a script that changes the network, or a shell script that cannot be read."""
+    is_script = word.endswith((".sh", ".py")) or word.startswith("./")
+    if is_script and os.path.isfile(word):
+        with suppress(OSError), open(word, errors="replace") as file:
+            return mentions_network_change(file.read(MAX_SOURCE_SIZE))
+    return word.endswith(".sh")
 
 
 def is_option(argument: object) -> bool:
@@ -100,6 +160,13 @@ def split_commands(text: str) -> Iterator[Command]:
             if program in ("sh", "bash") and words[1:2] in (["-c"], ["-lc"]):
                 yield from split_commands(" ".join(words[2:]))
             else:
-                yield Command(program, tuple(words[1:]), separator == "||")
+                yield Command(
+                    program,
+                    tuple(words[1:]),
+                    is_fallback=separator == "||",
+                    needs_success=separator == "&&",
+                    is_background=token == "&",
+                    path=words[0],
+                )
         words = []
         separator = token

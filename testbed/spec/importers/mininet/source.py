@@ -73,6 +73,14 @@ def list_calls(module: ast.Module, callee: str) -> list[tuple[ast.AST, ast.Call]
     return [(scope, call) for scope, call in calls if get_callee(call) == callee]
 
 
+def sets_static_arp(module: ast.Module) -> bool:
+    """Return whether the code calls `staticArp`, or passes `autoStaticArp=True`."""
+    for node in ast.walk(module):
+        if isinstance(node, ast.keyword) and ast.unparse(node) == "autoStaticArp=True":
+            return True
+    return bool(list_calls(module, "staticArp"))
+
+
 def is_in_loop(module: ast.Module, line: int) -> bool:
     """Return whether a line is in the body of a loop."""
     loops = (node for node in ast.walk(module) if isinstance(node, ast.For | ast.While))

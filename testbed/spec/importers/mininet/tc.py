@@ -13,6 +13,7 @@ from decimal import Decimal
 
 from testbed.network.model import Channel
 from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.importers.mininet.version import LATEST_VERSION
 
 ROOT = "root"
 _PREFIXES = {"": 1, "k": 10**3, "m": 10**6, "g": 10**9, "t": 10**12, "ki": 2**10, "mi": 2**20, "gi": 2**30}
@@ -64,10 +65,12 @@ class TcTree:
     Args:
         initial: What `TCLink` has configured, which gets Mininet's handles.
         ignore: Called with each option that has no equivalent.
+        version: Version of the importer.
     """
 
-    def __init__(self, initial: Egress, ignore: Callable[[str], None]) -> None:
+    def __init__(self, initial: Egress, ignore: Callable[[str], None], version: int = LATEST_VERSION) -> None:
         self.ignore = ignore
+        self.version = version
         self.nodes: dict[str, TcNode] = {}
         """Qdiscs by handle, such as "5:0", and classes by class ID."""
         channel = initial.channel
@@ -128,10 +131,7 @@ class TcTree:
             return
         if not words or not (parent or existing) or (is_class and not handle):
             raise TcError("the command is incomplete")
-        if "add".startswith(verb) and existing:
-            raise TcError('"add" fails where a qdisc or class exists, as in Mininet')
-        if "change".startswith(verb) and not (existing and self.nodes[existing].kind == words[0]):
-            raise TcError(f'"change" fails without an existing {words[0]}, as in Mininet')
+        self._check_verb(verb, words[0], handle, existing)
         if is_class and parent == ROOT:
             parent = _get_qdisc(handle)
         if parent not in ("", ROOT) and _get_qdisc(parent) not in self.nodes:
@@ -149,6 +149,20 @@ class TcTree:
         else:
             self._remove(existing)
             self.nodes[handle or f"{0x8001 + len(self.nodes):x}:0"] = node
+
+    def _check_verb(self, verb: str, kind: str, handle: str, existing: str) -> None:
+        """Raise `TcError` if "add" or "change" fails. Without a handle, both replace a qdisc of another kind."""
+        is_add = "add".startswith(verb)
+        if not (is_add or "change".startswith(verb)):
+            return
+        has_same_kind = bool(existing) and self.nodes[existing].kind == kind
+        if existing and not has_same_kind and not handle:
+            if self.version < 3:
+                raise TcError(f'"{verb}" replaces a qdisc only from version 3 of the importer')
+        elif is_add and existing:
+            raise TcError('"add" fails where a qdisc or class exists, as in Mininet')
+        elif not is_add and not has_same_kind:
+            raise TcError(f'"change" fails without an existing {kind}, as in Mininet')
 
     def _find_qdisc(self, parent: str) -> str:
         """Return the handle of the qdisc below `parent`, or "". Only htb distinguishes its classes."""

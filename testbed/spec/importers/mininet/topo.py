@@ -14,13 +14,13 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from testbed.network.script import ImportCaveat, ScriptNode, ScriptPort
 from testbed.spec.importers.mininet.links import read_egress
-from testbed.spec.importers.mininet.notes import Notes
+from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, Notes
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.shell import is_option
 from testbed.spec.importers.mininet.version import LATEST_VERSION
@@ -40,8 +40,14 @@ _SKIPPED = {
     "task": ImportCaveat("threads and processes that were not started", 'describe changes over time in "events"'),
     "device": ImportCaveat("ignored tc commands for devices that are not ends of links", "use a name such as h1-eth0"),
     "duplicate": ImportCaveat("merged nodes that have the same name", "rename them"),
-    "late": ImportCaveat("links that the script adds to the running network exist from the start"),
-    "harmless": ImportCaveat("commands for setup and diagnosis that were not run", is_warning=False),
+    "late": ImportCaveat("links that the script adds to the running network exist from the start", is_warning=False),
+    "harmless": ImportCaveat("programs and commands for setup or diagnosis that were not run", is_warning=False),
+    "harmless task": ImportCaveat("threads and processes that shape no link were not started", is_warning=False),
+    "dependent": DEPENDENT_SHAPING,
+    "wrapped": ImportCaveat("ignored tc commands inside other commands or shell constructs", "call tc directly"),
+    "early": ImportCaveat(
+        "applied tc commands that Open vSwitch would undo when it starts", "move them after net.start()"
+    ),
 }
 """The caveat for each category of `Recorder.skipped`."""
 _replies: dict[str, tuple[dict[str, str], dict[str, Any]]] = {}
@@ -112,6 +118,14 @@ class Topo:
     """Classes of the controllers that the script adds, other than the default."""
     is_main: bool = False
     """Whether the main block was run."""
+    order: tuple[str, ...] = ()
+    """Names of the nodes, in the order in which Mininet creates them."""
+    static_arp: str = ""
+    """Whether "all" or only "some" hosts have static ARP entries for each other; empty if none has any."""
+    written: Mapping[str, bytes] = field(default_factory=dict)
+    """Content of the files that the script wrote, by absolute path."""
+    inputs: tuple[str, ...] = ()
+    """Paths of the other files that it opened, including its source."""
 
 
 def is_topo_reference(value: Any) -> bool:
@@ -174,9 +188,9 @@ def load_topo(
     for link in reply["links"]:
         a, b = (interface["node"] for interface in link["interfaces"])
         if a == b:
-            notes.add("ignored links from a node to itself", a)
+            notes.inform("ignored links from a node to itself", a)
         elif frozenset((a, b)) in links:
-            notes.add("kept only the first of parallel links, as Mininet does not bond them", f"{a} to {b}")
+            notes.add("kept only the first of parallel links", f"{a} to {b}", "put a switch on each of the others")
         else:
             try:
                 forward, backward = (read_egress(end, notes, f"{a} to {b}", version) for end in link["interfaces"])
@@ -187,6 +201,7 @@ def load_topo(
             links[frozenset((a, b))] = TopoLink(a, b, forward, backward, ports)
     caveats = tuple(notes.list_caveats())
     controllers = tuple(skipped.get("controller", ()))
+    written = reply.get("written", {})
     return Topo(
         path,
         reply["name"],
@@ -196,6 +211,10 @@ def load_topo(
         caveats,
         controllers,
         name == "__main__",
+        order=tuple(reply["order"]),
+        static_arp=reply["static_arp"],
+        written=written,
+        inputs=tuple(file for file in reply["files"] if file not in written),
     )
 
 

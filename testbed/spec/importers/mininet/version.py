@@ -3,6 +3,7 @@
 1   A queue's packets are frames, a topology gets its default arguments, and only `server`, `srv` and `ps` are servers.
 2   A queue's packets are GSO packets, `enable_ecn` marks, and the script's constant arguments apply. A name such as
     `fl_server` marks the server, and data and traces are matched with the script's own host names.
+3   The first host is the first that the script adds, its static ARP applies, and tc's `add` can replace a qdisc.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 
-LATEST_VERSION = 2
+LATEST_VERSION = 3
 
 
 @dataclass

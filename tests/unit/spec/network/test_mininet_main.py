@@ -13,6 +13,7 @@ import pytest
 import testbed as tb
 from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
+from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_experiment
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.tc import TcError, TcTree
@@ -87,7 +88,7 @@ def test_nodes_added_to_a_network() -> None:
     assert (network.server, network.workers) == ("server", ("d1", "d2"))
     assert compute_rtt(network, "server", "d1") == pytest.approx(0.06)
     assert get_bottleneck_rate(network, "server", "d2") == 20e6
-    assert "dimage (d1)" in get_warnings(topology) and "not TCLink: d2 to core" in get_warnings(topology)
+    assert "dimage (d1)" in topology.format_imports()[0] and "not TCLink: d2 to core" in get_warnings(topology)
     assert network.script is not None
     assert network.script.get_node("core").dpid == 42
     assert network.script.get_node("d1").mac == "00:00:00:00:00:02"
@@ -135,8 +136,9 @@ def test_commands_and_changes_to_files_have_no_effect() -> None:
     net["s1"].cmd("tc qdisc add dev s1-eth2 root netem delay 1ms")
     """
     topology = load(STARTED + dedent(source))
-    assert [get_bottleneck_rate(topology.network, *pair) for pair in (("h1", "h2"), ("h2", "h1"))] == [5e6, 7e6]
-    assert compute_rtt(topology.network, "h1", "h2") == pytest.approx(0.004)
+    # netem replaces h1's htb, so the fallback does not run.
+    assert [get_bottleneck_rate(topology.network, *pair) for pair in (("h1", "h2"), ("h2", "h1"))] == [None, 7e6]
+    assert compute_rtt(topology.network, "h1", "h2") == pytest.approx(0.010)
     assert {path.name for path in Path().iterdir()} == {"net.py", "e.yaml", "logs"}
     assert Path("logs/old").read_text() == "measured"
 
@@ -146,12 +148,17 @@ def test_commands_and_changes_to_files_have_no_effect() -> None:
     [
         ("time.sleep(3600); h1.intf().config(bw=1)", "change later (line 10): h1 to s1"),
         ("CLI(net); h1.cmd('tc qdisc del dev h1-eth0 root')", "change later"),
-        ("h1.cmd('tc qdisc add dev h1-eth0 root netem rate 1mbit')", '"add" fails'),
+        ("h1.cmd('tc qdisc add dev h1-eth0 root handle 1: netem rate 1mbit')", '"add" fails'),
+        ("CLI(net); h1.cmd('tc qdisc add dev h1-eth0 root netem rate 1mbit')", "change later"),
+        ("h1.cmd('for d in h1-eth0; do tc qdisc add dev $d root netem; done')", "shell constructs: line 10"),
+        ("h1.cmd('sysctl -w net.ipv4.tcp_congestion_control=bbr')", "tcp_congestion_control"),
+        ("os.system('ovs-vsctl set port s1-eth1 qos=@q')", "not run: ovs-vsctl"),
+        ("h1.popen('iperf -u -c 10.0.0.2')", "not run: iperf"),
         ("h1.cmd('tc qdisc add dev eth0 root netem rate 1mbit')", "eth0 on h1"),
         ("net.configLinkStatus('h1', 's1', 'down'); h1.cmd('./shape.sh')", "not run: ifconfig down, shape.sh"),
         ("net['s1'].dpctl('add-flow', 'actions=drop')", "not run: ovs-ofctl"),
         ("threading.Thread(target=h1.intf().config, args=[1]).start()", "not started"),
-        ("while True: time.sleep(1)", "loops without end"),
+        ("while True: time.sleep(1)\nh2.intf().config(bw=1)", "loops without end"),
         ("try: float(h1.cmd('cat rtt'))\nfinally: net.stop()", "line 10, where it raises ValueError"),
         ("for _ in range(2): net.stop()", "only the first network"),
     ],
@@ -173,6 +180,107 @@ def test_what_is_dropped_is_a_warning(source: str, warning: str) -> None:
 def test_invalid_scripts(source: str, message: str) -> None:
     with pytest.raises(SpecError, match=message):
         load(source)
+
+
+SHAPE = "tc qdisc add dev h2-eth0 root netem delay 9ms"
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "while True: time.sleep(1)",
+        "input()",
+        "h1.cmd('(lsof -i :80 | tail -1); python3 server.py &'); h2.cmd('iperf -c 10.0.0.1'); h1.cmd('tc -s qdisc')",
+        "os.system('ovs-vsctl set bridge s1 protocols=OpenFlow13'); net['s1'].dpctl('add-flow', 'actions=normal')",
+        "h1.cmd('sysctl net.ipv4.tcp_congestion_control')",
+        "def watch(): h1.cmd('ss -i')\nthreading.Thread(target=watch).start()",
+        f"print(h2.cmd('{SHAPE}')); out = h2.cmd('tc qdisc show')\nif 'netem' not in out: print(out)",
+        f"def run(text): return h2.cmd(text)\nout = run('uname'); out = run('{SHAPE}')",
+        f"h2.cmd('tc qdisc del dev h2-eth0 root || true; {SHAPE}')",
+        "h1.cmd('tc qdisc del dev h1-eth0 root && tc qdisc add dev h1-eth0 root netem delay 1ms')",
+        "h2.intf().config(bw=20, delay='30ms', jitter='5ms', max_queue_size=200)",
+    ],
+)
+def test_what_changes_no_result_is_no_warning(source: str) -> None:
+    assert get_warnings(load(STARTED + source, server="h1")) == ""
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        f"if h2.cmd('which tc').strip(): h2.cmd('{SHAPE}')",
+        "for name in h2.cmd('ls /sys/class/net').split(): h2.cmd(f'tc qdisc add dev {name} root netem loss 1')",
+        "out = os.popen('cat rate').read(); rate = float(out or 1); h2.intf().config(bw=rate)",
+        f"def shape():\n if not has_tc(): return\n h2.cmd('{SHAPE}')\ndef has_tc(): return h2.cmd('which tc')\nshape()",
+        f"try: subprocess.check_call('false')\nexcept Exception: h2.cmd({SHAPE.split()})",
+        f"h2.cmd('tc qdisc show | grep -q netem || {SHAPE}')",
+        f"h2.cmd('tc qdisc del dev h2-eth0 root && {SHAPE}')",
+        f"h2.cmd('if test -e slow; then echo slow; {SHAPE}; fi')",
+        "import helper; helper.shape(h2)",
+    ],
+)
+def test_shaping_that_depends_on_a_command_warns(source: str) -> None:
+    Path("helper.py").write_text(f"def shape(host):\n    if host.pexec('false')[2]: host.cmd('{SHAPE}')")
+    assert "shaping may depend on the output or status" in get_warnings(load(STARTED + source))
+
+
+@pytest.mark.parametrize(
+    ("command", "rate", "rtt"),
+    [
+        ("add dev h1-eth0 root netem rate 1mbit", 1e6, 0),
+        ("add dev h1-eth0 root htb || tc qdisc change dev h1-eth0 parent 5:1 netem delay 3ms", 5e6, 0.003),
+    ],
+)
+def test_add_replaces_only_another_kind_of_qdisc(command: str, rate: float, rtt: float) -> None:
+    topology = load(f"{STARTED}h1.cmd('tc qdisc {command}')", server="h1")
+    assert get_bottleneck_rate(topology.network, "h1", "h2") == rate
+    assert compute_rtt(topology.network, "h1", "h2") == pytest.approx(rtt)
+    assert get_warnings(topology) == ""
+
+
+def test_shaping_before_open_vswitch_starts_warns() -> None:
+    source = STARTED.replace("net.start()", "os.system('tc qdisc add dev s1-eth1 root netem delay 1ms'); net.start()")
+    assert "would undo when it starts: s1-eth1" in get_warnings(load(source))
+
+
+def define_star(first_link: str, names: str = "h1 c1 c2") -> str:
+    return f"""
+    net = Mininet(link=TCLink)
+    switch = net.addSwitch("s1")
+    first, *others = map(net.addHost, {names.split()})
+    net.addLink(first, switch, {first_link})
+    for host in others:
+        net.addLink(host, switch, bw=10)
+    net.start()
+    """
+
+
+@pytest.mark.parametrize(("link", "matters"), [("bw=10", False), ("bw=100", True)])
+def test_server_is_the_first_host_that_is_added(link: str, matters: bool) -> None:
+    topology = load(define_star(link))
+    assert (topology.network.server, topology.network.workers) == ("h1", ("c1", "c2"))
+    assert ("guessed that h1" in get_warnings(topology)) == matters
+
+
+def test_queue_that_packets_in_flight_fill_has_one_warning() -> None:
+    topology = load(define_star("bw=20, delay='40ms', max_queue_size=20"), server="h1")
+    (warning,) = get_warnings(topology).splitlines()
+    assert "higher than in Mininet" in warning and "h1 to s1" in warning
+
+
+@pytest.mark.parametrize(("names", "server", "version"), [("h1 c1 c2", "c1", 2), ("a1 c1 c2", "a1", 3)])
+def test_second_importer_stays_only_if_runs_need_it(tmp_path: Path, names: str, server: str, version: int) -> None:
+    load(define_star("bw=100", names))
+    text = EXPERIMENT.replace("./net.py", "'./net.py:__main__'").replace("lr:", "payload: 1 MB, scale: 0.1, lr:")
+    Path("e.yaml").write_text(text)
+    (old,) = read_experiment(Path("e.yaml"), settings=["network.importer=2"]).runs
+    directory = tmp_path / "results/e/ssgd/seed=1"
+    directory.mkdir(parents=True)
+    (directory / "spec.yaml").write_text(write_spec_yaml(old))
+    (directory / "DONE").touch()
+    (new,) = read_experiment(Path("e.yaml"), results=Path("results")).runs
+    assert (new.network.server, new.network.script.version) == (server, version)
+    assert diff_specs(old, new) == []
 
 
 def apply_tc(commands: str) -> tuple[Egress, list[str]]:
@@ -241,6 +349,7 @@ def test_large_script_is_stored_by_column() -> None:
 
 @pytest.mark.exhaustive
 def test_guess_is_in_the_outputs_until_it_is_confirmed(tmp_path: Path) -> None:
+    Path("net.py").write_text(HEADER + FEDERATION + "        self.addLink(self.addHost('web_server'), switch, bw=1)")
     guess = "guessed that fl-server is the server"
     assert f"Warning: Mininet script: {guess}" in run_cli(tmp_path, "run", "e.yaml").stdout
     assert guess in Path("results/e/report.html").read_text()
