@@ -65,7 +65,7 @@ async def run_role(algorithm: Algorithm[Any], node: NodeImpl) -> None:
     else:
         node.keeps_checkpoint = True
         if node.restarted:
-            model, version = node.checkpoint or (node.initial_model(), 0)
+            model, version = node.snapshots.checkpoint or (node.initial_model(), 0)
             node.resume_from(model, version)
             for worker in node.workers:
                 node.post(worker, RESUME, model, version=version, meta={"start": _get_start_time(node)})

@@ -1,7 +1,8 @@
 """Implementation of the node API on top of a transport and a compute backend.
 
 The transport may be TCP or the simulated network. Higher-level operations are in `testbed.node.point_to_point`,
-`testbed.node.collectives`, `testbed.node.membership` and `testbed.node.stages`.
+`testbed.node.collectives`, `testbed.node.membership` and `testbed.node.stages`. Models are submitted for evaluation
+through `testbed.node.snapshots`.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import count, islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 import numpy as np
 
@@ -31,7 +32,6 @@ from testbed.api import (
 from testbed.api.datatypes import Average
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
-from testbed.node.average_model import AverageModel
 from testbed.node.collectives import ALL_TO_ALL_TAG
 from testbed.node.failure_detector import PING, PONG
 from testbed.node.learning_rate import LearningRate
@@ -46,14 +46,14 @@ from testbed.node.protocols import FrameTransport, RecordWriter, open_table
 from testbed.node.quorum import Quorum
 from testbed.node.ring import Ring
 from testbed.node.round_counter import RoundCounter
+from testbed.node.snapshots import Snapshots
 from testbed.node.stages import StagesMixin
 from testbed.node.tasks import TaskHandle, TaskSet
 from testbed.node.wire_format import Frame, FrameHeader, pack
 from testbed.record.caveat import encode_caveat
-from testbed.record.tables import MEAN, RING_TAGS
+from testbed.record.tables import RING_TAGS
 from testbed.spec import note_names
 from testbed.spec.engines import ENGINES
-from testbed.spec.horizon import AVERAGE
 from testbed.spec.note_names import ROUND_ENDED
 from testbed.spec.run import PAUSE, SAMPLES, Failure, RunSpec
 from testbed.workload.optimiser import Optimiser
@@ -65,86 +65,110 @@ _MESSAGE_COLUMNS = ("source", "target", "tag", "version", "bytes", "sent", "arri
 _COLLECTIVE_TAGS = (*RING_TAGS, ALL_TO_ALL_TAG)
 
 
-class _Version(NamedTuple):
-    """A server's model that awaits evaluation."""
-
-    time: float
-    version: int
-    model: Vector
-    samples: int
-    get_average: Callable[[], Vector] | None
-
-
 class NodeImpl(StagesMixin):
     """Implementation of `testbed.api.Node`. Times are in seconds since the start of training."""
 
     def __init__(
         self, run: RunSpec, placement: NodePlacement, nodes: Participants, backend: ComputeBackend, writer: RecordWriter
     ) -> None:
-        self.name, self.role, self.rank, self.index = placement.name, placement.role, placement.rank, placement.index
-        self._participants, self.indices = nodes, nodes.indices
-        self._wire_names = nodes.wire_names
-        self.workers: Sequence[str] = run.network.workers
-        self.sites: Sequence[Sequence[str]] = nodes.sites
+        self._run = run
+        self._placement = placement
+        self._participants = nodes
+        self._backend = backend
+        self._records = writer
+        self._init_identity()
+        self._init_lifecycle()
+        self._init_records()
+        self._init_compute()
+        self._init_messages()
+
+    def _init_identity(self) -> None:
+        self.name = self._placement.name
+        self.role = self._placement.role
+        self.rank = self._placement.rank
+        self.index = self._placement.index
+        self.indices = self._participants.indices
+        self.workers: Sequence[str] = self._run.network.workers
+        self.sites: Sequence[Sequence[str]] = self._participants.sites
         self.server = next(iter(self.members("server")), "")
-        self.batch_size, self.tensors = run.workload.batch_size, backend.tensors
-        self.seed = run.seed
-        self.rng = make_node_rng(run.seed, placement.index)
-        self.mailbox = Mailbox()
-        self.transport: FrameTransport
+        self.seed = self._run.seed
+        self.rng = make_node_rng(self.seed, self.index)
+
+    def _init_lifecycle(self) -> None:
         self.start_time = 0.0
-        self.pending_ops: dict[int, str] = {}
-        """Descriptions of pending operations, oldest first, for deadlock reports."""
-        self.on_end: Callable[[], None] = lambda: None
-        """Callback invoked when the run reaches its round or sample limit, or diverges."""
-        self.accepts_non_finite = self.has_diverged = self.has_submitted = False
-        self._divergence_time = 0.0
-        """Time at which the latest computation diverged."""
-        self.keeps_checkpoint = False
-        self.checkpoint: tuple[Vector, int] | None = None
-        """A server's last model and its version, which outlive a crash."""
-        self._initial, self._first_version = backend.initial, 0
-        self._wait_ids = count()
-        self._run, self._records, self._backend = run, writer, backend
-        self._add_message = open_table(writer, "messages", *_MESSAGE_COLUMNS)
-        self._add_span = open_table(writer, "spans", "node", "phase", "peer", "start", "end", "bytes")
-        self._try_send: Callable[[str, Frame], bool] | None = None
         self._loop = asyncio.get_running_loop()
         self._clock: Callable[[], float] = self._loop.time
-        self._is_simulated = ENGINES[run.engine].simulated
+        self._is_simulated = ENGINES[self._run.engine].simulated
         if self._is_simulated:  # training starts at time 0, and a node reads the clock several times per message
             self.now = self._clock  # type: ignore[method-assign]
-        self._pack_frame = pack_local if self._is_simulated and run.tcp.streams == 1 else pack
-        self._compute_lock = asyncio.Lock()
-        rank = self.rank if self.role == "worker" else len(self.workers) + self.index
-        compute = run.compute if self.role == "worker" else replace(run.compute, slowdown=(), stragglers=None)
-        self._step_times = StepTimeSampler(compute, self.batch_size, rank, run.seed)
-        self._max_samples = run.max_samples
+        self.tasks = TaskSet(self.absorb_error)
+        self.on_end: Callable[[], None] = lambda: None
+        """Callback invoked when the run reaches its round or sample limit, or diverges."""
+        self._max_samples = self._run.max_samples
+        self._rounds = RoundCounter(self._run) if self._run.workload.parameters else None
+        self.accepts_non_finite = False
+        self.has_diverged = False
+        self._divergence_time = 0.0
+        """Time at which the latest computation diverged."""
+
+    def _init_records(self) -> None:
+        self.snapshots = Snapshots(self._run, self._placement, self._participants, self._backend)
+        self.has_submitted = False
+        self.keeps_checkpoint = False
+        self._first_version = 0
+        self._add_message = open_table(self._records, "messages", *_MESSAGE_COLUMNS)
+        self._add_span = open_table(self._records, "spans", "node", "phase", "peer", "start", "end", "bytes")
+        self._caveats: set[str] = set()
+
+    def _init_compute(self) -> None:
+        run = self._run
+        self.tensors = self._backend.tensors
+        self._initial = self._backend.initial
+        self.batch_size = run.workload.batch_size
+        self.num_samples = self._backend.dataset_size
+        self.batch = self.batch_size  # backward-compatible alias
+        self.samples = self.num_samples  # backward-compatible alias
         self._offset = 0  # position in the sample stream
         self._peer_offsets = Counter()
         self._last_batch: tuple[int, int] | None = None  # offset and size
-        self._next_snapshot = 0.0
-        self._pending_snapshot: _Version | None = None
-        self._average: AverageModel | None = None  # set once the algorithm supplies an average that is scored
-        self.num_samples = backend.dataset_size
-        self.samples, self.batch = self.num_samples, self.batch_size  # backward-compatible aliases
-        self._placement = placement
-        self._pauses = [failure for failure in run.get_outages(placement.host) if failure.kind == PAUSE]
+
         self._has_optimiser_state = False
         self.has_lr_schedule = bool(run.workload.get_lrs(1, 0, 1))
-        self._lr = LearningRate(run, backend)
-        self._caveats: set[str] = set()
-        self.tasks, self._processor_tasks = TaskSet(self.absorb_error), TaskSet(self.absorb_error)
+        self._lr = LearningRate(run, self._backend)
+
+        compute = run.compute
+        rank = self.rank
+        if self.role != "worker":  # other roles run at full speed, with random streams of their own
+            compute = replace(compute, slowdown=(), stragglers=None)
+            rank = len(self.workers) + self.index
+        self._step_times = StepTimeSampler(compute, self.batch_size, rank, run.seed)
+        self._pauses = [failure for failure in run.get_outages(self._placement.host) if failure.kind == PAUSE]
+        self._compute_lock = asyncio.Lock()
+
+    def _init_messages(self) -> None:
+        run = self._run
+        self.mailbox = Mailbox()
+        self.transport: FrameTransport
+        self.pending_ops: dict[int, str] = {}
+        """Descriptions of pending operations, oldest first, for deadlock reports."""
+        self._wait_ids = count()
+        self._wire_names = self._participants.wire_names
+        self._try_send: Callable[[str, Frame], bool] | None = None
+        self._pack_frame = pack_local if self._is_simulated and run.tcp.streams == 1 else pack
         self._init_point_to_point()
         self._init_membership()
-        self._payload = Payload(run.workload, self.tensors, len(backend.initial))
+
+        self._payload = Payload(run.workload, self.tensors, len(self._initial))
         self.payload_tensors = self._payload.tensors
         self.payload_itemsize = self._payload.itemsize
-        self._rounds = RoundCounter(run) if run.workload.parameters else None
-        self._ring = Ring(self, run, nodes.get_host)
-        slowdown = run.compute.slowdown[self.rank] if self.role == "worker" and run.compute.slowdown else 1.0
+        self._ring = Ring(self, run, self._participants.get_host)
+
+        slowdown = 1.0
+        if self.role == "worker" and run.compute.slowdown:
+            slowdown = run.compute.slowdown[self.rank]
+        self._processor_tasks = TaskSet(self.absorb_error)
         self._processor = MessageProcessor(run.compute, slowdown, self._processor_tasks, self._record_span)
-        per_message = run.network.get_site(placement.host).processing.per_message
+        per_message = run.network.get_site(self._placement.host).processing.per_message
         self._send_delay = SendDelay(per_message) if per_message else None
 
     def enable_immediate_sends(self, try_send: Callable[[str, Frame], bool]) -> None:
@@ -169,11 +193,14 @@ class NodeImpl(StagesMixin):
     def restart(self) -> NodeImpl:
         """Return a node without this node's state. Its random and sample streams continue rather than repeat."""
         node = NodeImpl(self._run, self._placement, self._participants, self._backend, self._records)
-        node.start_time, node.on_end, node.rng = self.start_time, self.on_end, self.rng
-        node._offset, node._peer_offsets, node._step_times = self._offset, self._peer_offsets, self._step_times
-        node.checkpoint, node.has_diverged = self.checkpoint, self.has_diverged
-        node._next_snapshot, node._pending_snapshot = self._next_snapshot, self._pending_snapshot
-        node._average = self._average
+        node.start_time = self.start_time
+        node.on_end = self.on_end
+        node.has_diverged = self.has_diverged
+        node.snapshots = self.snapshots
+        node.rng = self.rng
+        node._offset = self._offset
+        node._peer_offsets = self._peer_offsets
+        node._step_times = self._step_times
         return node
 
     def reset(self) -> None:
@@ -181,11 +208,14 @@ class NodeImpl(StagesMixin):
         self.tasks.cancel()
         self.mailbox.clear()
         self._reset_membership()
-        self._lr, self._has_optimiser_state = LearningRate(self._run, self._backend), False
+        self._lr = LearningRate(self._run, self._backend)
+        self._has_optimiser_state = False
 
     def resume_from(self, model: Vector, version: int) -> None:
         """Make a checkpoint the initial model. The algorithm counts from 0 again, but recorded versions continue."""
-        self._initial, self._first_version, self.restarted = model, version, False
+        self._initial = model
+        self._first_version = version
+        self.restarted = False
 
     def report_divergence(self, time: float | None = None) -> None:
         """End the run as diverged at `time`, which defaults to that of the latest computation that diverged."""
@@ -270,8 +300,9 @@ class NodeImpl(StagesMixin):
     async def train(self, model: Vector, steps: int, *, batch: int | None = None, reset: bool = True) -> Vector:
         if steps == 0:
             return model.copy()
-        # The backend outlives a crash, but its optimiser state must not.
-        reset, self._has_optimiser_state = reset or not self._has_optimiser_state, True
+        if not self._has_optimiser_state:  # the backend outlives a crash, but its optimiser state must not
+            reset = True
+        self._has_optimiser_state = True
         vector, _ = await self._compute(Job.TRAIN, model, steps, batch, reset)
         return vector
 
@@ -279,56 +310,82 @@ class NodeImpl(StagesMixin):
         self, job: Job, model: Vector, steps: int, batch_size: int | None, reset: bool, reuse_batch: bool = False,
         single_epoch: bool = False,
     ) -> tuple[Vector, float]:  # fmt: skip
-        """Submit a job, sleep for its modelled duration and collect the result.
-
-        With measured step times, the job must finish first because its CPU time determines the duration.
-        """
-        if self.role != "worker":
-            raise ComputeError(f"{self.name} is a {self.role}, which has no training data; only workers can compute")
-        self._check_model(model)
+        """Compute `steps` mini-batches, charge their time, and return the resulting vector and the loss."""
         size = self.batch_size if batch_size is None else batch_size
-        if size < 1 or steps < 0:
-            error = f"{self.name} cannot compute {steps} steps of {size} samples"
-            raise ComputeError(f"{error}; expected steps >= 0 and batch >= 1")
-        model = model.copy() if self._compute_lock.locked() else model
+        self._check_job(model, steps, size)
+        if self._compute_lock.locked():  # the caller may modify the model while this job waits
+            model = model.copy()
         await self._compute_lock.acquire()
         try:
-            result, holds = None, self._lr.get_holds()
+            holds = self._lr.get_holds()
             if reuse_batch:
-                if self._last_batch is None:
-                    raise ValueError(f"{self.name}: again=True requires a previous mini-batch")
-                offset, size = self._last_batch
+                offset, size = self._get_last_batch()
+                new_samples = 0
             else:
-                if single_epoch and (rest_of_epoch := -self._offset % self.num_samples) < size:
-                    self._offset += rest_of_epoch
-                offset, self._offset = self._offset, self._offset + steps * size
-                self._last_batch = self._offset - size, size
+                offset = self._draw_batches(steps, size, single_epoch)
+                new_samples = steps * size
             self._backend.submit(job, model, offset, size, steps, reset, self.lr)
-            try:
-                with _Span(self, "compute", "", 0) as start:
-                    cpu_time = None
-                    if self._run.compute.measured:
-                        await self._backend.wait()
-                        result, cpu_time = self._collect(), self._backend.cpu_time
-                    duration = self._add_pauses(start, self._step_times.sample_duration(steps, size, start, cpu_time))
-                    self._log_step_rate(0 if reuse_batch else steps * size, duration)
-                    await asyncio.sleep(duration - (self.now() - start))  # subtract the time already elapsed
-                    if result is None and not self._is_simulated:
-                        await self._backend.wait(self.start_time + start + duration)
-            finally:
-                result = result or self._collect()  # free the slot even on cancellation
-            self._backend.add_samples(0 if reuse_batch else steps * size)
+            result = await self._charge_job(steps, size, new_samples)
+
+            self._backend.add_samples(new_samples)
             self._lr.release(holds)
             if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
                 self.on_end()
-            if not isinstance(result, DivergenceError):
-                return result
-            if self.accepts_non_finite:
-                return np.full_like(self._initial, np.nan), math.nan
-            self._divergence_time = self.now()
-            raise result
         finally:
             self._compute_lock.release()
+
+        if not isinstance(result, DivergenceError):
+            return result
+        if self.accepts_non_finite:
+            return np.full_like(self._initial, np.nan), math.nan
+        self._divergence_time = self.now()
+        raise result
+
+    def _check_job(self, model: Vector, steps: int, size: int) -> None:
+        if self.role != "worker":
+            raise ComputeError(f"{self.name} is a {self.role}, which has no training data; only workers can compute")
+        self.snapshots.check_model(model)
+        if size < 1 or steps < 0:
+            error = f"{self.name} cannot compute {steps} steps of {size} samples"
+            raise ComputeError(f"{error}; expected steps >= 0 and batch >= 1")
+
+    def _get_last_batch(self) -> tuple[int, int]:
+        if self._last_batch is None:
+            raise ValueError(f"{self.name}: again=True requires a previous mini-batch")
+        return self._last_batch
+
+    def _draw_batches(self, steps: int, size: int, single_epoch: bool) -> int:
+        """Advance the sample stream by `steps` mini-batches, and return the offset of the first."""
+        if single_epoch:
+            rest_of_epoch = -self._offset % self.num_samples
+            if rest_of_epoch < size:  # a batch that spans two epochs could repeat a sample
+                self._offset += rest_of_epoch
+        offset = self._offset
+        self._offset += steps * size
+        self._last_batch = self._offset - size, size
+        return offset
+
+    async def _charge_job(self, steps: int, size: int, new_samples: int) -> tuple[Vector, float] | DivergenceError:
+        """Sleep for the modelled duration of the submitted job, and collect its result."""
+        result = None
+        try:
+            with _Span(self, "compute", "", 0) as start:
+                cpu_time = None
+                if self._run.compute.measured:  # the job must finish first, as its CPU time determines the duration
+                    await self._backend.wait()
+                    result = self._collect()
+                    cpu_time = self._backend.cpu_time
+                duration = self._step_times.sample_duration(steps, size, start, cpu_time)
+                duration = self._add_pauses(start, duration)
+                self._log_step_rate(new_samples, duration)
+                elapsed = self.now() - start
+                await asyncio.sleep(duration - elapsed)
+                if result is None and not self._is_simulated:
+                    await self._backend.wait(self.start_time + start + duration)
+        finally:
+            if result is None:  # free the slot even on cancellation
+                result = self._collect()
+        return result
 
     def _collect(self) -> tuple[Vector, float] | DivergenceError:
         """Return the result of a job, or its error if it diverged, which must not replace a cancellation."""
@@ -342,14 +399,8 @@ class NodeImpl(StagesMixin):
             raise ValueError(f"the compressed fraction of the model must be finite and non-negative, got {fraction}")
         await self._processor.compress(method, round(fraction * self._payload.model_bytes))
 
-    def _check_model(self, model: Vector) -> None:
-        expected = self._backend.initial
-        if model.shape != expected.shape or model.dtype != expected.dtype:
-            actual = f"{model.dtype}{list(model.shape)}"
-            raise ComputeError(f"{self.name}: invalid model: expected float32[{len(expected)}], got {actual}")
-
     def snapshot(self, model: Vector, version: int, *, average: Average | None = None) -> None:
-        self._check_model(model)
+        self.snapshots.check_model(model)
         if average is not None and self.role == "worker":
             raise ValueError(
                 f"{self.name}: only a server supplies an average; omit it, as workers' models are averaged"
@@ -359,55 +410,26 @@ class NodeImpl(StagesMixin):
             return
         version += self._first_version
         if self.keeps_checkpoint:
-            self.checkpoint = model.copy(), version
+            self.snapshots.checkpoint = model.copy(), version
         if self._rounds is not None:  # there is no dataset, so nothing is evaluated
-            self.has_submitted = True
-            if version and self._rounds.end_round():
-                self.log(ROUND_ENDED, self._rounds.count)
-                if self._rounds.count >= self._rounds.limit:
-                    self.on_end()
+            self._count_round(self._rounds, version)
             return
         if self._run.max_rounds is not None and version >= self._run.max_rounds:
             self.on_end()
-        now = self.now()
         if self.role == "worker" and version:
             self.has_submitted = True
-            self._backend.set_replica(self.name, now, version, model)
-            return
-        if average is not None and self._average is None and self._run.horizon.score == AVERAGE:
-            self._average = AverageModel(self._run, self._participants, self._check_model)
-        model = model.copy()
-        get_average = self._average.update(average, model, now) if self._average and version else None
-        latest = _Version(now, version, model, self._backend.num_processed, get_average)
-        if now < self._next_snapshot:
-            if version:
-                self._pending_snapshot = latest
-            return
-        self._pending_snapshot = None
-        interval = self._run.horizon.evaluate_every
-        self._next_snapshot = (now // interval + 1) * interval
-        self._submit(latest)
+        self.snapshots.add(model, version, average, self.now(), self.report_divergence)
+
+    def _count_round(self, rounds: RoundCounter, version: int) -> None:
+        self.has_submitted = True
+        if version and rounds.end_round():
+            self.log(ROUND_ENDED, rounds.count)
+            if rounds.count >= rounds.limit:
+                self.on_end()
 
     def submit_final_snapshot(self) -> None:
         """Submit the latest model for evaluation if it fell between two evaluations. Called when the run ends."""
-        if self._pending_snapshot is not None:
-            self._submit(self._pending_snapshot)
-            self._pending_snapshot = None
-
-    def _submit(self, item: _Version) -> None:
-        """Submit a server's model. Beside an average, it is recorded like a replica, with its distance from that."""
-        submit = partial(self._backend.submit_snapshot, time=item.time, version=item.version, samples=item.samples)
-        if item.get_average is None:
-            submit(self.name, model=item.model)
-            return
-        average = item.get_average()
-        if not np.isfinite(average).all():
-            self.report_divergence(item.time)
-            return
-        if not self._run.workload.validation:  # a tuning trial needs only the score that counts
-            distance = np.linalg.norm(item.model.astype(np.float64) - average)
-            submit(self.name, model=item.model, distance=float(distance))
-        submit(MEAN, model=average)
+        self.snapshots.flush(self.report_divergence)
 
     def log(self, name: str, value: float, peer: str = "") -> None:
         self._records.write("notes", time=self.now(), node=self.name, name=name, peer=peer, value=float(value))
@@ -575,8 +597,9 @@ class NodeImpl(StagesMixin):
     async def gather(
         self, tag: str, senders: Sequence[str], *, version: int | None = None, deadline: float | None = None
     ) -> list[Message]:
-        for sender in senders if self._detector is not None else ():
-            self._watch(sender)
+        if self._detector is not None:
+            for sender in senders:
+                self._watch(sender)
 
         async def recv_all() -> list[Message]:
             messages: list[Message] = []

@@ -16,6 +16,7 @@ from testbed.api import ComputeError, DivergenceError, Gradient, Layer, Vector
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
 from testbed.node.membership import MembershipMixin
+from testbed.node.snapshots import Snapshots
 from testbed.node.tasks import TaskHandle
 from testbed.node.wire_format import Frame
 from testbed.node.wire_names import WireNames
@@ -34,6 +35,7 @@ class StagesMixin(MembershipMixin):
     batch_size: int
     accepts_non_finite: bool
     on_end: Callable[[], None]
+    snapshots: Snapshots
     _backend: ComputeBackend
     _compute_lock: asyncio.Lock
     _step_times: StepTimeSampler
@@ -50,8 +52,6 @@ class StagesMixin(MembershipMixin):
     if TYPE_CHECKING:  # implemented by the node
 
         def optimiser(self) -> Optimiser: ...
-
-        def _check_model(self, model: Vector) -> None: ...
 
         def _post_frame(self, peer: str, tag: str, frame: Frame) -> TaskHandle[None]: ...
 
@@ -97,7 +97,7 @@ class StagesMixin(MembershipMixin):
         return self._measured_step
 
     async def untimed_gradient(self, model: Vector, worker: str, *, raw: bool = False) -> Gradient:
-        self._check_model(model)
+        self.snapshots.check_model(model)
         if worker not in self.workers:
             raise ComputeError(f"{worker} is not a worker; expected one of {', '.join(self.workers)}")
         job = Job.RAW_GRADIENT if raw and self.optimiser().modifies_gradients else Job.GRADIENT
