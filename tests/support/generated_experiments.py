@@ -63,7 +63,7 @@ def generate_experiment(number, engine):
     if stop == "sustained target":
         horizon["sustain"] = 2
     if stop == "divergence":
-        workload.update(model="mlp", lr=1e20)
+        workload.update(model="mlp", lr=1e6)
     if stop == "crash":
         experiment["failures"] = dict.fromkeys(rng.choice([["server"], ["w3"], ["w1", "w2", "w3"]]), "2 s")
     return experiment
