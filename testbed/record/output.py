@@ -16,6 +16,8 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from testbed.usercode.credentials import mask_text
+from testbed.usercode.hidden_globals import list_private_values
 from testbed.usercode.tracebacks import format_user_traceback
 
 FILE = "output.log"
@@ -63,6 +65,7 @@ class OutputLog:
         self._unfinished: dict[str, tuple[Origin, bytes]] = {}
         """Text without a final newline, by node."""
         self._file: io.FileIO | None = None
+        self._hidden_values = list_private_values()
 
     def open(self) -> io.FileIO:
         """Return the file, which stays open. Opening or closing it advances a guest's clock; writing does not."""
@@ -102,7 +105,8 @@ class OutputLog:
 
     def _append(self, origin: Origin, kind: str, texts: Sequence[bytes]) -> None:
         lines = []
-        for text in texts:
+        for raw in texts:
+            text = mask_text(raw.decode(errors="replace"), self._hidden_values).encode()
             for start in range(0, len(text) or 1, MAX_LINE_BYTES):
                 piece = text[start : start + MAX_LINE_BYTES].decode(errors="replace")
                 lines.append(Line(origin.time, origin.node, kind, piece))

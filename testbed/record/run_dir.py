@@ -45,6 +45,7 @@ from testbed.locks import lock_file
 from testbed.record.json_file import read_json
 from testbed.record.learning_rates import SELECTION_KEY, SELECTION_REVISION
 from testbed.record.legacy import translate_digest
+from testbed.record.masked_files import read_masked
 from testbed.record.output import merge_parts
 from testbed.record.provenance.collect import Provenance, diff_provenance, read_provenance, serialise_provenance
 from testbed.record.provenance.environment import get_parser_revision
@@ -58,6 +59,7 @@ from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.spec.user_files import build_manifest
+from testbed.usercode.hidden_globals import mask_environment
 
 LOCK_FILE = ".lock"
 
@@ -162,7 +164,7 @@ class RunDir:
     def failure(self) -> str | None:
         """Contents of the `FAILED` file, or None if it does not exist."""
         marker = self.path / "FAILED"
-        return marker.read_text() if marker.exists() else None
+        return read_masked(marker) if marker.exists() else None
 
     def table_path(self, name: str) -> Path:
         """Return the path of a table's Parquet file."""
@@ -244,7 +246,7 @@ class RunDir:
     def fail(self, reason: str) -> None:
         """Mark the run as failed. If the disk is full, the run remains unfinished."""
         with suppress(OSError):
-            write_atomically(self.path / "FAILED", reason.rstrip() + "\n")
+            write_atomically(self.path / "FAILED", mask_environment(reason).rstrip() + "\n")
             merge_parts(self.records_dir)
 
     def remove_records(self) -> None:

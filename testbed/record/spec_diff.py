@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
+from testbed.spec.hidden_values import mask_differences
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
@@ -69,6 +70,7 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     """
     if old == new:
         return []
+    old, new = mask_differences(old, new)
     old, new = align_site_names(old, new), align_paths(new, old)
     if _is_no_stricter(new, old):
         new = replace(new, fidelity=old.fidelity)
@@ -157,6 +159,8 @@ def _compare(old: Any, new: Any, path: tuple[str, ...]) -> Iterator[Change]:
         return
     if path[-1:] in (("steps",), ("series",), ("trace",)):  # contents of a link or step trace
         yield Change(_format_key((*path[:-1], "trace")), "", "")
+    elif path == ("algorithm", "programs", "env"):
+        yield from _compare_variables(old, new, path)
     elif isinstance(old, Mapping) and isinstance(new, Mapping):
         for key in dict.fromkeys((*old, *new)):
             if key == "target" and "metric" in old:
@@ -168,6 +172,14 @@ def _compare(old: Any, new: Any, path: tuple[str, ...]) -> Iterator[Change]:
             yield from _compare(before, after, path)
     else:
         yield Change(_format_key(path), _format_value(old, path), _format_value(new, path))
+
+
+def _compare_variables(old: list[str], new: list[str], path: tuple[str, ...]) -> Iterator[Change]:
+    before = dict(entry.split("=", 1) for entry in old)
+    after = dict(entry.split("=", 1) for entry in new)
+    for name in before | after:
+        if before.get(name) != after.get(name):
+            yield Change(f"{_format_key(path)}.{name}", before.get(name, "unset"), after.get(name, "unset"))
 
 
 def _compare_targets(old: Mapping[str, Any], new: Mapping[str, Any], path: tuple[str, ...]) -> Iterator[Change]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from testbed.atomic_write import write_atomically
 from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.spec_diff import diff_site_names, find_changes, is_data_change
+from testbed.spec.hidden_values import hash_hidden_values
 from testbed.spec.horizon import ADAPTIVE, Horizon
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
@@ -25,7 +26,8 @@ _parse_spec = lru_cache(maxsize=1024)(read_spec_yaml)
 
 def hash_spec(text: str, run: RunSpec) -> str:
     """Return a digest that matches a stored spec to a run without parsing it."""
-    return hashlib.sha256(f"{text}{json.dumps(serialise(run))}".encode()).hexdigest()
+    settings = json.dumps(serialise(hash_hidden_values(run)))
+    return hashlib.sha256(f"{text}{settings}".encode()).hexdigest()
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,21 @@ def find_axis_values(root: Path, names: Collection[str]) -> dict[str, dict[str, 
         for setting in name.split(","):
             axis, _, value = setting.partition("=")
             configs[name][axis] = value
+    _mask_credentials(root, configs)
     return configs
+
+
+def _mask_credentials(root: Path, configs: dict[str, dict[str, str]]) -> None:
+    """Replace the labels that earlier versions took from credentials. Their positions in the file are not known."""
+    from testbed.record.masked_files import has_credentials
+    from testbed.spec.masked_settings import is_credential_label
+
+    numbers: dict[str, int] = {}
+    for name in sorted(configs):
+        for axis, label in configs[name].items():
+            if is_credential_label(axis, label) and has_credentials(root / name):
+                number = numbers.setdefault(label, len(numbers) + 1)
+                configs[name][axis] = f"masked-{number}"
 
 
 def _pad_numbers(name: str) -> str:

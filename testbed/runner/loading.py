@@ -45,6 +45,7 @@ def read_experiment(
         SpecError: If the file is invalid.
         UserError: If the engine does not support the experiment, or `only` or `settings` is invalid.
     """
+    from testbed.spec.masked_settings import mask_arguments
     from testbed.spec.overrides import apply_overrides, attribute_errors
     from testbed.spec.parsing.yaml_loader import read_yaml
     from testbed.spec.source_file import SourceFile, hash_sections
@@ -58,7 +59,8 @@ def read_experiment(
         _check_lr_override(sweep)
     options = {"--engine": [engine], "--name": [name], "--set": settings, "--only": only}
     words = (word for option, values in options.items() for value in values if value for word in (option, str(value)))
-    sweep = select_configs(replace(sweep, arguments=(str(file), *words), source=source), only)
+    arguments = tuple(mask_arguments([str(file), *words]))
+    sweep = select_configs(replace(sweep, arguments=arguments, source=source), only)
     return sweep if results is None else open_results(sweep, results)
 
 
@@ -110,6 +112,10 @@ def open_results(sweep: Sweep, results: Path) -> Sweep:
 
 def match_stored_axes(sweep: Sweep, results: Path) -> Sweep:
     """Spell the axes of a sweep as its stored directories do, so that `bandwidth` resumes `rate=5-Mbit-s`."""
+    return _match_axis_names(sweep, results).keep_unmasked_directories(results)
+
+
+def _match_axis_names(sweep: Sweep, results: Path) -> Sweep:
     from testbed.spec.matrix import format_cell_name
 
     if len(sweep.axis_spellings) < 2:
@@ -139,6 +145,8 @@ def select_configs(sweep: Sweep, only: Sequence[str]) -> Sweep:
             raise UserError(f"--only: {sweep.name} has no matrix; select an algorithm, as in --only {example}")
         if (key := find_spelling(axis, axes)) not in axes:
             raise UserError(f"--only: {format_unknown(axis, 'an axis of the matrix', axes)}")
+        labels = {config.unmasked_values.get(key): config.values[key] for config in sweep.configs}
+        value = labels.get(value, value)
         if value not in (values := dict.fromkeys(config.values[key] for config in sweep.configs)):
             raise UserError(f"--only: {format_unknown(value, f'a value of {axis}', values)}")
         selected.setdefault(key, set()).add(value)

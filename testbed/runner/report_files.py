@@ -28,6 +28,7 @@ from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdo
 from testbed.atomic_write import write_atomically
 from testbed.record.caveat import select_caveats
 from testbed.record.results import Results
+from testbed.spec.hidden_values import mask_assignments
 
 Configurations: TypeAlias = Sequence[tuple[AxisValues, Comparison]]
 
@@ -122,7 +123,7 @@ def _collect_descriptions(records: Results) -> dict[str, str]:
     for choice in {run.algorithm.label: run.algorithm for run in records.specs.values()}.values():
         with suppress(AlgorithmLoadError):
             if choice.programs:
-                descriptions[choice.label] = "; ".join(program.run for program in choice.programs)
+                descriptions[choice.label] = "; ".join(mask_assignments(program.run) for program in choice.programs)
             elif not choice.file and choice.name in list_algorithm_names():
                 descriptions[choice.label] = read_summary(find_algorithm(AlgorithmConfig(choice.name, choice.name)))
     return descriptions

@@ -14,12 +14,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import islice, product
 from math import prod
 from typing import Any
 
 from testbed.spec.importers.site_names import clean_name
+from testbed.spec.masked_settings import HIDDEN_LABEL, mask_settings
 from testbed.spec.parsing.diagnostics import Diagnostic, KeyPath, SpecError, format_expected, format_key_path, quote
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS, canonicalise, merge_keys
 from testbed.spec.parsing.yaml_loader import Document
@@ -49,6 +50,8 @@ class Cell:
     values: Mapping[str, str]
     """Label on each axis, such as {"bandwidth": "5 Mbit/s"}; empty if the file has no matrix."""
     document: Document
+    unmasked_values: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The same labels, with credentials as the file has them."""
 
     @property
     def name(self) -> str:
@@ -66,6 +69,8 @@ class _AxisValue:
     name: str
     overrides: tuple[tuple[str, Any, int], ...]
     """Path, value and source line of each field to set."""
+    unmasked_name: str = ""
+    """The value as text, if it is a credential."""
 
 
 def expand_matrix(document: Document) -> list[Cell]:
@@ -88,7 +93,10 @@ def expand_matrix(document: Document) -> list[Cell]:
         for axis, value in zip(axes, selection, strict=True):
             for path, content, line in value.overrides:
                 cell = _apply_override(document, cell, axis, path, content, line)
-        cells.append(Cell({name: value.name for name, value in zip(names, selection, strict=True)}, cell))
+        selected = dict(zip(names, selection, strict=True))
+        labels = {name: value.name for name, value in selected.items()}
+        unmasked = {name: value.unmasked_name or value.name for name, value in selected.items()}
+        cells.append(Cell(labels, cell, unmasked))
     if len({cell.name for cell in cells}) < len(cells):
         raise _matrix_error(document, (), "several values map to the same directory name; give them distinct labels.")
     if (longest := max(len(cell.name.encode()) for cell in cells)) > MAX_NAME_BYTES:
@@ -111,7 +119,17 @@ def _parse_axis(document: Document, path: str, values: Any) -> list[_AxisValue]:
         if value is None or isinstance(value, (dict, list)):
             problem = f'{quote(value)} requires a label, e.g. "{{mixed: [1, 1, 2, 4]}}".'
             raise _matrix_error(document, (path, index), problem)
-    return [_AxisValue(quote(value).strip('"'), _read_field(document, path, i)) for i, value in enumerate(values)]
+    return [_label_value(document, path, index) for index in range(len(values))]
+
+
+def _label_value(document: Document, path: str, index: int) -> _AxisValue:
+    """Label an item of an axis with its value, or with its position if it holds a credential."""
+    value = document.value[KEY][path][index]
+    label = quote(value).strip('"')
+    overrides = _read_field(document, path, index)
+    if isinstance(value, float) or mask_settings(value, path) == value:
+        return _AxisValue(label, overrides)
+    return _AxisValue(f"{HIDDEN_LABEL}{index + 1}", overrides, label)
 
 
 def _resolve_paths(document: Document, paths: Iterable[str], *parent: str) -> list[str]:

@@ -18,6 +18,7 @@ from typing import Any, cast
 from ruamel.yaml import YAML
 from ruamel.yaml.representer import SafeRepresenter
 
+from testbed.spec.hidden_values import hash_hidden_values
 from testbed.spec.model_size import STAND_IN
 from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, raise_diagnostics
 from testbed.spec.parsing.yaml_loader import parse_yaml
@@ -55,7 +56,8 @@ _Representer.add_representer(str, _Representer.represent_text)
 
 
 def write_spec_yaml(run: RunSpec) -> str:
-    """Serialise a run. Both the run and the text round-trip exactly through `read_spec_yaml`."""
+    """Serialise a run. It round-trips exactly through `read_spec_yaml`, except that hidden values become digests."""
+    run = hash_hidden_values(run)
     yaml = YAML(typ="safe", pure=True)
     yaml.Representer = _Representer
     yaml.default_flow_style = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -29,6 +30,8 @@ class SweepConfig:
 
     values: Mapping[str, str]
     experiment: Experiment
+    unmasked_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    """The same labels, with credentials as the file has them. Earlier versions named directories after these."""
 
 
 @dataclass(frozen=True)
@@ -83,8 +86,18 @@ class Sweep:
         for config in self.configs:
             values = dict(zip(names, config.values.values(), strict=True))
             experiment = config.experiment.model_copy(update={"name": f"{self.name}/{format_cell_name(values)}"})
-            configs.append(SweepConfig(values, experiment))
+            unmasked = dict(zip(names, config.unmasked_values.values(), strict=False))
+            configs.append(SweepConfig(values, experiment, unmasked))
         return replace(self, configs=tuple(configs))
+
+    def keep_unmasked_directories(self, results: Path) -> Sweep:
+        """Return a copy that uses the existing directories whose names hold a credential, so that their runs resume."""
+        configs = list(self.configs)
+        for index, config in enumerate(configs):
+            name = f"{self.name}/{format_cell_name(config.unmasked_values)}"
+            if config.unmasked_values not in ({}, config.values) and os.path.isdir(results / name):
+                configs[index] = replace(config, experiment=config.experiment.model_copy(update={"name": name}))
+        return self if tuple(configs) == self.configs else replace(self, configs=tuple(configs))
 
 
 def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None) -> Sweep:
@@ -118,7 +131,7 @@ def parse_sweep(
         tuning_dir, experiment = original.name, with_engine(original, engine)
         _check_tunable(experiment, cell.document)
         name = f"{experiment.name}/{cell.name}" if cell.values else experiment.name
-        configs.append(SweepConfig(cell.values, experiment.model_copy(update={"name": name})))
+        configs.append(SweepConfig(cell.values, experiment.model_copy(update={"name": name}), cell.unmasked_values))
     name = configs[0].experiment.name.partition("/")[0]
     hint = format_count_hint(document.value.get("seeds"))
     return Sweep(name, tuple(configs), tuning_dir, axis_spellings=list_axis_spellings(document), seeds_hint=hint)

@@ -17,6 +17,7 @@ DIGEST_LENGTH = 16
 """Digest length in hex digits. The probability of a collision among a million digests is below 1e-7."""
 _IGNORED_FIELDS = ("ctx", "kind", "type_comment", "type_ignores")
 """Fields of the syntax tree that are redundant or have no effect."""
+_ALIAS = "\n# The code with digest {} is equivalent to "
 
 
 @lru_cache(maxsize=4096)
@@ -28,7 +29,14 @@ def hash_code(text: bytes) -> str:
             tree = "\n".join(_serialise(ast.parse(text)))
         except (SyntaxError, ValueError, RecursionError, MemoryError):
             return _hash_bytes(text)
-    return _hash_bytes(tree.encode("utf-8", "surrogatepass"))
+    digest = _hash_bytes(tree.encode("utf-8", "surrogatepass"))
+    _, has_alias, alias = text.rpartition(_ALIAS.format(digest).encode())
+    return alias[:DIGEST_LENGTH].decode(errors="replace") if has_alias else digest
+
+
+def declare_equivalent(text: str, original: str) -> str:
+    """Append a comment that gives code the digest of the `original`, until the code is edited."""
+    return text + _ALIAS.format(hash_code(text.encode())) + hash_code(original.encode()) + "\n"
 
 
 def hash_file(file: Path) -> str:

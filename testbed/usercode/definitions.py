@@ -85,6 +85,11 @@ def _iter_candidate_texts(value: Definition) -> Iterator[tuple[str, int | None]]
             yield shell.transform_cell(cell), None
 
 
+def list_surrounding_texts(value: Definition) -> list[str]:
+    """Return the file that contains a definition, and all the cells that a notebook has run."""
+    return list(dict.fromkeys(text for text, _ in _iter_candidate_texts(value)))
+
+
 def _iter_definitions(parent: ast.AST, outer: tuple[_DefinitionNode, ...]) -> Iterator[tuple[_DefinitionNode, ...]]:
     """Yield each definition after those that contain it. The last in the text, which is the valid one, comes first."""
     for node in reversed(list(ast.iter_child_nodes(parent))):

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from testbed.errors import UserError
+from testbed.usercode.hidden_globals import mask_environment
 from testbed.usercode.reference import Reference
 
 MAX_ERROR_LENGTH = 500
@@ -40,7 +41,7 @@ def format_call_error(name: str, action: str, error: BaseException) -> str:
 def format_user_error(path: Path, action: str, error: BaseException) -> str:
     """Format an exception raised by the code in `path` during `action`."""
     try:
-        message = " ".join(str(error).encode(errors="backslashreplace").decode().split())
+        message = " ".join(mask_environment(str(error)).encode(errors="backslashreplace").decode().split())
     except Exception:  # the exception's __str__ raised
         message = ""
     if len(message) > MAX_ERROR_LENGTH:

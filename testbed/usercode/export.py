@@ -2,6 +2,7 @@
 
 Definitions in a module are referenced in place. Notebook and script definitions are written to a new file, together
 with the imports, constants, functions and classes that they depend on. The variables of a closure become constants.
+The values of those that came from the environment are left out; see `testbed.usercode.hidden_globals`.
 """
 
 from __future__ import annotations
@@ -21,13 +22,17 @@ from testbed.api import Algorithm
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir
+from testbed.usercode.ast_digest import declare_equivalent
 from testbed.usercode.definitions import (
     Definition,
     DefinitionSource,
     find_source,
     iter_bound_values,
     iter_enclosing_values,
+    list_surrounding_texts,
 )
+from testbed.usercode.global_origins import GlobalOrigins
+from testbed.usercode.hidden_globals import MAX_BYTES, hide_global
 
 _INTERPRETER_NAMES = ("__name__", "__doc__", "__package__", "__spec__", "__loader__", "open", "exit", "quit")
 """Globals that Python or IPython defines."""
@@ -80,7 +85,7 @@ def _write_source(value: Definition) -> Path:
     collector = _SourceCollector()
     collector.add(value)
     header = f'"""{value.__name__}, as it was defined in Python."""\n\nfrom __future__ import annotations'
-    text = "\n\n".join([header, *collector.fragments]) + "\n"
+    text = collector.format(header)
     name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", value.__name__).lower()
     out_dir = get_cache_dir() / "from-python" / hashlib.sha256(text.encode()).hexdigest()[:16]
     file = out_dir / f"{name}.py"
@@ -95,6 +100,22 @@ class _SourceCollector:
     def __init__(self) -> None:
         self.fragments: list[str] = []
         self._values: dict[str, Any] = {}
+        self._origins: dict[str, GlobalOrigins] = {}
+        self._hidden: dict[int, tuple[str, str]] = {}
+        """Name and expression of each constant from the environment, by the index of its fragment."""
+
+    def format(self, header: str) -> str:
+        """Return the file's text. Hiding a constant does not change its digest, so stored runs remain current."""
+        complete = "\n\n".join([header, *self.fragments]) + "\n"
+        if not self._hidden:
+            return complete
+        fragments = list(self.fragments)
+        context = "".join(fragment for index, fragment in enumerate(fragments) if index not in self._hidden)
+        for index, (name, expression) in self._hidden.items():
+            digest = hide_global(self._values[name], context + name)
+            fragments[index] = f"{name} = restore_global({name!r}, {digest!r}, {expression!r})"
+        statement = "from testbed.usercode.hidden_globals import restore_global"
+        return declare_equivalent("\n\n".join([header, statement, *fragments]) + "\n", complete)
 
     def add(self, value: Definition) -> None:
         """Add a definition's dependencies, followed by the definition itself."""
@@ -155,7 +176,19 @@ class _SourceCollector:
             module, attribute = origin
             self.fragments.append(f"from {module} import {attribute}" + (f" as {name}" if name != attribute else ""))
         else:
-            self.fragments.append(f"{name} = {_format_literal(name, value, owner)}")
+            self._add_constant(name, value, owner)
+
+    def _add_constant(self, name: str, value: Any, owner: Definition) -> None:
+        literal = _format_literal(name, value, owner)
+        if owner.__module__ not in self._origins:
+            self._origins[owner.__module__] = GlobalOrigins(list_surrounding_texts(owner))
+        origins = self._origins[owner.__module__]
+        if origins.is_from_environment(name, value):
+            if len(literal.encode()) > MAX_BYTES:
+                problem = f"{owner.__name__} uses the global {name}, which has a value from the environment"
+                raise UserError(f"{problem} and exceeds {MAX_BYTES:,} bytes; create it inside {owner.__name__}")
+            self._hidden[len(self.fragments)] = name, origins.find_expression(name, value)
+        self.fragments.append(f"{name} = {literal}")
 
 
 def _find_import(value: Any) -> tuple[str, str] | None:

@@ -10,6 +10,7 @@ from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.program_usage import read_usage
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import HostUsage
+from testbed.spec.hidden_values import mask_assignments
 from testbed.spec.run import RunSpec
 
 MIN_EXCHANGE, MAX_EXCHANGE = 1_000, 100_000
@@ -56,7 +57,8 @@ def check_programs(comparison: Checked) -> Iterator[Caveat]:
         for program, start in zip(programs, accumulate(program.after for program in programs), strict=True):
             if start >= run.horizon.time:
                 cause = f"it is due at {start:g} s, but the run ends at {run.horizon.time:g} s"
-                caveats.append(Caveat("program", "error", f'"{program.run}" never started: {cause}'))
+                command = mask_assignments(program.run)
+                caveats.append(Caveat("program", "error", f'"{command}" never started: {cause}'))
         for caveat in caveats:
             affected.setdefault(caveat, {})[label] = None
     for caveat, labels in affected.items():

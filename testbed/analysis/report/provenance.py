@@ -7,6 +7,7 @@ from typing import Any
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.record.json_file import read_json
+from testbed.record.masked_files import read_masked
 from testbed.record.provenance.invocation import read_command
 from testbed.record.results import Results
 
@@ -50,7 +51,7 @@ def read_example_spec(results: Results) -> tuple[str, str]:
         run = results.runs[(results.runs["algorithm"] == label) & (results.runs["seed"] == seed)]
         spec = Path(run["path"].iloc[0]) / "spec.yaml"
         if spec.exists():
-            lines, half = spec.read_text(encoding="utf-8").splitlines(keepends=True), MAX_SPEC_LINES // 2
+            lines, half = read_masked(spec).splitlines(keepends=True), MAX_SPEC_LINES // 2
             if len(lines) > MAX_SPEC_LINES:
                 lines[half:-half] = [f"# {len(lines) - MAX_SPEC_LINES:,} lines are omitted; see spec.yaml\n"]
             return f"{get_display_names(results)[label]} seed {seed}", "".join(lines)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from pathlib import Path
@@ -43,6 +44,7 @@ def build_run_context(config: dict[str, Any], records_dir: Path, provider: Compu
     """Build the shared context of a run from its launch config."""
     run, plan = deserialise(RunSpec, config["run"]), deserialise(Plan, config["plan"])
     pin_packages(config.get("user_packages", {}))  # guests and containers lack the user's search path
+    os.environ.update(config.get("user_variables", {}))
     participants = place_nodes(run, find_algorithm(run.algorithm))
     tensors = deserialise(tuple[Tensor, ...], config["tensors"])
     slots = provider.map_slots(SlotLayout(len(participants), tensors[-1].stop, run.workload.has_state))

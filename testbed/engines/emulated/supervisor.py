@@ -27,8 +27,11 @@ from testbed.record.tables import TABLES, jsonl_to_parquet, read_rows, write_row
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
-from testbed.spec.user_files import ALGORITHM, build_manifest
+from testbed.spec.user_files import ALGORITHM, build_manifest, list_references
+from testbed.usercode.file_references import read_sources
+from testbed.usercode.hidden_globals import mask_environment, select_hidden_globals
 from testbed.usercode.observation import read_observations
+from testbed.usercode.reference import Reference
 from testbed.workload.layout import get_layout
 from testbed.workload.partition.class_counts import count_classes
 
@@ -99,6 +102,10 @@ class SupervisedRun(RunHandle):
                 config["user_packages"] = manifest.packages
                 config["user_mounts"] = manifest.list_mounts()
                 config["user_directories"] = read_observations(Path(run.algorithm.file)).search_path
+            entry_points = (Reference.parse(name).file for name in list_references(run).values())
+            sources = read_sources(file for file in entry_points if file and file.suffix == ".py")
+            if variables := select_hidden_globals(sources):
+                config["user_variables"] = variables
             self.process.start(run, config, handles, slots)
         finally:
             os.close(handles.request_fd)
@@ -202,7 +209,7 @@ class SupervisedRun(RunHandle):
         self.process.kill()
         self.run_dir.fail(f"{reason.rstrip()}\nconsole:\n{self.process.tail()}")
         self._state, self.finished = "failed", True
-        self._show_progress(reason.splitlines()[0])
+        self._show_progress(mask_environment(reason).splitlines()[0])
 
     def close(self) -> None:
         self._live_status = None  # unmap the shared memory

@@ -78,6 +78,7 @@ class _ProgramRun(RunHandle):
         self._finish()
 
     def fail(self, reason: str) -> None:
+        reason = self._records.mask(reason)
         self.close()
         with suppress(OSError, ValueError):  # for example, a full disk
             self._records.finish(self.programs.outcome)

@@ -23,6 +23,7 @@ from testbed.errors import UserError
 from testbed.images.image import Image, prepare_image
 from testbed.network.model import Network
 from testbed.spec.run import ProgramSpec, RunSpec
+from testbed.usercode.credentials import MASK, is_digest
 
 
 def prepare_programs(
@@ -48,12 +49,11 @@ def prepare_programs(
     result: list[Program] = []
     used_names: set[str] = set()
     for index, program in enumerate(programs):
-        argv, env = program.command, _build_env((*program.env, *extra_env), image)
-        env = {**env, **(CUDA_ENV if program.cuda_as_cpu else {}), **(TIMING_ENV if program.timing_only else {})}
         try:
+            env = _build_program_env(program, extra_env, image)
             if program.timing_only and run.engine == "live":
                 raise UserError("timing_only needs virtual time; use --engine virtual")
-            processes = build_processes(argv, _resolve_hosts(program.on, run.network), run, env)
+            processes = build_processes(program.command, _resolve_hosts(program.on, run.network), run, env)
             for name in dict.fromkeys(process.command[0] for process in processes):
                 if name == CHARGE_COMMAND:
                     pass  # installed when the hosts start
@@ -92,6 +92,23 @@ def _resolve_hosts(names: Sequence[str], network: Network) -> Sequence[str]:
     if len(set(names)) < len(names):
         raise UserError(f"{', '.join(names)}: duplicate host; list each host once")
     return names or network.workers
+
+
+def _build_program_env(program: ProgramSpec, extra_env: Sequence[str], image: Image | None) -> Mapping[str, str]:
+    overridden = {entry.partition("=")[0] for entry in extra_env}
+    entries = [entry for entry in program.env if entry not in overridden]
+    for entry in entries:
+        name, has_value, value = entry.partition("=")
+        if not has_value and name not in os.environ:
+            raise UserError(f"env: {name} is passed by name, but is not set; run: export {name}=VALUE")
+        if value == MASK or is_digest(value):  # copied from results
+            raise UserError(f"env: the value of {name} was not stored; replace {value} with it")
+    env = dict(_build_env((*entries, *extra_env), image))
+    if program.cuda_as_cpu:
+        env |= CUDA_ENV
+    if program.timing_only:
+        env |= TIMING_ENV
+    return env
 
 
 def _build_env(extra_env: Iterable[str], image: Image | None) -> Mapping[str, str]:

@@ -18,8 +18,10 @@ from testbed.record.caveat import encode_caveat
 from testbed.record.host_usage import DEPENDENCE_ACTION, DEPENDENCE_WARNING, NO_STEP, TIMING_NOTES, USAGE_NOTES
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
+from testbed.spec.hidden_values import list_hidden_values
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
+from testbed.usercode.credentials import mask_text
 
 OUTPUT_FILE = "output.txt"
 COUNTER_KEYS = ("round", "samples")
@@ -70,6 +72,7 @@ class ProgramRecords:
         self._patterns = [re.compile(program.metrics) for program in run.algorithm.programs if program.metrics]
         self._seen: dict[tuple[str, str], tuple[float, bool]] = {}
         """When each process last reported each set of values, and whether the line had a prefix."""
+        self._hidden_values = list_hidden_values(run)
         self._lines: list[str] = []
         self._metrics: list[dict[str, Any]] = []
         self._scalars: list[dict[str, Any]] = []
@@ -89,13 +92,18 @@ class ProgramRecords:
 
     def add(self, line: OutputLine) -> None:
         """Record a line of program output."""
-        self._lines.append(f"{line.time:.6f} {line.name} | {line.text}")
+        text = self.mask(line.text)
+        self._lines.append(f"{line.time:.6f} {line.name} | {text}")
         if not (self.error or self._is_timing_only):  # a timing-only program prints placeholders
             try:
                 if (values := self._parse(line.text)) != {} and not self._is_echo(line, values):
                     self._add_metrics(line, values)
             except (ValueError, RecursionError) as error:
-                self.error = f"{line.name} wrote {line.text[:200]!r}: {error}"
+                self.error = f"{line.name} wrote {text[:200]!r}: {self.mask(str(error))}"
+
+    def mask(self, text: str) -> str:
+        """Mask the run's credentials, and the variables that it was passed by name."""
+        return mask_text(text, self._hidden_values)
 
     def _parse(self, text: str) -> dict[str, Any]:
         if text.startswith(METRIC_PREFIX):
@@ -130,7 +138,7 @@ class ProgramRecords:
             row = {name: values.get(name) for name in (*CURVE_KEYS, *self._metric_names)}
             row.update(version=int(values.get("round", len(self._metrics) + 1)), samples=int(values.get("samples", 0)))
             self._metrics.append({"time": line.time, "node": line.name, **row, "distance": None})
-        extras = {name: value for name, value in values.items() if name not in reserved_keys}
+        extras = {self.mask(name): value for name, value in values.items() if name not in reserved_keys}
         self._scalars += [self._make_scalar_row(line.time, line.name, name, value) for name, value in extras.items()]
 
     @staticmethod

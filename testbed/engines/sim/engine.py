@@ -32,6 +32,7 @@ from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
+from testbed.usercode.hidden_globals import get_hidden_globals
 from testbed.workload.layout import get_model_bytes
 
 GRACE_PERIOD = 30.0
@@ -98,7 +99,7 @@ class _SimRun(RunHandle):
         self.process_indices = [allocation.index]
         """Indices of the compute processes that this run may use."""
         args = run, run_dir, self._writer, replace(allocation, grants=self._grant_reader), self._answer_reader, pdb
-        self._process = MP_CONTEXT.Process(target=execute_run, args=args, daemon=True)
+        self._process = MP_CONTEXT.Process(target=execute_run, args=(*args, get_hidden_globals()), daemon=True)
         self._progress = Progress(run.title, run.seed, "starting", scale=run.workload.scale)
 
     def start(self) -> None:

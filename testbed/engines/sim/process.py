@@ -8,7 +8,7 @@ import resource
 import select
 import signal
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import chdir, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -60,12 +60,14 @@ class Allocation:
 
 def execute_run(
     run: RunSpec, run_dir: RunDir, pipe: Connection, allocation: Allocation | None = None,
-    answers: Connection | None = None, post_mortem: bool = False,
+    answers: Connection | None = None, post_mortem: bool = False, variables: Mapping[str, str] | None = None,
 ) -> None:  # fmt: skip
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED.
 
-    `answers` supplies the input of the debugger, which `post_mortem` also opens at an exception.
+    `answers` supplies the input of the debugger, which `post_mortem` also opens at an exception. `variables` are added
+    to the environment, which dates from the start of the fork server.
     """
+    os.environ.update(variables or {})
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
     enable_determinism(run.torch.arithmetic)
     allocation = allocation or Allocation()

@@ -14,6 +14,7 @@ from testbed.record.json_file import read_json
 from testbed.record.provenance.invocation import FILE, update_invocation
 from testbed.spec.parsing.yaml_loader import read_yaml
 from testbed.spec.source_file import SourceFile, hash_sections
+from testbed.usercode.credentials import are_different, hash_value
 
 
 def write_source(root: Path, source: SourceFile | None) -> None:
@@ -22,7 +23,11 @@ def write_source(root: Path, source: SourceFile | None) -> None:
     if source is not None:
         root = root.resolve()
         path = os.path.relpath(source.path, root)  # so that the project can move
-        entry = {"path": path, "directory": root.name, "sections": dict(source.sections)}
+        sections = dict(source.sections)
+        if "programs" in sections:  # these sections may hold credentials
+            for key in sections.keys() & {"programs", "matrix"}:
+                sections[key] = hash_value(sections[key], f"{root} {key}")
+        entry = {"path": path, "directory": root.name, "sections": sections}
     update_invocation(root, "file", entry)
 
 
@@ -55,10 +60,10 @@ def describe_edited_file(root: Path) -> str:
         current = _hash_file(path, status.st_mtime_ns, status.st_size)
     except UserError:
         return f"{path.name} has changed since it produced these results, and is not valid YAML; correct it"
-    if current == stored:
-        return ""
     # Received results can name any file, so nothing in it is quoted.
-    changes = [str(key) for key in stored if stored[key] != current.get(key)]
+    changes = [str(key) for key in stored if are_different(str(stored[key]), current.get(key, ""))]
     if current.keys() - stored.keys():
         changes.append("new keys")
+    if not changes:
+        return ""
     return f"{path.name} has changed since it produced these results ({', '.join(changes)}); run it again"

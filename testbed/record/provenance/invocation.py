@@ -7,6 +7,7 @@ from pathlib import Path
 
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
+from testbed.spec.masked_settings import mask_command
 
 FILE = "invocation.json"
 
@@ -17,8 +18,8 @@ def choose_reproduction_dir(results: Path) -> str:
 
 
 def write_command(root: Path, command: str) -> None:
-    """Record the shell command or Python call that reproduces an experiment."""
-    update_invocation(root, "repeat", command)
+    """Record the shell command or Python call that reproduces an experiment, without its credentials."""
+    update_invocation(root, "repeat", mask_command(command))
 
 
 def update_invocation(root: Path, key: str, value: object) -> None:
@@ -31,4 +32,4 @@ def update_invocation(root: Path, key: str, value: object) -> None:
 
 def read_command(root: Path) -> str:
     """Return the recorded command, or an empty string if there is none."""
-    return str(read_json(root / FILE).get("repeat", ""))
+    return mask_command(str(read_json(root / FILE).get("repeat", "")))  # earlier versions stored credentials

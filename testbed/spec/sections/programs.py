@@ -13,6 +13,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, Valida
 
 from testbed.spec.catalogue import Context
 from testbed.spec.directory_names import is_valid_name
+from testbed.spec.hidden_values import mask_assignments
 from testbed.spec.parsing.diagnostics import field_error, format_expected, quote, value_error
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import Duration
@@ -30,14 +31,30 @@ def _parse_hosts(value: Any) -> tuple[str, ...]:
 
 
 def _parse_env(value: Any) -> tuple[str, ...]:
-    if not isinstance(value, dict):
-        raise value_error("a mapping such as {LOGLEVEL: INFO}", value)
-    for name, item in value.items():
-        if not re.fullmatch(r"[^=\0]+", name):
-            raise field_error(f"invalid variable name {quote(name)}.", name)
-        if not isinstance(item, (str, int, float)) or "\0" in str(item):
-            raise field_error(format_expected("a string or a number", item), name)
-    return tuple(f"{name}={str(item).lower() if isinstance(item, bool) else item}" for name, item in value.items())
+    """Parse a mapping, or a list as for `--env`. A variable without a value is passed by name, as in Docker Compose."""
+    if isinstance(value, dict):
+        return tuple(_format_variable(name, item, name) for name, item in value.items())
+    if not isinstance(value, list):
+        raise ValueError("expected a mapping such as {LOGLEVEL: INFO}, or a list of names such as [HF_TOKEN].")
+    entries = []
+    for index, entry in enumerate(value):
+        if not isinstance(entry, str):
+            raise field_error(format_expected("NAME or NAME=VALUE", entry), index)
+        name, has_value, text = entry.partition("=")
+        entries.append(_format_variable(name, text if has_value else None, index))
+    return tuple(entries)
+
+
+def _format_variable(name: str, value: Any, key: str | int) -> str:
+    if not re.fullmatch(r"[\w.-]+" if value is None else r"[^=\0]+", name):
+        raise field_error(f"invalid variable name {quote(name)}.", key)
+    if value is None:
+        return name
+    if not isinstance(value, (str, int, float)) or "\0" in str(value):
+        raise field_error(format_expected("a string or a number", value), key)
+    if isinstance(value, bool):
+        return f"{name}={str(value).lower()}"
+    return f"{name}={value}"
 
 
 @accepts(str)
@@ -136,6 +153,7 @@ def mentions_timing_only(value: Any) -> bool:
 def _derive_label(programs: Sequence[ProgramSpec]) -> str:
     """Derive a label from the first non-service program, such as "train" for `torchrun train.py`."""
     argv = next((program for program in programs if not program.service), programs[0]).argv
+    argv = [word for word in argv if mask_assignments(word) == word] or ["program"]
     script = next((arg for arg in argv if arg.endswith(".py")), argv[0])
     return re.sub(r"[^\w.-]+|^[^A-Za-z0-9]+", "", os.path.basename(script).removesuffix(".py"))[:64] or "program"
 

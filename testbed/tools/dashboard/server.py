@@ -27,6 +27,7 @@ from testbed.analysis.report.build import read_asset
 from testbed.analysis.report.curves import AXES
 from testbed.analysis.report.job_cost import build_job_table
 from testbed.analysis.sweep import SweepSummary
+from testbed.record.masked_files import mask_file
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import is_inside
 from testbed.tools.dashboard.chart import merge_legends, plot_sweep_panels
@@ -96,8 +97,7 @@ class _Pages:
         """Serve a file, or the page of a run, an algorithm, an experiment, a sweep or any other directory."""
         path = self._resolve(request.path_params["path"])
         if path.is_file():
-            media_type = "text/plain" if path.suffix in TEXT_SUFFIXES else None
-            return FileResponse(path, media_type=media_type, headers={"X-Content-Type-Options": "nosniff"})
+            return _serve_file(path)
         if not path.is_dir():
             raise HTTPException(404)
         if request.url.path[-1] != "/":  # links on the page are relative to the directory
@@ -263,6 +263,17 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
 def _hash_asset(text: str) -> str:
     """Return the Content-Security-Policy hash of an inline style or script."""
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
+
+
+def _serve_file(path: Path) -> Response:
+    headers = {"X-Content-Type-Options": "nosniff"}
+    if path.suffix not in (*TEXT_SUFFIXES, ".html"):
+        return FileResponse(path, headers=headers)
+    media_type = "text/html" if path.suffix == ".html" else "text/plain"
+    masked = mask_file(path)
+    if masked is None:
+        return FileResponse(path, media_type=media_type, headers=headers)
+    return Response(masked, media_type=media_type, headers=headers)
 
 
 def _list_directory(

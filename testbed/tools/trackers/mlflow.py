@@ -11,9 +11,11 @@ import sqlite3
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
+from testbed.record.masked_files import copy_masked
 from testbed.tools.trackers.tracked_run import TrackedRun, list_curves
 
 if TYPE_CHECKING:
@@ -84,6 +86,7 @@ def _write_run(run: TrackedRun, client: MlflowClient, experiment_id: str) -> Non
     parameters = [Param(name, str(value)) for name, value in run.parameters.items()]
     for start in range(0, len(parameters), 100):
         client.log_batch(run_id, params=parameters[start : start + 100])
-    for file in run.files:
-        client.log_artifact(run_id, str(file))
+    with TemporaryDirectory() as directory:
+        for file in run.files:
+            client.log_artifact(run_id, str(copy_masked(file, Path(directory))))
     client.set_terminated(run_id, end_time=end_ms)

@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
+from testbed.record.masked_files import copy_masked
 from testbed.tools.trackers.tracked_run import TrackedRun, list_curves
 
 
@@ -37,5 +38,5 @@ def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
                 wandb_run.log(point)
             wandb_run.summary.update(run.results)
             for file in run.files:
-                copy = shutil.copy(file, wandb_run.dir)  # save() alone creates a symlink, which could dangle
-                wandb_run.save(copy, base_path=wandb_run.dir, policy="now")
+                copy = copy_masked(file, Path(wandb_run.dir))  # save() alone creates a symlink, which could dangle
+                wandb_run.save(str(copy), base_path=wandb_run.dir, policy="now")

@@ -16,6 +16,7 @@ from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.finished_runs import list_expected_runs
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment
+from testbed.spec.hidden_values import hash_hidden_values
 from testbed.spec.sections.relax import Relaxation
 from testbed.spec.serialisation import serialise
 from testbed.spec.sweep import Sweep, SweepConfig
@@ -65,4 +66,6 @@ def _hash_settings(experiment: Experiment) -> str:
     (run,) = expand(experiment.model_copy(update={"name": "", "seeds": (0,)}))
     algorithm = replace(run.algorithm, file=os.path.basename(run.algorithm.file), folder="")
     run = replace(run, algorithm=algorithm, workload=run.workload.map_paths(os.path.basename))
+    if any("=" not in entry for program in algorithm.programs for entry in program.env):
+        run = hash_hidden_values(run)  # the value of a variable that is passed by name is a setting too
     return hashlib.sha256(repr(serialise(run)).encode()).hexdigest()[:8]

@@ -1,0 +1,90 @@
+"""Recognition of credentials, and the placeholders and salted digests that stand for them. Guests import this."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+
+MASK = "<hidden>"
+"""What messages, logs and reports show instead of a value."""
+MIN_MASKED_LENGTH = 6
+"""Length below which a value is left in free text, where it would match by chance."""
+_DIGEST = re.compile(r"hidden:(?P<salt>[0-9a-f]{16}):[0-9a-f]{32}")
+_ITERATIONS = 100_000
+"""Iterations of PBKDF2, which slow down guessing. Stored digests depend on this number."""
+
+_PASSWORD = re.compile(r"PASSWORD|PASSWD|PASSPHRASE|PASSCODE|SECRET|CREDENTIAL|(API|ACCESS|PRIVATE|AUTH)_?KEY")
+_AMBIGUOUS = re.compile(
+    r"TOKEN_|[A-Z]_PWD_|_(API|ACCESS)_TOKENS_"
+    r"|_(KEYS?|PASS|PW|PAT|O?AUTH|AUTHORI[SZ]ATION|BEARER|CREDS?|COOKIES?|JWT|DSN|WEBHOOK|CONNECTION_STRING)_"
+)
+"""Words that also occur in the names of ordinary settings."""
+_ORDINARY = re.compile(
+    r"_(PAD|BOS|EOS|UNK|SEP|CLS|MASK|STOP|MAX|MIN|NUM|PER)_TOKEN_"
+    r"|_(SORT|LABEL|TARGET|INPUT|TEXT|IMAGE|METRIC|GROUP|PARTITION|CACHE|PUBLIC)_KEYS?_"
+    r"|_(FORWARD|BACKWARD)_PASS_"
+)
+_ATTRIBUTE = re.compile(r"_(FILE|PATH|DIR|SOCK|NAME|TYPE|MODE|METHOD|COLUMN|LENGTH|SIZE|COUNT|LIMIT|BUDGET)_$")
+"""Endings of names that describe a credential, but do not hold it."""
+_SWITCH = re.compile(r"|[01]|true|false|yes|no|on|off|none", re.IGNORECASE)
+_QUANTITY = re.compile(r"\d{1,4}(\.\d+)?(e-?\d)?")
+_URL_WITH_PASSWORD = re.compile(r"://[^/\s:@]*:[^/\s@]+@")
+
+
+def is_credential(name: str, value: str) -> bool:
+    """Return whether a variable's name suggests a credential, or its value has a URL with a password."""
+    if _URL_WITH_PASSWORD.search(value):
+        return True
+    words = re.sub(r"[^A-Za-z]+|(?<=[a-z])(?=[A-Z])", "_", f"_{name}_").upper()
+    if _SWITCH.fullmatch(value) or _ATTRIBUTE.search(words):
+        return False
+    if _PASSWORD.search(words):
+        return True
+    if _QUANTITY.fullmatch(value):
+        return False
+    return bool(_AMBIGUOUS.search(_ORDINARY.sub("_", words)))
+
+
+def is_digest(text: str) -> bool:
+    """Return whether a text is a result of `hash_value`."""
+    return _DIGEST.fullmatch(text) is not None
+
+
+def hash_value(value: str, context: str) -> str:
+    """Return `hidden:SALT:DIGEST`. The salt derives from `context`, so digests are comparable within one context."""
+    salt = hashlib.sha256(context.encode(errors="surrogatepass")).hexdigest()[:16]
+    return _hash_with_salt(value, salt)
+
+
+@lru_cache(maxsize=4096)
+def _hash_with_salt(value: str, salt: str) -> str:
+    digest = hashlib.pbkdf2_hmac("sha256", value.encode(errors="surrogatepass"), salt.encode(), _ITERATIONS, dklen=16)
+    return f"hidden:{salt}:{digest.hex()}"
+
+
+def are_different(first: str, second: str) -> bool:
+    """Return whether two values or digests are known to differ, which digests with different salts never are."""
+    first_digest = _DIGEST.fullmatch(first)
+    second_digest = _DIGEST.fullmatch(second)
+    if first_digest and second_digest:
+        return first_digest["salt"] == second_digest["salt"] and first != second
+    if first_digest:
+        return first != _hash_with_salt(second, first_digest["salt"])
+    if second_digest:
+        return second != _hash_with_salt(first, second_digest["salt"])
+    return first != second
+
+
+def mask_text(text: str, values: Iterable[str], mask: str = MASK) -> str:
+    """Replace each line of these values in a text, also where Python or JSON has escaped it."""
+    spellings = set()
+    for value in values:
+        for line in map(str.strip, value.splitlines()):
+            if len(line) >= MIN_MASKED_LENGTH:
+                spellings |= {line, repr(line)[1:-1], json.dumps(line)[1:-1]}
+    for spelling in sorted(spellings, key=len, reverse=True):  # one value may contain another
+        text = text.replace(spelling, mask)
+    return text

@@ -1,0 +1,92 @@
+"""The globals of exported code whose values stay out of its source. Guests import this module.
+
+The source holds a digest of each. The value reaches other processes in an environment variable named after the digest.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+from testbed.usercode.credentials import are_different, hash_value, is_credential, mask_text
+
+PREFIX = "TESTBED_GLOBAL_"
+MAX_BYTES = 64_000
+"""Maximum size of a value. Linux limits an environment variable to twice this."""
+EXPRESSION_NAMES = {"os": os, "environ": os.environ, "getenv": os.getenv}
+"""The names, besides built-in types, that the expression of a global can use."""
+_CALL = re.compile(rb"^\S+ = restore_global(\(.*\))$", re.MULTILINE)
+
+
+def hide_global(value: Any, context: str) -> str:
+    """Make a literal available to this process and its children, and return the digest for `restore_global`."""
+    digest = hash_value(repr(value), context)
+    os.environ[_name_variable(digest)] = repr(value)
+    return digest
+
+
+def restore_global(name: str, digest: str, expression: str = "") -> Any:
+    """Return the value of a hidden global. A later command evaluates the `expression` that defined it instead.
+
+    Raises:
+        LookupError: If the value is not available.
+    """
+    variable = _name_variable(digest)
+    if variable not in os.environ and expression:
+        with suppress(LookupError, ValueError, TypeError, AttributeError):  # the variable is unset or invalid
+            literal = repr(eval(expression, dict(EXPRESSION_NAMES)))
+            if not are_different(digest, literal):
+                os.environ[variable] = literal
+    if variable not in os.environ:
+        hint = f"give {expression} its earlier value" if expression else "run the experiment from Python"
+        raise LookupError(f"{name} came from the environment, so its value was not saved; {hint}")
+    return ast.literal_eval(os.environ[variable])
+
+
+def _name_variable(digest: str) -> str:
+    return PREFIX + digest.rpartition(":")[2]
+
+
+def get_hidden_globals() -> dict[str, str]:
+    """Return the variables that a process needs if it does not inherit this one's environment."""
+    return {name: value for name, value in os.environ.items() if name.startswith(PREFIX)}
+
+
+def select_hidden_globals(source: bytes) -> dict[str, str]:
+    """Return the variables that one source file needs."""
+    for arguments in _CALL.findall(source):
+        with suppress(LookupError, ValueError, SyntaxError, TypeError):  # reported when the file is imported
+            restore_global(*ast.literal_eval(arguments.decode()))
+    variables = get_hidden_globals()
+    return {name: variables[name] for name in variables if name.removeprefix(PREFIX).encode() in source}
+
+
+def iter_texts(value: Any) -> Iterator[str]:
+    """Yield the strings and bytes in a literal, except the keys of dicts."""
+    if isinstance(value, (str, bytes)):
+        yield os.fsdecode(value)
+    elif isinstance(value, dict):
+        yield from iter_texts(list(value.values()))
+    elif isinstance(value, (list, tuple, set)):
+        for item in value:
+            yield from iter_texts(item)
+
+
+def mask_environment(text: str) -> str:
+    """Mask the values of `list_private_values` in a message from user code."""
+    return mask_text(text, list_private_values())
+
+
+def list_private_values() -> list[str]:
+    """Return the texts in the hidden globals, and the credentials in this process's environment."""
+    values: list[str] = []
+    for name, value in os.environ.items():
+        if name.startswith(PREFIX):
+            values += iter_texts(ast.literal_eval(value))
+        elif is_credential(name, value):
+            values.append(value)
+    return values
