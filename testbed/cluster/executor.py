@@ -24,6 +24,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
+from testbed.spec.user_files import list_references
 from testbed.workload.datasets.registry import get_dataset_digest
 
 CONNECT_TIMEOUT = 10.0
@@ -128,7 +129,10 @@ def _wait_for_scheduler(endpoint: tuple[str, int], is_tcp: bool) -> None:
 
 def _build_probe(runs: Sequence[RunSpec], scope: Scope) -> dict[str, Any]:
     """Build the request that validates a worker: one run of each kind, with its code and dataset digest."""
-    keys = [(run.engine, run.workload.data, run.workload.model, run.torch.device, run.algorithm.file) for run in runs]
+    keys = [
+        (run.engine, run.workload.data, run.workload.model, run.torch.device, *list_references(run).values())
+        for run in runs
+    ]
     examples = [
         (serialise(run), [asdict(bundle) for bundle in pack(run)], get_dataset_digest(run.workload.data))
         for run in dict(zip(keys, runs, strict=True)).values()

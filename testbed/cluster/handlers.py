@@ -12,6 +12,7 @@ from typing import Any
 
 from testbed.cluster.code_bundle import CodeBundle, unpack
 from testbed.cluster.fingerprint import Scope, compute_fingerprint
+from testbed.cluster.mirror import restore_client_paths
 from testbed.engines.host.cleanup import clean_up_orphans
 from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.workdirs import WorkDir
@@ -20,11 +21,14 @@ from testbed.engines.registry import create_engine
 from testbed.engines.virtual.capacity import require_memory
 from testbed.engines.virtual.engine import choose_num_jobs
 from testbed.engines.virtual.kernel.lookup import find_kernel
+from testbed.errors import UserError
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
+from testbed.spec.user_code import is_user_code
+from testbed.workload.datasets.custom import rebuild_custom
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
 
 REPORT_INTERVAL = 1.0
@@ -41,7 +45,7 @@ def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str
         response["fingerprint"] = compute_fingerprint(scope, find_kernel() if scope.needs_kernel else None)
         for spec, bundles, data_digest in request["runs"]:
             run = _load_run(spec, bundles)
-            refresh_dataset(run.workload.data)
+            _update_dataset(run.workload.data, data_digest)
             require_workload([run])
             if run.torch.device != "cpu":  # a run uses all GPUs that the worker sees
                 response["jobs"] = 1
@@ -49,11 +53,8 @@ def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str
                 require_kernel([run])
                 require_memory([run])
                 response["jobs"] = min(response["jobs"], choose_num_jobs([run] * count_cpus()))
-            if get_dataset_digest(run.workload.data) != data_digest:
-                hint = "its input files must be identical on every machine"
-                response["error"] = f"{spec['workload']['data']} returns different data on the worker; {hint}"
     except Exception as error:  # any failure makes this worker unusable
-        response["error"] = str(error) or type(error).__name__
+        response["error"] = restore_client_paths(str(error)) or type(error).__name__
     return response
 
 
@@ -88,6 +89,16 @@ def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, 
 
 def _load_run(spec: dict[str, Any], bundles: list[dict[str, Any]]) -> RunSpec:
     return unpack(deserialise(RunSpec, spec), [CodeBundle(**bundle) for bundle in bundles])
+
+
+def _update_dataset(name: str, digest: str) -> None:
+    """Make the cached dataset equal to the client's, or raise `UserError`."""
+    refresh_dataset(name)
+    if is_user_code(name) and get_dataset_digest(name) != digest:
+        rebuild_custom(name)  # the cache does not track the files that a mirror links
+    if get_dataset_digest(name) != digest:
+        hint = "its input files must be identical on every machine"
+        raise UserError(f"{restore_client_paths(name)} returns different data on the worker; {hint}")
 
 
 HANDLERS = {"probe": handle_probe, "run": handle_run}
