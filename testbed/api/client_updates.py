@@ -19,6 +19,7 @@ from testbed.api.options import Options, Requirement, RunSettings
 
 LOCAL_NOISE, SERVER_NOISE = "dp_noise", "dp_server_noise"
 """Names of the notes from which epsilon is computed: one per noisy use of an update of `peer`, with the multiplier."""
+NO_ACCOUNTANT = "epsilon will not be reported without an accountant; run pip install opacus"
 
 
 def clip_and_add_noise(update: Vector, max_norm: float, noise_multiplier: float, rng: np.random.Generator) -> Vector:
@@ -59,7 +60,7 @@ class PrivacyOptions(Options):
         """Warn if there is noise but no accountant."""
         yield from super().iter_warnings(run)
         if (self.dp_noise or getattr(self, SERVER_NOISE, 0)) and find_spec("opacus") is None:
-            yield "epsilon will not be reported without an accountant; run pip install opacus"
+            yield NO_ACCOUNTANT
 
 
 @dataclass(frozen=True, kw_only=True)

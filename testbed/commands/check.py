@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import io
 import sys
-import time
-from contextlib import redirect_stdout
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,11 +13,7 @@ from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo
 
 if TYPE_CHECKING:
-    from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
-
-EVALUATION_TIMEOUT = 10.0
-"""Time in seconds after which the evaluation of the untrained model is left to the runs."""
 
 
 def check(
@@ -36,12 +29,13 @@ def check(
     """
     from testbed.engines.preflight import require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory
-    from testbed.runner.loading import read_experiment, warn_about_ignored_settings
+    from testbed.runner.loading import read_experiment
     from testbed.runner.output import format_debug_hint
     from testbed.runner.replacement import ReplacementPlan, build_plan
     from testbed.runner.scale_check import preview_scale_warning
     from testbed.runner.search import count_trials
     from testbed.runner.seeds import restore_seeds
+    from testbed.runner.settings_checks import find_settings_caveats, log_caveats, preview_caveats
     from testbed.runner.smoke_test import run_smoke_tests
     from testbed.runner.staleness import find_pending_runs
     from testbed.runner.tuning import apply_stored_rates, assume_finalists
@@ -52,7 +46,7 @@ def check(
     sweep = restore_seeds(sweep, results)
     require_programs(sweep.runs)
     run_smoke_tests(sweep.runs, format_debug_hint(sweep.arguments))
-    warn_about_ignored_settings(sweep)
+    log_caveats(sweep, find_settings_caveats(sweep), preview_caveats(sweep, may_use_torch=True))
     experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
@@ -97,8 +91,6 @@ def check(
             find_pending_runs(apply_stored_rates(sweep, results), results)
             if sweep.has_auto_seeds and (headline := _read_headline(sweep, results)):
                 echo(f"results so far: {headline}")
-        if warning := _check_untrained_model(runs[0]):
-            print(warning, file=sys.stderr)
     except UserError as error:  # only a warning: the file itself is valid
         print(error, file=sys.stderr)
 
@@ -114,32 +106,3 @@ def _read_headline(sweep: Sweep, results: Path) -> str:
         return ""
     comparison = load_comparison(apply_tuning(sweep, results), results)
     return format_sweep_headline(comparison.sweep, brief=True) if comparison else ""
-
-
-def _check_untrained_model(run: RunSpec) -> str:
-    """Return a warning if a run's initial model meets the target, otherwise an empty string."""
-    from testbed.compute.snapshot import Snapshot, evaluate
-    from testbed.spec.metric import METRICS
-    from testbed.workload.backends.base import is_customised, needs_torch
-    from testbed.workload.objective import Objective
-    from testbed.workload.task import resolve_task
-
-    if run.workload.parameters:
-        return ""
-    is_custom = run.workload.metrics or is_customised(run.workload, resolve_task(run.workload))
-    if run.algorithm.programs or (needs_torch(run) and not is_custom):  # too slow for a model that scores at chance
-        return ""
-    with redirect_stdout(io.StringIO()):  # of custom code
-        objective = Objective.from_run(run)
-        stop = time.monotonic() + EVALUATION_TIMEOUT
-        chunks = evaluate(objective, Snapshot("", 0.0, 0, 0, objective.initial))
-        row = next((row for row in chunks if row or time.monotonic() > stop), None)
-    if row is None:
-        return ""
-    metric, values = METRICS[run.horizon.metric], vars(row) | row.metrics
-    if values.get(metric.column) is None or not metric.meets_target(
-        score := metric.extract(values), run.horizon.target, 0
-    ):
-        return ""
-    problem = f"the untrained model meets the target ({metric.label} {metric.format_value(score, 1)})"
-    return f"horizon.target: {problem}; use a harder target or another metric"

@@ -38,10 +38,20 @@ def describe_inputs(run: RunSpec) -> dict[str, Any]:
     }
     if run.workload.validation and (info := get_dataset_info(run.workload.data)).lazy:
         digests["validation_data"] = info.validation_digest or "held out"  # adding a split makes trials stale
-    if is_user_code(run.workload.data) and not run.algorithm.programs:
-        digests |= {"data_caveats": list(iter_data_caveats(run.workload)), "majority": score_majority(run.workload)}
-        digests |= {"unscaled": find_unscaled_features(run.workload), "mean_prediction": score_mean(run.workload)}
-    return digests
+    return digests | describe_data(run)
+
+
+def describe_data(run: RunSpec) -> dict[str, Any]:
+    """Return what the checks of learning need to know about a run's data, such as the scores of trivial models."""
+    workload = run.workload
+    if run.algorithm.programs or workload.parameters:
+        return {}
+    facts: dict[str, Any] = {"majority": score_majority(workload)}
+    if is_user_code(workload.data):
+        facts["data_caveats"] = list(iter_data_caveats(workload))
+        facts["unscaled"] = find_unscaled_features(workload)
+        facts["mean_prediction"] = score_mean(workload)
+    return facts
 
 
 def collect_user_inputs(run: RunSpec) -> Provenance:

@@ -1,4 +1,4 @@
-"""Detection of ECMP, ECN and DCTCP where they cannot have an effect. It warns both before a run and in its results."""
+"""Detection of ECMP, ECN and DCTCP where they cannot have an effect."""
 
 from __future__ import annotations
 

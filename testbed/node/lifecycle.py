@@ -17,6 +17,7 @@ from testbed.node.algorithm_loader import make_algorithm
 from testbed.node.debugging import CURRENT_NODE
 from testbed.node.node import NodeImpl
 from testbed.node.placement import place_nodes
+from testbed.spec.caveat import Caveat
 from testbed.spec.run import PAUSE, RunSpec
 
 RESUME = "\0resume"
@@ -35,20 +36,21 @@ def accepts_restart(algorithm: Algorithm[Any], node: NodeImpl) -> bool:
     return can_resume or algorithm.accepts_restart(node.role)
 
 
-def iter_restart_warnings(runs: Sequence[RunSpec]) -> Iterator[str]:
-    """Yield a warning for each algorithm with a server or similar node that will stay down after its host recovers."""
+def check_restarts(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
+    """Find algorithms with a server or similar node that will stay down after its host recovers."""
     warned = set()
-    for run in (run for run in runs if run.failures and not run.algorithm.programs):
+    for run in runs:
+        label = run.algorithm.label
+        if not run.failures or run.algorithm.programs or label in warned:
+            continue
         hosts = {item.host for item in run.failures if item.kind != PAUSE and item.end < run.horizon.time}
-        algorithm, label = make_algorithm(run.algorithm), run.algorithm.label
+        algorithm = make_algorithm(run.algorithm)
         nodes = [node for node in place_nodes(run, type(algorithm)) if node.role != "worker"]
         lost = [node for node in nodes if node.host in hosts and not algorithm.accepts_restart(node.role)]
-        if lost and label not in warned and not _can_resume(algorithm, len(nodes)):
+        if lost and not _can_resume(algorithm, len(nodes)):
             warned.add(label)
-            yield (
-                f"{label}: its {lost[0].role} cannot restart when {lost[0].host} recovers, so the run may stall; "
-                'use "kind: pause" for an outage that keeps its state'
-            )
+            text = f"{label}: its {lost[0].role} cannot restart when {lost[0].host} recovers, so the run may stall"
+            yield Caveat("failures", "warning", text, (label,), 'use "kind: pause" for an outage that keeps its state')
 
 
 async def run_role(algorithm: Algorithm[Any], node: NodeImpl) -> None:

@@ -1,13 +1,16 @@
-"""Caveats about results, and the rows of the `notes` table that store those raised by algorithms."""
+"""Selection and storage of caveats. Those of settings have a file, and those raised by algorithms are notes."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from pathlib import Path
 from typing import get_args
 
 from testbed.api.datatypes import Severity
+from testbed.record.caveat_kinds import Consequence, get_kind
+from testbed.record.json_file import read_optional, write_optional
+from testbed.spec.caveat import Caveat as Caveat
 
 SEVERITIES: tuple[Severity, ...] = get_args(Severity)
 """All severities, most severe first."""
@@ -15,34 +18,26 @@ PROBLEMS: tuple[Severity, ...] = ("error", "warning")
 """The severities that every output displays."""
 NOTE_PREFIX = "caveat:"
 """Prefix of a note's name, which continues with the severity, text and action as a JSON array."""
-
-
-@dataclass(frozen=True)
-class Caveat:
-    """Something that a reader of the results should know."""
-
-    kind: str
-    """Category, such as "delivery"."""
-    severity: Severity
-    text: str
-    """A sentence that stands alone, without a full stop."""
-    subject: tuple[str, ...] = ()
-    """Labels of the affected algorithms; empty if the whole experiment is affected."""
-    action: str = ""
-    """Suggested remedy, if any."""
-    details: tuple[str, ...] = ()
-    """One line per affected run, if `text` abbreviates them."""
-
-    def __str__(self) -> str:
-        return f"{self.text}; {self.action}" if self.action else self.text
+FILE = "caveats.json"
+"""The file in an experiment directory that stores the findings of the checks of its settings."""
 
 
 def select_caveats(
     caveats: Iterable[Caveat], severities: Collection[Severity] = PROBLEMS, *, headline: str = "", label: str = ""
 ) -> list[Caveat]:
     """Return the caveats of the given severities that affect `label`, if given, and are not already in `headline`."""
-    relevant = (caveat for caveat in caveats if not (label and caveat.subject) or label in caveat.subject)
-    return [caveat for caveat in relevant if caveat.severity in severities and str(caveat) not in headline]
+    selected = []
+    for caveat in caveats:
+        if label and caveat.subject and label not in caveat.subject:
+            continue
+        if caveat.severity in severities and str(caveat) not in headline:
+            selected.append(caveat)
+    return selected
+
+
+def select_caption_notes(caveats: Iterable[Caveat]) -> list[Caveat]:
+    """Return the notes that belong in a figure's caption."""
+    return [note for note in select_caveats(caveats, ["note"]) if get_kind(note.kind).is_captioned]
 
 
 def select_quoted_caveats(caveats: Collection[Caveat], headline: str = "") -> list[Caveat]:
@@ -70,12 +65,50 @@ def decode_caveat(name: str, label: str, display_name: str = "") -> Caveat | Non
         severity, text, action = json.loads(name.removeprefix(NOTE_PREFIX))
     except (ValueError, TypeError):
         return None
-    is_caveat = name.startswith(NOTE_PREFIX) and severity in SEVERITIES
-    return (
-        Caveat("algorithm", severity, f"{display_name or label}: {text}", (label,), str(action)) if is_caveat else None
-    )
+    if not name.startswith(NOTE_PREFIX) or severity not in SEVERITIES:
+        return None
+    return Caveat("algorithm", severity, f"{display_name or label}: {text}", (label,), str(action))
 
 
 def sort_caveats(caveats: Iterable[Caveat]) -> tuple[Caveat, ...]:
-    """Sort caveats by severity, most severe first."""
-    return tuple(sorted(caveats, key=lambda caveat: SEVERITIES.index(caveat.severity)))
+    """Sort caveats by severity, and then by consequence."""
+    return tuple(sorted(caveats, key=_get_priority))
+
+
+def _get_priority(caveat: Caveat) -> tuple[int, Consequence]:
+    return SEVERITIES.index(caveat.severity), get_kind(caveat.kind).consequence
+
+
+def limit_problems(caveats: Iterable[Caveat], max_shown: int) -> tuple[list[Caveat], int]:
+    """Return the errors and warnings that a brief output shows, and the number that it omits.
+
+    Those that could change the verdict are shown even if there are more than `max_shown`.
+    """
+    problems = sort_caveats(select_caveats(caveats))
+    shown: list[Caveat] = []
+    for caveat in problems:
+        kind = get_kind(caveat.kind)
+        is_essential = caveat.severity == "error" or kind.consequence < Consequence.MINOR or kind.is_result
+        if is_essential or len(shown) < max_shown:
+            shown.append(caveat)
+    return shown, len(problems) - len(shown)
+
+
+def write_caveats(root: Path, caveats: Iterable[Caveat]) -> None:
+    """Write the caveats of an experiment's settings to its directory, or remove the file if there are none."""
+    write_optional(root / FILE, tuple(caveats), default=())
+
+
+def read_caveats(root: Path) -> tuple[Caveat, ...]:
+    """Read the caveats of an experiment's settings, if any.
+
+    Raises:
+        UserError: If the file is corrupt or incompatible.
+    """
+    return read_optional(root / FILE, _parse_caveats, default=())
+
+
+def _parse_caveats(stored: object) -> tuple[Caveat, ...]:
+    from pydantic import TypeAdapter  # guests import this module, but no pydantic
+
+    return TypeAdapter(tuple[Caveat, ...]).validate_python(stored)

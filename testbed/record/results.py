@@ -19,6 +19,7 @@ import pyarrow as pa
 
 from testbed.record.calibration import FILE as CALIBRATION
 from testbed.record.calibration import Calibration, read_calibration
+from testbed.record.caveat import Caveat, read_caveats
 from testbed.record.discovery import StoredRun, read_table, relabel_unpoolable
 from testbed.record.display_names import add_display_names
 from testbed.record.energy import read_power
@@ -93,6 +94,8 @@ class Results:
     """The rule by which `seeds: auto` chose the number of seeds; None if it was fixed in advance."""
     pricing: Pricing = field(default_factory=Pricing)
     """The user's prices and the total steps, if the experiment specifies them."""
+    settings_caveats: tuple[Caveat, ...] = ()
+    """What the checks of the experiment's settings found before the runs."""
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -233,7 +236,7 @@ def load_results(
     return Results(
         experiment, runs, specs=specs, calibration=calibration, calibration_doubt=mismatch, unlike=warnings,
         power=read_power(root), scale_errors=read_scale_errors(root), stopping_rule=plan.rule,
-        pricing=read_pricing(root), **frames,
+        pricing=read_pricing(root), settings_caveats=read_caveats(root), **frames,
     )  # fmt: skip
 
 
@@ -241,6 +244,12 @@ def load_single_run(run: RunSpec, path: Path) -> Results:
     """Load the tables of one run from its directory, without the experiment's calibration and energy settings."""
     runs, specs, frames = _read_runs([StoredRun(run.algorithm.label, run.seed, path)], TABLES)
     return Results(run.experiment, runs, specs=specs, **frames)
+
+
+def create_empty_results() -> Results:
+    """Return results without any run, whose tables have their usual columns."""
+    runs, _, frames = _read_runs([], TABLES)
+    return Results("", runs, **frames)
 
 
 def _read_runs(

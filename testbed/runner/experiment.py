@@ -28,7 +28,6 @@ from testbed.runner.loading import (
     find_only_engine,
     open_results,
     read_experiment,
-    warn_about_ignored_settings,
 )
 from testbed.runner.output import format_debug_hint, show_output
 from testbed.runner.planning import ExperimentPlan
@@ -49,6 +48,7 @@ from testbed.runner.tuning_trials import run_trials
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder
     from testbed.runner.executor import WorkItems
+    from testbed.runner.settings_checks import Findings
     from testbed.spec.run import RunSpec
     from testbed.spec.sweep import Sweep
 
@@ -134,8 +134,9 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
     """
     sweep = open_results(sweep, results)
     plan, kernel = _prepare(sweep, results, options)
+    findings = {}
     if not options.quiet:
-        _warn_about_settings(plan)
+        findings = _warn_about_settings(plan)
 
     possible_runs = plan.specs
     if possible_runs and sweep.has_auto_seeds:
@@ -146,7 +147,7 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
     ):
         with ExitStack() as locks:
             plan = _tune(plan, locks, executor, options, listener)
-            _record_plan(plan, options)
+            _record_plan(plan, findings, options)
             num_failed = _execute_runs(plan, plan.runs, executor, options, listener)
             if plan.runs and sweep.has_auto_seeds:
                 plan, num_failed_later = _execute_added_seeds(plan, executor, options, listener)
@@ -214,15 +215,19 @@ def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[Ex
     return plan, kernel
 
 
-def _warn_about_settings(plan: ExperimentPlan) -> None:
-    """Warn about settings that the engine ignores, and about a `workload.scale` that may distort the times."""
+def _warn_about_settings(plan: ExperimentPlan) -> Findings:
+    """Log every caveat that is known before training, and return those that must be stored with the results."""
     from testbed.runner.scale_check import preview_scale_warning
+    from testbed.runner.settings_checks import find_settings_caveats, log_caveats, preview_caveats
 
-    warn_about_ignored_settings(plan.untuned)
-    if not plan.specs:
-        return
-    if warning := preview_scale_warning(plan.untuned, plan.results):
+    sweep = plan.untuned
+    findings = find_settings_caveats(sweep)
+    if not plan.specs:  # the result follows at once, with all its caveats
+        return findings
+    log_caveats(sweep, findings, preview_caveats(sweep))
+    if warning := preview_scale_warning(sweep, plan.results):
         log.warning("%s.", warning)
+    return findings
 
 
 def _tune(
@@ -243,10 +248,13 @@ def _tune(
             raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
 
 
-def _record_plan(plan: ExperimentPlan, options: ExecutionOptions) -> None:
-    """Store the tuned settings, the seeds, the experiment's source and the command with the results."""
+def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOptions) -> None:
+    """Store the tuned settings, the seeds, the caveats, the experiment's source and the command with the results."""
+    from testbed.runner.settings_checks import store_caveats
+
     record_tuning(plan.sweep, plan.searches, plan.results)
     record_seeds(plan.sweep, plan.results)
+    store_caveats(findings, plan.results)
     update_source(plan.untuned, plan.results)
     # A command that runs nothing must not replace the one that produced the results.
     if plan.runs or not read_command(plan.results / plan.untuned.name):
@@ -326,19 +334,23 @@ def read_with_results(
 ) -> Sweep:
     """Read an experiment that already has results, and apply its tuned learning rates and the seeds of `seeds: auto`.
 
-    Without `engine`, the results of another engine are used if they are the only ones.
+    Without `engine`, the results of another engine are used if they are the only ones. The stored caveats of the
+    settings are brought up to date.
 
     Raises:
         UserError: If there are no results, or their settings differ from the file.
     """
+    from testbed.runner.settings_checks import update_caveats
+
     read = partial(read_experiment, file, settings=settings, name=name, results=results)
     sweep = read(engine)
     if engine is None and (other := find_only_engine(sweep, results)):
         sweep = read(other)
     if not contains_runs(results / sweep.name):
         raise build_no_results_error(sweep, file, engine, results)
+    untuned = sweep
     try:
-        sweep = apply_tuning(sweep, results)
+        sweep = apply_tuning(untuned, results)
     except (ConflictError, IncompleteTuningError) as error:  # the main runs do not need their trials
         command = shlex.join(["testbed", "report", str(results / sweep.name)])
         raise type(error)(f"{error}. To read the runs as they are: {command}") from None
@@ -347,6 +359,7 @@ def read_with_results(
     else:
         sweep = restore_rule(sweep, results)
     check_sweep_conflicts(sweep, results)
+    update_caveats(untuned, results)
     return sweep
 
 

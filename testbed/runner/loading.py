@@ -55,8 +55,6 @@ def read_experiment(
         document = read_yaml(path)
         source = SourceFile(path.resolve(), hash_sections(document))
         sweep = read_document(apply_overrides(document, settings, name, path.parent), path, engine, results)
-    if any(setting.partition("=")[0].strip() == "workload.lr" for setting in settings):
-        _check_lr_override(sweep)
     options = {"--engine": [engine], "--name": [name], "--set": settings, "--only": only}
     words = (word for option, values in options.items() for value in values if value for word in (option, str(value)))
     arguments = tuple(mask_arguments([str(file), *words]))
@@ -87,16 +85,6 @@ def install_builtin_datasets(sweep: Sweep) -> None:
             if name in INSTALLERS and INSTALLERS[name].can_fetch() and get_dataset_info(data).check():
                 log.info("downloading %s", name)
                 install_dataset(name)
-
-
-def _check_lr_override(sweep: Sweep) -> None:
-    """Warn about the algorithms to which `--set workload.lr` does not apply."""
-    experiment = sweep.first
-    if labels := [entry.label for entry in experiment.algorithms if entry.lr is not None]:
-        hint = f"use e.g. --set algorithms.{labels[0]}.lr={experiment.workload.lr:g}"
-        log.warning("--set workload.lr does not affect algorithms with their own lr (%s); %s", ", ".join(labels), hint)
-    elif experiment.tune is not None and experiment.tune.trials is None:
-        log.warning("--set workload.lr has no effect, because tune.lr chooses the rates; add --set tune=null")
 
 
 def open_results(sweep: Sweep, results: Path) -> Sweep:
@@ -188,35 +176,6 @@ def read_document(document: Document, file: Path, engine: str | None = None, res
     for config in sweep.configs:
         _check_engine_limits(config.experiment, document.file)
     return sweep
-
-
-def warn_about_ignored_settings(sweep: Sweep) -> None:
-    """Log how measurement files were read, ineffective settings, and adjustments to the data or the model."""
-    from testbed.node.algorithm_loader import build_catalogue
-    from testbed.node.lifecycle import iter_restart_warnings
-    from testbed.spec import ineffective_settings
-    from testbed.spec.expand import list_container_warnings, list_nat_warnings
-    from testbed.spec.sections.algorithm_options import list_option_warnings
-    from testbed.workload.checks import list_workload_warnings
-    from testbed.workload.feature_scale import list_scale_warnings
-
-    warnings = [sweep.seeds_hint] if sweep.seeds_hint else []
-    for config in sweep.configs:
-        warnings += [*config.experiment.network.format_imports(), *list_container_warnings(config.experiment)]
-        warnings += [*config.experiment.failures.imports, *list_nat_warnings(config.experiment)]
-        warnings += ineffective_settings.iter_sim_warnings(config.experiment)
-    warnings += [
-        *ineffective_settings.iter_failure_warnings(sweep.runs),
-        *iter_restart_warnings(sweep.runs),
-        *ineffective_settings.iter_network_warnings(sweep.runs),
-        *ineffective_settings.iter_key_warnings(sweep),
-    ]
-    first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
-    warnings += [text for run in first_runs.values() for text in list_workload_warnings(run)]
-    warnings += [text for run in first_runs.values() for text in list_scale_warnings(run.workload)]
-    warnings += list_option_warnings(sweep.runs, build_catalogue())
-    for warning in dict.fromkeys(warnings):
-        log.warning(warning)
 
 
 def read_single(file: Path, engine: str | None = None) -> tuple[Experiment, list[RunSpec]]:

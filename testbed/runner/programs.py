@@ -26,7 +26,8 @@ def read_programs(
     """
     from pydantic import PlainValidator, TypeAdapter
 
-    from testbed.runner.loading import read_document, require_single, warn_about_ignored_settings
+    from testbed.runner.loading import read_document, require_single
+    from testbed.runner.settings_checks import warn_about_ignored_settings
     from testbed.spec.failure_schedule import resolve_failures
     from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
     from testbed.spec.sections.failures import Failures, parse_failures

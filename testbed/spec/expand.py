@@ -53,13 +53,13 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             sim=experiment.sim.to_flow_model(),
             fidelity=experiment.fidelity.to_fidelity(experiment.engine),
             torch=TorchConfig(**experiment.torch.model_dump()),
-            container=_select_container(experiment, algorithm),
+            container=select_container(experiment, algorithm),
         )
         for algorithm, seed in experiment.list_runs()
     ]
 
 
-def _select_container(experiment: Experiment, algorithm: AlgorithmConfig) -> Container | None:
+def select_container(experiment: Experiment, algorithm: AlgorithmConfig) -> Container | None:
     """Return the workers' container, or None if they run as plain processes.
 
     The virtual engine ignores an image given by name rather than by path, unless it runs programs. This lets one file
@@ -72,35 +72,3 @@ def _select_container(experiment: Experiment, algorithm: AlgorithmConfig) -> Con
     if not container.image:
         return container if engine.needs_kernel and not algorithm.programs else None
     return container if engine.real_time or algorithm.programs or container.image.startswith("/") else None
-
-
-def list_container_warnings(experiment: Experiment) -> list[str]:
-    """Return a warning for each part of `workers.container` that has no effect on the experiment's engine."""
-    if experiment.workers is None:
-        return []
-    if (engine := ENGINES[experiment.engine]).simulated:
-        return ["workers.container is ignored: the sim engine runs all workers in one process"]
-    container, warnings = experiment.workers.container, []
-    if labels := [
-        algorithm.label for algorithm in experiment.algorithms if _select_container(experiment, algorithm) is None
-    ]:
-        hint = (
-            "on the virtual engine, give the image as a file (docker save) or use container: installed"
-            if container.image
-            else "programs and the live engine require an image, e.g. container: {image: wan-testbed}"
-        )
-        scope = f" for {', '.join(labels)}" if len(labels) < len(experiment.algorithms) else ""
-        warnings.append(f"workers.container is ignored{scope}, so workers are plain processes; {hint}")
-    if container.cpus is not None and engine.needs_kernel and len(labels) < len(experiment.algorithms):
-        warnings.append("workers.container.cpus is ignored on the virtual engine; use compute.slowdown")
-    return warnings
-
-
-def list_nat_warnings(experiment: Experiment) -> list[str]:
-    """Return a warning if the network has NAT and the experiment has algorithms, which are not subject to it."""
-    labels = [algorithm.label for algorithm in experiment.algorithms if not algorithm.programs]
-    if not labels or not any(site.nat_timeout for site in experiment.network.network.sites):
-        return []
-    return [
-        f"nat applies only to programs, so it is ignored for {', '.join(labels)}: all their hosts accept connections"
-    ]

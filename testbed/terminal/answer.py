@@ -13,12 +13,12 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
-from testbed.analysis.text.failures import INCIDENT_KINDS
 from testbed.analysis.text.formatting import capitalise, format_count
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline
-from testbed.record.caveat import PROBLEMS, SEVERITIES, Caveat, select_caveats
+from testbed.record.caveat import Caveat, limit_problems, select_caveats
+from testbed.record.caveat_kinds import get_kind
 from testbed.spec.horizon import AVERAGE
 from testbed.terminal.comparison_table import build_comparison_table, build_outage_table, build_score_table
 from testbed.terminal.console import CONSOLE, Block, create_table
@@ -26,11 +26,7 @@ from testbed.terminal.cost_table import format_costs
 from testbed.terminal.sweep_table import build_epoch_table, fit_sweep_tables
 
 MAX_CAVEATS = 3
-"""Number of errors and warnings that are shown without `--verbose`."""
-RESULT_KINDS = ("privacy", "control", "sites")
-"""Kinds of caveat that are results, and so are always shown."""
-TRAINING_KINDS = ("algorithm", "data", "privacy", "target", "version", *INCIDENT_KINDS)
-"""Kinds of warning that may explain why nothing was learned."""
+"""Number of errors and warnings beyond which minor ones are only counted, without `--verbose`."""
 MAX_EXPLAINED = 6
 """Number of algorithms above which only the fastest and the slowest are explained without `--verbose`."""
 
@@ -43,7 +39,7 @@ def format_answer(comparison: Comparison, verbose: bool = False, max_caveats: in
     yield build_answer_table(summary)
     caveats = [item for item in summary.caveats if item.text not in headline]
     if summary.learned_nothing and not verbose:  # warnings about the ranking do not matter yet
-        causes = [item for item in caveats if item.severity == "error" or item.kind in TRAINING_KINDS]
+        causes = [item for item in caveats if item.severity == "error" or get_kind(item.kind).affects_training]
         yield from _format_caveats(causes, verbose, max_caveats)
         return
     yield from format_costs([({}, summary)])
@@ -87,19 +83,23 @@ def build_answer_table(summary: Summary) -> Table:
     return table
 
 
-def _format_caveats(caveats: Sequence[Caveat], verbose: bool, limit: int) -> Iterator[str]:
-    """Yield a paragraph with the most severe caveats and a count of the others, if there are any."""
-    selected = select_caveats(caveats, SEVERITIES if verbose else PROBLEMS)
-    shown = selected if verbose else sorted(selected, key=lambda item: (item.severity, not item.action))[:limit]
-    findings = [item for item in caveats if item.kind in RESULT_KINDS and item not in shown]
-    selected = [*dict.fromkeys([*selected, *findings])]
-    shown = shown + findings
-    lines = [
-        f"{capitalise(item.severity)}: {line.removesuffix('.')}."
-        for item in shown
-        for line in (item.details if item.details and (verbose or len(item.details) == 1) else [str(item)])
-    ]
-    if count := len(selected) - len(shown):
-        lines.append(f"{format_count(count, 'more warning')}; see the report or add --verbose.")
+def _format_caveats(caveats: Sequence[Caveat], verbose: bool, max_shown: int) -> Iterator[str]:
+    """Yield a paragraph with the most important caveats and a count of the others, if there are any."""
+    if verbose:
+        max_shown = len(caveats)
+    shown, num_omitted = limit_problems(caveats, max_shown)
+    for note in select_caveats(caveats, ["note"]):
+        if verbose or get_kind(note.kind).is_result:
+            shown.append(note)
+
+    lines = []
+    for caveat in shown:
+        texts: Sequence[str] = [str(caveat)]
+        if caveat.details and (verbose or len(caveat.details) == 1):
+            texts = caveat.details
+        for text in texts:
+            lines.append(f"{capitalise(caveat.severity)}: {text.removesuffix('.')}.")
+    if num_omitted:
+        lines.append(f"{format_count(num_omitted, 'more warning')}; see the report or add --verbose.")
     if lines:
         yield "\n".join(lines)

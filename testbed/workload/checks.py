@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import numpy as np
 
 from testbed.errors import UserError
+from testbed.spec.caveat import Caveat
 from testbed.spec.metric import METRICS, REGRESSION_METRICS
 from testbed.spec.run import RunSpec, Workload
 from testbed.spec.user_code import is_user_code
@@ -28,9 +29,7 @@ from testbed.workload.task import (
     describe_metric,
     describe_task,
     format_list,
-    iter_data_caveats,
     resolve_task,
-    score_majority,
 )
 
 
@@ -136,35 +135,30 @@ def _format_placement(run: RunSpec, placement: GroupPlacement, groups: Sequence[
     return format_list([f"{names[group]} on {owners[group]}" for group in groups])
 
 
-def list_workload_warnings(run: RunSpec) -> list[str]:
-    """Return warnings about every way in which a run's data or model is not used exactly as given."""
-    workload, info = run.workload, get_dataset_info(run.workload.data)
-    warnings = [f"workload.data: {note}" for note in info.notes]
-    warnings += [f"workload.data: {text}; {action}" for text, action in iter_data_caveats(workload)]
-    metric, target = METRICS[run.horizon.metric], run.horizon.target
-    if (score := score_majority(workload).get(run.horizon.metric)) is not None and metric.meets_target(
-        score, target, 0
-    ):
-        problem = (
-            f"always predicting the majority class meets the target ({metric.label} {metric.format_value(score, 1)})"
-        )
-        warnings.append(f"horizon.target: {problem}; use a harder target or another metric")
+def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
+    """Find every way in which a run's data or model is not used exactly as given."""
+    workload = run.workload
+    info = get_dataset_info(workload.data)
+    for note in info.notes:
+        yield Caveat("input", "note", f"workload.data: {note}")
     if is_user_code(workload.data) and info.kind is Modality.IMAGE and workload.normalise is None and not info.lazy:
         data = load_dataset(workload.data)
         if data.train_inputs.dtype == np.uint8 and is_user_code(workload.model):
-            mean, std = (", ".join(f"{value:.4g}" for value in values) for values in (data.mean, data.std))
-            effect = f"uint8 images are divided by 255 and standardised (mean {mean}; std {std})"
-            warnings.append(f'workload.data: {effect}; set "normalise" to true to confirm this, or to false')
+            mean = ", ".join(f"{value:.4g}" for value in data.mean)
+            std = ", ".join(f"{value:.4g}" for value in data.std)
+            text = f"workload.data: uint8 images are divided by 255 and standardised (mean {mean}; std {std})"
+            yield Caveat("input", "note", text, action='set "normalise" to true to confirm this, or to false')
     for label in sorted(set(info.void_labels) - {workload.ignore_index}):  # possible with a custom loss
-        warnings.append(f'workload.data: the metrics count the label {label} as a class; set "ignore_index: {label}"')
-    if (placement := find_placement(workload, run.locations)) and placement.unmatched:
+        text = f"workload.data: the metrics count the label {label} as a class"
+        yield Caveat("data", "warning", text, action=f'set "ignore_index: {label}"')
+    placement = find_placement(workload, run.locations)
+    if placement and placement.unmatched:
         assignment = _format_placement(run, placement, placement.unmatched)
-        warnings.append(
-            f"workload.data: data that is not named after a site or worker is placed in order: {assignment}"
-        )
+        text = f"workload.data: data that is not named after a site or worker is placed in order: {assignment}"
+        yield Caveat("input", "note", text)
     if report := _get_report(workload):
-        warnings += [f"workload.model: {warning}" for warning in report.warnings]
-    return warnings
+        for warning in report.warnings:
+            yield Caveat("model", "warning", f"workload.model: {warning}")
 
 
 def describe_workload(run: RunSpec) -> list[str]:

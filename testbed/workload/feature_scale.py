@@ -37,13 +37,6 @@ def find_unscaled_features(workload: Workload) -> DataCaveat | None:
     return f"the features are not scaled ({detail}), which can prevent learning", 'set "normalise: true" in workload'
 
 
-def list_scale_warnings(workload: Workload) -> list[str]:
-    """Return the warning about unscaled features that precedes the runs, unless `normalise: false` confirms them."""
-    if workload.normalise is not None or (caveat := find_unscaled_features(workload)) is None:
-        return []
-    return [f"workload.data: {'; '.join(caveat)}"]
-
-
 def score_mean(workload: Workload) -> dict[str, float]:
     """Return the test scores of always predicting the mean training target; empty unless the task is a regression."""
     if resolve_task(workload).num_classes or (data := _load_arrays(workload)) is None:

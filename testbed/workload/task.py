@@ -12,7 +12,7 @@ from testbed.spec.run import LOSSES, Workload
 from testbed.spec.user_code import is_user_code
 from testbed.workload.datasets.base import DataCaveat, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.labels import find_majority, fold_name
-from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.datasets.registry import get_dataset_info, load_dataset
 
 MAX_LISTED = 12
 """Maximum number of features, classes or groups in a description."""
@@ -108,7 +108,7 @@ def _with_majority(workload: Workload, info: DatasetInfo) -> DatasetInfo:
     """Add the majority class to the metadata of an installed built-in dataset."""
     if is_user_code(workload.data) or not info.has_class_labels or info.check():
         return info
-    data = info.load()
+    data = load_dataset(workload.data)
     return replace(info, **find_majority([data.train_labels], [data.test_labels], {}))
 
 

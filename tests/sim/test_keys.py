@@ -10,7 +10,8 @@ import pytest
 
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
-from testbed.runner.loading import read_document, warn_about_ignored_settings
+from testbed.runner.loading import read_document
+from testbed.runner.settings_checks import warn_about_ignored_settings
 from testbed.spec.experiment import Experiment
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.parsing.yaml_loader import Document

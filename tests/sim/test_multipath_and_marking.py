@@ -11,6 +11,7 @@ import pytest
 from pydantic import ValidationError
 
 from testbed.analysis.checks.network import find_hashed_routes, find_tied_routes
+from testbed.deprecated.caveats import iter_network_warnings
 from testbed.engines.sim.simulate import simulate
 from testbed.network.ecmp import MAX_TABLE_SIZE, build_next_hop_tables
 from testbed.network.gso import get_gso_max_segs
@@ -19,7 +20,6 @@ from testbed.network.scaling import scale_network
 from testbed.network.sysctl import compute_max_bdp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document
-from testbed.spec.ineffective_settings import iter_network_warnings
 from testbed.spec.network.topology import parse_topology
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec

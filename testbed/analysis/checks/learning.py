@@ -1,4 +1,4 @@
-"""The check that training achieved anything: that some algorithm ends better than a model that has learned nothing."""
+"""Checks of what training achieved: anything beyond a trivial model, a meaningful target, and privacy."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from testbed.api.datatypes import Severity
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
+from testbed.spec.horizon import Horizon
 from testbed.spec.metric import METRICS, Metric
+from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
 
 MAX_EPSILON = 10
@@ -48,15 +50,23 @@ def check_learning(comparison: Ranked) -> Iterator[Caveat]:
     if results.done.empty or not results.specs or not (results.metrics["time"] == 0).any():
         return
     stored = read_json(Path(results.done["path"].iloc[-1]) / "env.json")
-    unscaled = stored.get("unscaled")
     if failure := _describe_failure(comparison, stored):
-        cause, action = unscaled or _diagnose(results, stored)
-        sentences = filter(None, [f"Nothing was learned: {failure}", capitalise(cause)])
-        yield Caveat("learning", "error", ". ".join(sentences), action=action)
-    elif unscaled and next(iter(results.specs.values())).workload.normalise is None:
-        has_missed = any(row.num_reached < row.num_seeds for row in comparison.ranking.values() if row.is_ranked)
-        severity: Severity = "warning" if has_missed else "note"
-        yield Caveat("data", severity, capitalise(unscaled[0]), action=unscaled[1])
+        cause, action = stored.get("unscaled") or _diagnose(results, stored)
+        text = f"Nothing was learned: {failure}"
+        if cause:
+            text += f". {capitalise(cause)}"
+        yield Caveat("learning", "error", text, action=action)
+        return
+    has_missed = any(row.num_reached < row.num_seeds for row in comparison.ranking.values() if row.is_ranked)
+    run = next(iter(results.specs.values()))
+    yield from describe_unscaled(run.workload, stored, "warning" if has_missed else "note")
+
+
+def describe_unscaled(workload: Workload, facts: Mapping[str, Any], severity: Severity) -> Iterator[Caveat]:
+    """Report unscaled features among the `facts` about the data, unless `normalise: false` confirms them."""
+    if facts.get("unscaled") and workload.normalise is None:
+        text, action = facts["unscaled"]
+        yield Caveat("data", severity, capitalise(text), action=action)
 
 
 def _describe_failure(comparison: Ranked, stored: Mapping[str, Any]) -> str:
@@ -158,32 +168,56 @@ def check_task(comparison: Checked) -> Iterator[Caveat]:
     results = comparison.results
     if results.done.empty or not results.specs:
         return
-    stored = [read_json(Path(path) / "env.json") for path in results.done.groupby("algorithm")["path"].last()]
-    for text, action in dict.fromkeys(tuple(entry) for run in stored for entry in run.get("data_caveats", ())):
-        yield Caveat("data", "warning", capitalise(text), action=action)
-    metric, target = METRICS[results.horizon.metric], results.horizon.target
-    initial = metric.extract(results.metrics[results.metrics["time"] == 0]).dropna()
-    baselines = {
-        "The untrained model": initial.tolist(),
-        "Always predicting the majority class": [run.get("majority", {}).get(metric.name) for run in stored],
-    }
-    for subject, scores in baselines.items():
-        if met := [score for score in scores if score is not None and metric.meets_target(score, target, 0)]:
-            text = f"{subject} meets the target ({metric.label} {metric.format_value(met[0], 1)})"
+    facts = [read_json(Path(path) / "env.json") for path in results.done.groupby("algorithm")["path"].last()]
+    initial_rows = results.metrics[results.metrics["time"] == 0]
+    initial_scores = METRICS[results.horizon.metric].extract(initial_rows).dropna()
+    yield from describe_task(results.horizon, facts, initial_scores.tolist())
+
+
+def describe_task(
+    horizon: Horizon, facts: Sequence[Mapping[str, Any]], initial_scores: Sequence[float]
+) -> Iterator[Caveat]:
+    """Yield the caveats of the data, and one for a target that a trivial model meets.
+
+    Args:
+        horizon: The metric and its target.
+        facts: What `testbed.engines.inputs.describe_data` returned for some of the runs.
+        initial_scores: Scores of untrained models.
+    """
+    metric = METRICS[horizon.metric]
+    caveats = []
+    baselines = []
+    for run_facts in facts:
+        for text, action in run_facts.get("data_caveats", ()):
+            caveats.append(Caveat("data", "warning", capitalise(text), action=action))
+        baselines.append(("Always predicting the majority class", run_facts.get("majority", {}).get(metric.name)))
+    yield from dict.fromkeys(caveats)
+
+    untrained = [("The untrained model", score) for score in initial_scores]
+    for subject, score in [*untrained, *baselines]:
+        if score is not None and metric.meets_target(score, horizon.target, 0):
+            text = f"{subject} meets the target ({metric.label} {metric.format_value(score, 1)})"
             yield Caveat("target", "warning", text, action="use a harder target or another metric")
-            break
+            return
 
 
 def check_privacy(comparison: Checked) -> Iterator[Caveat]:
     """Report the cumulative epsilon of each algorithm that adds noise, for its least private worker and seed."""
     for (label, noise), rows in build_privacy_frame(comparison.results).groupby(["algorithm", "noise"], sort=False):
-        name, subject = name_algorithms(comparison, str(label)), (str(label),)
+        subject = (str(label),)
+        name = name_algorithms(comparison, *subject)
         if rows["epsilon"].isna().any():
             yield Caveat("privacy", "warning", f"{name}: epsilon is unknown", subject, "run pip install opacus")
             continue
-        epsilon, delta, updates = (rows[column].max() for column in ("epsilon", "delta", "updates"))
-        scope = f"for one worker's data, against {'the server' if noise == 'local' else 'all but a trusted server'}"
-        text = f"{name}: epsilon is {format_number(epsilon)} at delta {delta:g} after {format_count(updates, 'update')}"
-        severity: Severity = "warning" if epsilon > MAX_EPSILON else "note"
-        action = "for a meaningful guarantee, add noise or use fewer rounds" if epsilon > MAX_EPSILON else ""
-        yield Caveat("privacy", severity, f"{text} ({scope})", subject, action)
+        epsilon = rows["epsilon"].max()
+        updates = format_count(rows["updates"].max(), "update")
+        adversary = "the server" if noise == "local" else "all but a trusted server"
+        text = (
+            f"{name}: epsilon is {format_number(epsilon)} at delta {rows['delta'].max():g} after {updates} "
+            f"(for one worker's data, against {adversary})"
+        )
+        if epsilon > MAX_EPSILON:
+            action = "for a meaningful guarantee, add noise or use fewer rounds"
+            yield Caveat("privacy", "warning", text, subject, action)
+        else:
+            yield Caveat("privacy", "note", text, subject)

@@ -33,7 +33,7 @@ from testbed.analysis.checks.runs import (
     check_saved_models,
     check_subsamples,
 )
-from testbed.analysis.checks.settings import check_settings
+from testbed.analysis.checks.settings import check_settings, check_stored
 from testbed.analysis.checks.simulation import (
     check_simulation,
 )
@@ -41,13 +41,45 @@ from testbed.analysis.checks.timing import check_payload, check_scaling, check_t
 from testbed.record.caveat import Caveat, select_caveats, sort_caveats
 
 CHECKS = (
-    check_learning, check_runs, check_delivery, check_incidents, check_buffers, check_simulation, check_control,
-    check_sites, check_weighting, check_score_kinds,
-    check_handicap, check_scaling, check_payload, check_programs, check_task, check_subsamples, check_algorithms,
-    check_graphs, check_tuning, check_privacy, check_network, check_replicas, check_saved_models, check_contention,
-    check_controller, check_script, check_order, check_knowledge, check_settings,
+    # Runs
+    check_learning,
+    check_runs,
+    check_delivery,
+    check_incidents,
+    check_replicas,
+    check_subsamples,
+    check_algorithms,
+    check_saved_models,
+    # Learning
+    check_task,
+    check_control,
+    check_sites,
+    check_privacy,
+    # Fairness
+    check_weighting,
+    check_score_kinds,
+    check_handicap,
+    check_graphs,
+    check_contention,
+    check_tuning,
+    check_order,
+    check_knowledge,
+    # Settings
+    check_stored,
+    check_settings,
+    # Network
+    check_buffers,
+    check_network,
+    check_controller,
+    check_script,
+    # Timing
+    check_scaling,
+    check_payload,
+    check_programs,
     check_timed_rounds,
-)  # fmt: skip
+    check_simulation,
+)
+"""All checks of results. Their order decides between caveats of equal severity and consequence."""
 
 
 def find_caveats(comparison: Checked) -> tuple[Caveat, ...]:

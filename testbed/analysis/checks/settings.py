@@ -25,3 +25,12 @@ def check_settings(comparison: Checked) -> Iterator[Caveat]:
     if run.torch.device != "cpu":
         text = "Gradients were computed on a GPU, so repeating a seed can change its scores and its time to target"
         yield Caveat("gpu", "note", text)
+
+
+def check_stored(comparison: Checked) -> Iterator[Caveat]:
+    """Report what `testbed.runner.settings_checks` stored, unless it concerns only algorithms that are not compared."""
+    results = comparison.results
+    labels = {run.algorithm.label for run in results.specs.values()}
+    for caveat in results.settings_caveats:
+        if not caveat.subject or labels.intersection(caveat.subject):
+            yield caveat

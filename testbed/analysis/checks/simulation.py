@@ -1,31 +1,38 @@
-"""Notes on the calibration error of simulated results and on settings that the simulator ignores."""
+"""The error of simulated times, and the settings that the simulator ignores."""
 
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
-from testbed.analysis.checks.checked import Checked, name_algorithms
+from testbed.analysis.checks.checked import Checked
+from testbed.analysis.measures.resilience import Incidents
+from testbed.analysis.measures.summary import AlgorithmSummary
 from testbed.analysis.text.formatting import capitalise, format_signed_percent
 from testbed.network.plan import MAX_SITES
-from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.calibration import Calibration
+from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-from testbed.spec.sim_limits import DISPLAY_NAMES, LOSS, PACKETS, UNSUPPORTED_KEY, list_packet_level_settings
+from testbed.spec.sim_limits import (
+    DISPLAY_NAMES,
+    PACKETS,
+    UNSUPPORTED_KEY,
+    list_packet_level_settings,
+    list_unsupported,
+)
 
 MAX_ERROR = 0.05
 """Measured error of the simulator above which it is a warning."""
-LATENCY_FRACTION = 0.4
-"""Fraction of the time that is due to latency, from which one round trip more per message distorts a result."""
-INITIAL_WINDOW_BYTES = 10 * 1448
-MIN_RTO = 0.2
-"""Seconds for which a connection must at least be idle to return to slow start."""
 CONFIRM_ACTION = "confirm with --engine virtual"
-CALIBRATE_ACTION = f"{CONFIRM_ACTION}, or measure the error with testbed calibrate FILE"
+PACKET_MODEL_ERROR = 0.22
+"""Relative error against emulation that 95% of the benchmark cases stay within; see docs/fidelity.md."""
+FLOW_MODEL_ERROR = 0.48
+"""The same for the flow model."""
 
 
 def read_ignored_settings(run: RunSpec, run_dir: Path) -> list[str]:
@@ -44,14 +51,17 @@ def read_ignored_settings(run: RunSpec, run_dir: Path) -> list[str]:
 
 def list_ignored_settings(results: Results) -> tuple[str, ...]:
     """Return the settings that the simulator ignored in at least one finished run."""
-    runs = [(results.specs[str(run.algorithm), int(str(run.seed))], str(run.path)) for run in results.done.itertuples()]
-    ignored = [read_ignored_settings(run, Path(run_dir)) for run, run_dir in runs]
-    return tuple(dict.fromkeys(setting for settings in ignored for setting in settings))
+    ignored = []
+    for label, seed, path in results.done[["algorithm", "seed", "path"]].itertuples(index=False):
+        ignored += read_ignored_settings(results.specs[label, seed], Path(path))
+    return tuple(dict.fromkeys(ignored))
 
 
 def format_ignored_settings(settings: Sequence[str]) -> str:
     """Format a note on ignored settings, or return an empty string if there are none."""
-    return f"not simulated: {', '.join(DISPLAY_NAMES.get(name, name) for name in settings)}" if settings else ""
+    if not settings:
+        return ""
+    return "not simulated: " + ", ".join(DISPLAY_NAMES.get(name, name) for name in settings)
 
 
 def format_sim_caveat(results: Results) -> str:
@@ -62,17 +72,21 @@ def format_sim_caveat(results: Results) -> str:
 
 def assess_calibration(results: Results) -> Caveat | None:
     """Return the measured simulation error or the reason why it is unknown, or None if no run was simulated."""
-    if all(ENGINES[run.engine].emulated for run in results.specs.values()):
+    if _find_simulated_run(results) is None:
         return None
-    calibration, caveat = results.calibration, partial(Caveat, "simulation", "warning")
     if results.calibration_doubt:
-        return caveat(f"Not calibrated: {results.calibration_doubt}", action="run testbed calibrate again")
-    if calibration is None:
-        return caveat("Not calibrated against emulation", action="run testbed calibrate")
+        text = f"Not calibrated: {results.calibration_doubt}"
+        return Caveat("simulation", "warning", text, action="run testbed calibrate again")
+    if results.calibration is None:
+        return Caveat("simulation", "warning", "Not calibrated against emulation", action="run testbed calibrate")
+    return Caveat("simulation", "warning", _describe_calibration(results.calibration, results.algorithms))
+
+
+def _describe_calibration(calibration: Calibration, labels: Sequence[str]) -> str:
     parts = []
-    kinds = {"target": f"time to {calibration.target_label}", "worker": "worker times", "probe": "bulk probes"}
-    for kind, quantity in kinds.items():
-        worst = calibration.find_max_error(kind, results.algorithms)
+    quantities = {"target": f"time to {calibration.target_label}", "worker": "worker times", "probe": "bulk probes"}
+    for kind, quantity in quantities.items():
+        worst = calibration.find_max_error(kind, labels)
         if worst is None:
             continue
         if worst.error is None:
@@ -80,78 +94,124 @@ def assess_calibration(results: Results) -> Caveat | None:
             parts.append(f"{quantity} of {worst.label} available only on the {engine} engine")
         else:
             parts.append(f"{quantity} off by up to {format_signed_percent(worst.error)}")
-    return caveat(f"Compared with emulation (seed {calibration.seed}): " + ", ".join(parts))
+    return f"Compared with emulation (seed {calibration.seed}): " + ", ".join(parts)
 
 
-def find_sim_caveats(results: Results, ignored: Sequence[str]) -> Iterator[Caveat]:
-    """Yield a note that times are simulated, and warnings for a measured or likely error and ignored settings."""
-    if (status := assess_calibration(results)) is None:
+def find_sim_caveats(
+    results: Results, ignored: Sequence[str], contenders: Sequence[AlgorithmSummary] = ()
+) -> Iterator[Caveat]:
+    """Yield a warning about ignored settings, if any, and one statement of the simulator's error.
+
+    Args:
+        results: The runs.
+        ignored: Labels of the settings that the simulator ignored.
+        contenders: The algorithms that could win, fastest first.
+    """
+    run = _find_simulated_run(results)
+    if run is None:
         return
-    use_emulation = "use --engine virtual"
-    measure_error = CALIBRATE_ACTION
-    if any(len(run.network.sites) > MAX_SITES for run in results.specs.values()):
-        use_emulation = measure_error = f"compare with --engine virtual on a network of at most {MAX_SITES} sites"
-    if text := format_ignored_settings([setting for setting in ignored if setting != PACKETS]):
-        yield Caveat("simulation", "warning", capitalise(text), action=use_emulation)
-    status = replace(status, text=f"Simulated times. {status.text}")
+    yield from describe_ignored_settings(run, ignored)
+
+    error, source = _estimate_error(results, run, ignored)
+    text = f"Simulated times. {source}"
+    action = _suggest_emulation(run, CONFIRM_ACTION)
     if results.calibration_doubt:
-        yield status
-    elif _has_measured_error(results):
-        yield replace(status, action=CONFIRM_ACTION)
+        yield Caveat("simulation", "warning", text, action="run testbed calibrate again")
+    elif math.isinf(error):
+        yield Caveat("simulation", "warning", text, action=action)
+    elif _could_change_winner(contenders, error):
+        yield Caveat("simulation", "warning", f"{text}. An error of that size could change the winner", action=action)
+    elif results.calibration and error > MAX_ERROR:
+        yield Caveat("simulation", "warning", text, action=action)
     else:
-        yield replace(status, severity="note", action="")
-    is_calibrated = results.calibration is not None and not results.calibration_doubt
-    if not is_calibrated and (cause := _describe_likely_error(results, ignored)):
-        yield Caveat("simulation", "warning", cause, action=measure_error)
+        yield Caveat("simulation", "note", text)
 
 
-def list_slow_start_restarts(results: Results) -> list[str]:
-    """Return the algorithms that mostly send large messages on connections that have returned to slow start."""
-    labels = {label for (label, _), run in results.specs.items() if run.tcp.slow_start_after_idle}
-    large = results.messages[results.messages["bytes"] > INITIAL_WINDOW_BYTES].sort_values("sent")
-    previous_arrival = large.groupby(["algorithm", "seed", "source", "target"], observed=True)["arrived"].shift()
-    pauses = (large["sent"] - previous_arrival).groupby(large["algorithm"], observed=True).median()
-    return sorted(labels.intersection(pauses.index[pauses > MIN_RTO]))
+def describe_ignored_settings(run: RunSpec, ignored: Sequence[str]) -> Iterator[Caveat]:
+    """Yield one warning for the settings with these labels, which the simulator ignores in a run."""
+    settings = [setting for setting in ignored if setting != PACKETS]
+    if not settings:
+        return
+    action = _suggest_emulation(run, "use --engine virtual")
+    packet_run = replace(run, sim=replace(run.sim, model="packet", slow_start=True))
+    if not run.simulates_packets and not list_unsupported(packet_run):
+        action = 'use "sim: {model: packet}"'
+        if not run.sim.slow_start:
+            action += " without slow_start"
+    yield Caveat("simulation", "warning", capitalise(format_ignored_settings(settings)), action=action)
 
 
-def _has_measured_error(results: Results) -> bool:
-    """Return whether the calibration found a large error in the algorithms' times, or else in those of the probes."""
-    if results.calibration is None:
-        return False
-    target, worker, probe = (
-        results.calibration.find_max_error(kind, results.algorithms) for kind in ("target", "worker", "probe")
-    )
-    rows = [target, worker] if target or worker else [probe]
-    return any(row.error is None or abs(row.error) > MAX_ERROR for row in rows if row)
+def _suggest_emulation(run: RunSpec, action: str) -> str:
+    """Return `action`, unless the network is too large to emulate."""
+    if len(run.network.sites) > MAX_SITES:
+        return f"compare with --engine virtual on a network of at most {MAX_SITES} sites"
+    return action
 
 
-def _describe_likely_error(results: Results, ignored: Sequence[str]) -> str:
-    """Name a known cause of simulation error that applies to the runs. The figures are from docs/fidelity.md."""
-    run = next(iter(results.specs.values()))
+def _estimate_error(results: Results, run: RunSpec, ignored: Sequence[str]) -> tuple[float, str]:
+    """Return the relative error of the times, which is infinite if unknown, and a sentence with its source."""
+    calibration = results.calibration
+    if calibration and not results.calibration_doubt:
+        labels = results.algorithms
+        return _get_calibrated_error(calibration, labels), _describe_calibration(calibration, labels)
     if not run.sim.slow_start:
-        return "The simulation omits TCP (sim.slow_start is false), so transfers can be much too fast"
-    if PACKETS in ignored or not run.simulates_packets:
-        return "The simulator used its flow model, whose times are typically 5% off, and 50% in one case of 20"
-    if (results.links["drops"] > 0).any():
-        return "Queues dropped packets, so simulated times are off: typically by 2%, but by 35% in one case of 20"
-    if LOSS in list_packet_level_settings(run):
-        return "Links lose packets at random, so simulated times can be off, most of all those of short transfers"
-    return ""
+        return math.inf, "The simulation omits TCP (sim.slow_start is false), so transfers can be much too fast"
+    error, text = describe_benchmark_error(uses_flows=PACKETS in ignored or not run.simulates_packets)
+    if results.calibration_doubt:
+        text += f" ({results.calibration_doubt})"
+    return error, text
+
+
+def describe_benchmark_error(*, uses_flows: bool) -> tuple[float, str]:
+    """Return the relative error of the flow model or the packet model in benchmarks, and a sentence that states it."""
+    if uses_flows:
+        return FLOW_MODEL_ERROR, f"Not calibrated; the flow model is usually within {FLOW_MODEL_ERROR:.0%} of emulation"
+    return PACKET_MODEL_ERROR, f"Not calibrated; usually within {PACKET_MODEL_ERROR:.0%} of emulation"
+
+
+def _get_calibrated_error(calibration: Calibration, labels: Sequence[str]) -> float:
+    """Return the largest error in the algorithms' times, or else in those of the probes."""
+    rows = [calibration.find_max_error(kind, labels) for kind in ("target", "worker")]
+    if not any(rows):
+        rows = [calibration.find_max_error("probe")]
+    error = 0.0
+    for row in filter(None, rows):
+        if row.error is None:  # the event occurred on only one engine
+            return math.inf
+        error = max(error, abs(row.error))
+    return error
+
+
+def _could_change_winner(contenders: Sequence[AlgorithmSummary], error: float) -> bool:
+    """Return whether another algorithm could be the fastest if each time were off by up to the fraction `error`.
+
+    A simulated time t stands for an emulated one between t / (1 + error) and t / (1 - error).
+    """
+    if len(contenders) < 2:
+        return False
+    winner, *rivals = contenders
+    if math.isinf(winner.time.value):
+        return False
+    rival_time = min(rival.bounds.value for rival in rivals)  # a lower bound if it missed the target
+    return rival_time * (1 - error) < winner.time.value * (1 + error)
 
 
 def check_simulation(comparison: Checked) -> Iterator[Caveat]:
     """Report the error of simulated times, and the settings that the simulator ignored."""
-    results = comparison.results
-    caveats = list(find_sim_caveats(results, comparison.ignored_settings))
-    yield from caveats
-    if not caveats or select_caveats(caveats) or results.calibration:  # emulated, warned of already, or measured
-        return
-    labels = []
-    for label in list_slow_start_restarts(results):
-        bottleneck = comparison.bottlenecks.get(label)
-        if bottleneck and bottleneck.cause == "latency" and bottleneck.fraction >= LATENCY_FRACTION:
-            labels.append(label)
-    if labels:
-        names = name_algorithms(comparison, *labels)
-        text = f"Slow start limits {names}, so each simulated message can be a round trip off"
-        yield Caveat("simulation", "warning", text, tuple(labels), CONFIRM_ACTION)
+    if _find_simulated_run(comparison.results):
+        yield from find_sim_caveats(comparison.results, comparison.ignored_settings, _list_contenders(comparison))
+
+
+def _find_simulated_run(results: Results) -> RunSpec | None:
+    return next((run for run in results.specs.values() if ENGINES[run.engine].simulated), None)
+
+
+def _list_contenders(comparison: Checked) -> list[AlgorithmSummary]:
+    """Return the ranked algorithms, fastest first, except those that diverged or stalled before the target."""
+    contenders = []
+    for label, row in comparison.ranking.items():
+        incidents = comparison.incidents.get(label, Incidents())
+        has_failed = not row.num_reached and (incidents.divergences or incidents.stalls)
+        if row.is_ranked and not has_failed:
+            contenders.append(row)
+    return contenders

@@ -7,7 +7,9 @@ from dataclasses import replace
 from functools import partial
 
 from testbed.api import Options, RoundOptions, RunSettings
+from testbed.api.client_updates import NO_ACCOUNTANT
 from testbed.spec.catalogue import Catalogue
+from testbed.spec.caveat import Caveat
 from testbed.spec.parsing.diagnostics import Issue
 from testbed.spec.run import AlgorithmConfig, RunSpec, Workload
 from testbed.spec.serialisation import deserialise
@@ -30,12 +32,13 @@ def check_options(
             yield (index,), f"{error}."
 
 
-def list_option_warnings(runs: Iterable[RunSpec], catalogue: Catalogue) -> list[str]:
-    """Return the warnings about the options of each algorithm."""
+def find_option_caveats(runs: Iterable[RunSpec], catalogue: Catalogue) -> Iterator[Caveat]:
+    """Find options of each algorithm that have no effect or conflict with other settings."""
     distinct = {(run.experiment, run.algorithm.label): run for run in runs if not run.algorithm.programs}
-    return [
-        f"{run.algorithm.label}: {warning}" for run in distinct.values() for warning in _iter_warnings(run, catalogue)
-    ]
+    for (_, label), run in distinct.items():
+        for warning in _iter_warnings(run, catalogue):
+            kind = "privacy" if warning == NO_ACCOUNTANT else "options"
+            yield Caveat(kind, "warning", f"{label}: {warning}".removesuffix("."), (label,))
 
 
 def _iter_warnings(run: RunSpec, catalogue: Catalogue) -> Iterator[str]:

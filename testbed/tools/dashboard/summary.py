@@ -26,6 +26,7 @@ from testbed.analysis.text.tuning import list_outdated_settings
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir
 from testbed.record.calibration import FILE as CALIBRATION
+from testbed.record.caveat import FILE as CAVEATS
 from testbed.record.caveat import select_caveats
 from testbed.record.energy import FILE as POWER
 from testbed.record.learning_rates import TRIALS_FILE
@@ -206,7 +207,7 @@ def _stat(file: Path) -> tuple[str, int]:
 def _get_state(path: Path, runs: Sequence[Run]) -> CacheKey:
     if runs and runs[0].refusal:  # loading fails with this message
         return ((runs[0].refusal, 0),)
-    shared = [_stat(path / name) for name in (CALIBRATION, POWER, PRICES, SEED_PLAN, TRIALS_FILE)]
+    shared = [_stat(path / name) for name in (CALIBRATION, CAVEATS, POWER, PRICES, SEED_PLAN, TRIALS_FILE)]
     shared.append(_stat(path.parent / TRIALS_FILE))  # of a sweep
     return (*((str(run.path), run.mtime_ns) for run in runs), *shared)
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.analysis.checks.simulation import LATENCY_FRACTION, format_ignored_settings
+from testbed.analysis.checks.simulation import format_ignored_settings
 from testbed.analysis.text.formatting import format_count, join_names, list_names
 from testbed.errors import EmulationUnavailableError, IncompleteError, UserError
 from testbed.network.dynamics import RANDOM_KINDS
@@ -23,7 +23,8 @@ from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, tune_experiment
-from testbed.runner.loading import install_builtin_datasets, warn_about_ignored_settings
+from testbed.runner.loading import install_builtin_datasets
+from testbed.runner.settings_checks import warn_about_ignored_settings
 from testbed.spec.expand import expand
 from testbed.spec.experiment import Experiment
 from testbed.spec.metric import STEP_TIME
@@ -36,6 +37,9 @@ from testbed.tools.what_if import measurement
 from testbed.tools.what_if.candidates import SUBJECTS, describe_change, format_relax, list_candidates
 from testbed.tools.what_if.findings import MIN_SPEEDUP, SUFFIX, AlgorithmGains, Findings, Gain
 from testbed.tools.what_if.stages import StageRunner
+
+LATENCY_FRACTION = 0.4
+"""Fraction of the time that is due to latency, from which one round trip more per message distorts a result."""
 
 MIN_SEEDS = 3
 MAX_SEEDS = 4

@@ -13,12 +13,12 @@ from matplotlib.text import Text
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.comparison import summarise
+from testbed.deprecated.caveats import list_container_warnings
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.paths import EXPERIMENTS, NETWORKS, PROJECT
 from testbed.record.results import load_results
 from testbed.runner.loading import read_experiment, read_single
 from testbed.setup import preview
-from testbed.spec.expand import list_container_warnings
 from testbed.spec.sections.tuning import apply_point
 from testbed.tools.studies.published import read_publication
 from tests.support.cli import run_without_report

@@ -12,11 +12,11 @@ from sklearn.metrics import f1_score, roc_auc_score
 from torch.nn import functional
 from torch.utils.data import default_collate
 
+from testbed.deprecated.caveats import list_workload_warnings
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sections.target import parse_target_option
 from testbed.usercode.loader import import_file
-from testbed.workload.checks import list_workload_warnings
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.objective import Objective
 from testbed.workload.partition.class_counts import count_classes

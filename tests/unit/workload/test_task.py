@@ -15,9 +15,10 @@ from sklearn import metrics
 from torch import nn
 from torch.nn import functional
 
+from testbed.deprecated.caveats import list_workload_warnings
 from testbed.runner.comparison import compare_directory
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.workload.checks import describe_workload, list_workload_warnings
+from testbed.workload.checks import describe_workload
 from testbed.workload.objective import Objective
 from testbed.workload.task import score_majority
 from tests.support.cli import run_cli, run_without_report

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from testbed.deprecated.caveats import iter_network_warnings
 from testbed.engines.programs import session
 from testbed.network.model import Processing
 from testbed.network.planner import plan_network
-from testbed.spec.ineffective_settings import iter_network_warnings
 from testbed.spec.run import ProgramSpec, RunSpec
 from testbed.spec.serialisation import serialise
 from tests.support.small_runs import make_small_run

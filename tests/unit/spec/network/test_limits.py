@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.text.network import describe_topology
+from testbed.deprecated.caveats import iter_network_warnings
 from testbed.network import routes
 from testbed.network.gso import get_bulk_min_segs, get_gso_max_segs
 from testbed.network.model import Network, Processing
 from testbed.network.planner import plan_network
 from testbed.network.scaling import scale_network
 from testbed.runner.loading import read_document
-from testbed.spec.ineffective_settings import iter_network_warnings
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.sim_limits import list_unsupported

@@ -8,8 +8,8 @@ import pytest
 from pydantic import ValidationError
 
 from testbed.analysis.text.network import describe_topology
+from testbed.deprecated.caveats import list_nat_warnings
 from testbed.runner.loading import read_experiment
-from testbed.spec.expand import list_nat_warnings
 from testbed.spec.network.topology import parse_topology
 from tests.support.small_experiment import FILE, load
 

@@ -5,7 +5,8 @@ from dataclasses import dataclass
 import pytest
 
 from algorithms import fedavg
-from testbed.runner.loading import read_experiment, warn_about_ignored_settings
+from testbed.runner.loading import read_experiment
+from testbed.runner.settings_checks import warn_about_ignored_settings
 from testbed.spec.parsing.diagnostics import SpecError
 
 

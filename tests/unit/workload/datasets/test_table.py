@@ -11,8 +11,8 @@ import pandas as pd
 import pytest
 import yaml
 
+from testbed.deprecated.caveats import list_workload_warnings
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.workload.checks import list_workload_warnings
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, load_dataset
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import SITES, make_run

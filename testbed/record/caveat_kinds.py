@@ -1,0 +1,121 @@
+"""The kinds of caveat, and how each is ordered, shown and merged. Their names are stored with results."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, IntEnum
+
+
+class Consequence(IntEnum):
+    """What a warning puts in doubt, most important first. Only minor warnings may be counted instead of shown."""
+
+    VERDICT = 1
+    """The comparison is unfair or incomplete, or its target is misleading."""
+    TIMES = 2
+    """Times may be wrong, which can also change the winner."""
+    MINOR = 3
+    """The ranking stands."""
+
+
+class Merge(Enum):
+    """The fields that caveats of one kind must share for a sweep to show one of them and count the others."""
+
+    IDENTICAL = ("severity", "text", "subject", "action")
+    BY_SUBJECT = ("severity", "subject")
+    BY_ACTION = ("severity", "action")
+    BY_SEVERITY = ("severity",)
+    RECOMPUTED = ()
+    """The sweep derives one caveat from the summaries of all configurations instead."""
+
+
+@dataclass(frozen=True)
+class CaveatKind:
+    """How outputs treat the caveats of one kind."""
+
+    consequence: Consequence
+    merge: Merge = Merge.IDENTICAL
+    shows_last: bool = False
+    """Whether a sweep shows the last affected configuration instead of the first."""
+    is_result: bool = False
+    """Whether the caveat is part of the result, so that the terminal shows even a note."""
+    affects_training: bool = False
+    """Whether the caveat may explain why nothing was learned."""
+    is_captioned: bool = True
+    """Whether captions include a note of this kind."""
+
+
+_INCIDENT = CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT, affects_training=True)
+KINDS = {
+    # Runs
+    "excluded": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
+    "evaluation": CaveatKind(Consequence.VERDICT),
+    "delivery": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
+    "snapshot": CaveatKind(Consequence.VERDICT),
+    "version": CaveatKind(Consequence.VERDICT, affects_training=True),
+    "replicas": CaveatKind(Consequence.VERDICT),
+    "degraded": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
+    "subsample": CaveatKind(Consequence.TIMES),
+    "analysis": CaveatKind(Consequence.TIMES, affects_training=True),  # a failed check could have found anything
+    "algorithm": CaveatKind(Consequence.MINOR, affects_training=True),
+    "saved": CaveatKind(Consequence.MINOR),
+    # Incidents
+    "stall": _INCIDENT,
+    "divergence": _INCIDENT,
+    "partial stall": _INCIDENT,
+    "not restarted": _INCIDENT,
+    "ignored workers": _INCIDENT,
+    "from scratch": _INCIDENT,
+    "ended task": _INCIDENT,
+    "timeout": _INCIDENT,
+    # Fairness
+    "weighting": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
+    "score": CaveatKind(Consequence.VERDICT),
+    "handicap": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
+    "graph": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
+    "untuned": CaveatKind(Consequence.VERDICT),
+    "tuning": CaveatKind(Consequence.VERDICT),
+    "pacing": CaveatKind(Consequence.VERDICT),
+    "contention": CaveatKind(Consequence.VERDICT),
+    "order": CaveatKind(Consequence.MINOR),
+    "knowledge": CaveatKind(Consequence.MINOR),
+    # Learning
+    "learning": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
+    "data": CaveatKind(Consequence.VERDICT, affects_training=True),
+    "target": CaveatKind(Consequence.VERDICT, affects_training=True),
+    "control": CaveatKind(Consequence.VERDICT, Merge.RECOMPUTED, is_result=True),
+    "privacy": CaveatKind(Consequence.MINOR, Merge.BY_SUBJECT, is_result=True, affects_training=True),
+    "sites": CaveatKind(Consequence.MINOR, Merge.BY_SUBJECT, is_result=True),
+    # Network
+    "events": CaveatKind(Consequence.VERDICT),
+    # Axes usually ascend, and the fastest or longest path needs the largest buffers.
+    "buffers": CaveatKind(Consequence.TIMES, Merge.BY_SEVERITY, shows_last=True),
+    "queue": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),
+    "loss": CaveatKind(Consequence.TIMES),
+    "routes": CaveatKind(Consequence.TIMES),
+    "script": CaveatKind(Consequence.TIMES),
+    "controller": CaveatKind(Consequence.TIMES),
+    # Simulation and timing
+    "simulation": CaveatKind(Consequence.TIMES, is_result=True),
+    "scaling": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
+    "payload": CaveatKind(Consequence.TIMES),
+    "oversized": CaveatKind(Consequence.TIMES, Merge.BY_SUBJECT),
+    "timing": CaveatKind(Consequence.TIMES),
+    "program": CaveatKind(Consequence.TIMES),
+    # Settings
+    "options": CaveatKind(Consequence.VERDICT, affects_training=True),
+    "overridden": CaveatKind(Consequence.VERDICT, affects_training=True),
+    "failures": CaveatKind(Consequence.TIMES),
+    "unsupported": CaveatKind(Consequence.TIMES),
+    "model": CaveatKind(Consequence.MINOR, affects_training=True),
+    "unused": CaveatKind(Consequence.MINOR),
+    "input": CaveatKind(Consequence.MINOR, is_captioned=False),
+    "container": CaveatKind(Consequence.MINOR, is_captioned=False),
+    "stand-in": CaveatKind(Consequence.MINOR),
+    "measured": CaveatKind(Consequence.MINOR),
+    "gpu": CaveatKind(Consequence.MINOR),
+}
+
+
+def get_kind(name: str) -> CaveatKind:
+    """Return how a kind is treated. Warnings of an unlisted kind are always shown."""
+    return KINDS.get(name, CaveatKind(Consequence.TIMES))
