@@ -10,7 +10,7 @@ from typing import get_args
 from testbed.api.datatypes import Severity
 from testbed.record.caveat_kinds import Consequence, get_kind
 from testbed.record.json_file import read_optional, write_optional
-from testbed.spec.caveat import Caveat as Caveat
+from testbed.spec.caveat import Caveat as Caveat  # noqa: PLC0414 (re-exported)
 
 SEVERITIES: tuple[Severity, ...] = get_args(Severity)
 """All severities, most severe first."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping
 
+import pandas as pd
+
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.program_usage import get_active_ends, read_usage
 from testbed.analysis.measures.stock_buffers import (
@@ -14,7 +16,6 @@ from testbed.analysis.measures.stock_buffers import (
     has_limited_path,
 )
 from testbed.analysis.text.formatting import list_names
-from testbed.api.datatypes import Severity
 from testbed.network.model import Tcp
 from testbed.network.sysctl import compute_buffer_size
 from testbed.record.caveat import Caveat
@@ -55,49 +56,60 @@ def _estimate(results: Results, label: str, seed: int) -> BufferEffect | None:
     run = results.specs[label, seed]
     if not has_tuned_buffers(run):
         return None
-    messages, spans, links = (
-        frame[(frame["algorithm"] == label) & (frame["seed"] == seed)]
-        for frame in (results.messages, results.spans, results.links)
-    )
+
+    def select(frame: pd.DataFrame) -> pd.DataFrame:
+        return frame[(frame["algorithm"] == label) & (frame["seed"] == seed)]
+
     if not run.algorithm.programs:
-        effect = estimate_from_messages(run, messages, spans)
-        return effect if effect and effect.delay >= MIN_NOTED_DELAY else None
+        effect = estimate_from_messages(run, select(results.messages), select(results.spans))
+        if effect is None or effect.delay < MIN_NOTED_DELAY:
+            return None
+        return effect
+    links = select(results.links)
     ports = [port for link in run.network.links for port in link.ports]
     link_bytes = max(links["bytes"][links["port"].isin(ports)], default=0)
     usage = read_usage(results).get((label, seed), {})
-    return estimate_from_totals(run, usage, get_active_ends(results).get((label, seed), 0.0), link_bytes)
+    duration = get_active_ends(results).get((label, seed), 0.0)
+    return estimate_from_totals(run, usage, duration, link_bytes)
 
 
 def describe_effects(run: RunSpec, effects: Mapping[str, BufferEffect], names: Mapping[str, str]) -> Caveat:
     """Describe the effects of small buffers, given by label, with the settings that a real host needs."""
     large = {label: effect for label, effect in effects.items() if effect.delay >= MIN_DELAY}
-    severity: Severity = "warning" if large else "note"
     effects = large or effects
     path = max(effects.values(), key=lambda effect: effect.delay).path
-    rate = format_quantity(float(f"{path.limit / run.workload.scale:.2g}"), RATE)
-    limit = f"limits a connection from {path.source} to {path.target} to about {rate}"
-    changes = [
-        f"from {_format_percent(effect.utilisation)} to {_format_percent(effect.utilisation / (1 + effect.delay))} "
-        f"for {names.get(label, label)}"
-        for label, effect in large.items()
-        if effect.utilisation
-    ]
-    if changes:
+    bandwidth = format_quantity(float(f"{path.limit / run.workload.scale:.2g}"), RATE)
+    limit = f"limits a connection from {path.source} to {path.target} to about {bandwidth}"
+    if changes := _list_utilisation_changes(large, names):
         limit += f", which lowers compute utilisation roughly {list_names(changes, 3)}"
+
     if run.tcp.buffer is not None:
         text = f"These times ignore tcp.buffer. It {limit}"
         return Caveat("buffers", "error" if large else "note", text, tuple(effects), "use --engine virtual")
+    text = f"These times assume tuned socket buffers. Stock Linux {limit}"
+    return Caveat("buffers", "warning" if large else "note", text, tuple(effects), _suggest_buffers(run, effects))
 
+
+def _list_utilisation_changes(effects: Mapping[str, BufferEffect], names: Mapping[str, str]) -> list[str]:
+    changes = []
+    for label, effect in effects.items():
+        if effect.utilisation:
+            tuned = _format_percent(effect.utilisation)
+            stock = _format_percent(effect.utilisation / (1 + effect.delay))
+            changes.append(f"from {tuned} to {stock} for {names.get(label, label)}")
+    return changes
+
+
+def _suggest_buffers(run: RunSpec, effects: Mapping[str, BufferEffect]) -> str:
+    """Say how to tune real hosts, and how to measure stock ones."""
     bdp = max(effect.path.bandwidth * effect.path.rtt / 8 for effect in effects.values()) / run.workload.scale
     size = compute_buffer_size(Tcp(), math.ceil(bdp / MEBIBYTE) * MEBIBYTE)
     command = f'sysctl -w net.ipv4.tcp_rmem="4096 131072 {size}" net.ipv4.tcp_wmem="4096 16384 {size}"'
     action = f'run `{command}` on real hosts, or add "tcp: {{buffer: default}}" to network'
-    if ENGINES[run.engine].simulated and (
-        run.tcp.congestion == "bbr" or run.sim.model == "flow" or not run.sim.slow_start
-    ):
+    needs_flow_model = run.tcp.congestion == "bbr" or run.sim.model == "flow" or not run.sim.slow_start
+    if ENGINES[run.engine].simulated and needs_flow_model:
         action += " and use --engine virtual"
-    text = f"These times assume tuned socket buffers. Stock Linux {limit}"
-    return Caveat("buffers", severity, text, tuple(effects), action)
+    return action
 
 
 def _format_percent(fraction: float) -> str:

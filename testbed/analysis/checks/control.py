@@ -24,13 +24,15 @@ MAX_SITES = 8
 
 def check_control(comparison: Ranked) -> Iterator[Caveat]:
     """Find a no-communication baseline that reached the target."""
-    if comparison.results.controls and not comparison.results.lacks_dataset:
-        horizon = comparison.results.horizon
-        rows = (
-            replace(row, algorithm=comparison.display_names.get(label, label), scores=comparison.scores[label])
-            for label, row in comparison.ranking.items()
-        )
-        yield from describe_control(rows, METRICS[horizon.metric].format_target(horizon.target))
+    results = comparison.results
+    if not results.controls or results.lacks_dataset:
+        return
+    rows = []
+    for label, row in comparison.ranking.items():
+        name = comparison.display_names.get(label, label)
+        rows.append(replace(row, algorithm=name, scores=comparison.scores[label]))
+    goal = METRICS[results.horizon.metric].format_target(results.horizon.target)
+    yield from describe_control(rows, goal)
 
 
 def describe_control(rows: Iterable[AlgorithmSummary], goal: str) -> Iterator[Caveat]:
@@ -39,22 +41,28 @@ def describe_control(rows: Iterable[AlgorithmSummary], goal: str) -> Iterator[Ca
     control = next((row for row in rows if row.is_control and row.num_reached), None)
     if control is None:
         return
+    text = f"The control ({control.algorithm}) reaches {goal} in {_describe_outcome(control)}"
     time = control.time.value
-    own_time = control.scores[WORKERS].time if control.scores else time
-    text = f"The control ({control.algorithm}) reaches {goal} in "
-    if math.isinf(time):
-        text += f"{control.num_reached} of {control.num_seeds} seeds"
-    elif own_time == time:
-        text += f"{format_time(time)} without communicating"
-    else:
-        own = f"they take {format_time(own_time)}" if math.isfinite(own_time) else "they had not when the runs ended"
-        text += f"{format_time(time)} if its workers' models are averaged once (on their own, {own})"
-    if math.isfinite(time) and all(time <= row.time.value + control.resolution for row in rows if row.is_ranked):
-        yield Caveat(
-            "control", "warning", f"{text}. No algorithm is clearly faster, so {CONTROL_PROBLEM}", action=CONTROL_ACTION
-        )
-    else:
+    is_beaten = any(row.time.value + control.resolution < time for row in rows if row.is_ranked)
+    if is_beaten or math.isinf(time):
         yield Caveat("control", "note", text)
+    else:
+        text += f". No algorithm is clearly faster, so {CONTROL_PROBLEM}"
+        yield Caveat("control", "warning", text, action=CONTROL_ACTION)
+
+
+def _describe_outcome(control: AlgorithmSummary) -> str:
+    """State the control's time to target, or its number of successful seeds if most of them miss the target."""
+    time = control.time.value
+    if math.isinf(time):
+        return f"{control.num_reached} of {control.num_seeds} seeds"
+    if not control.scores or control.scores[WORKERS].time == time:
+        return f"{format_time(time)} without communicating"
+    averaged = f"{format_time(time)} if its workers' models are averaged once"
+    own_time = control.scores[WORKERS].time
+    if math.isfinite(own_time):
+        return f"{averaged} (on their own, they take {format_time(own_time)})"
+    return f"{averaged} (on their own, they had not when the runs ended)"
 
 
 def check_sites(comparison: Ranked) -> Iterator[Caveat]:

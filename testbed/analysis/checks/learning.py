@@ -126,7 +126,9 @@ def _list_baselines(results: Results, metric: Metric, stored: Mapping[str, Any])
         chance["accuracy"] = 1 / num_classes
         if not workload.loss and not is_user_code(workload.model):  # cross-entropy
             chance["loss"] = math.log(num_classes)
-    majority = {} if metric.name == "auc" else stored.get("majority", {})
+    majority = stored.get("majority", {})
+    if metric.name == "auc":  # a constant prediction scores the same as random guessing
+        majority = {}
     scores = {
         "always predicting the majority class": majority.get(metric.name),
         "always predicting the mean": stored.get("mean_prediction", {}).get(metric.name),
@@ -139,10 +141,13 @@ def _list_baselines(results: Results, metric: Metric, stored: Mapping[str, Any])
 def _diagnose(results: Results, stored: Mapping[str, Any]) -> tuple[str, str]:
     """Return what the test loss says about the cause, and the action that follows."""
     runs = list(results.specs.values())
-    key = "each algorithm's lr" if any(run.algorithm.lr for run in runs) else "workload.lr"
+    key = "workload.lr"
+    if any(run.algorithm.lr for run in runs):
+        key = "each algorithm's lr"
     if runs[0].workload.flip_labels:
         return "", f"check that the task is learned without flip_labels, or change {key}"
-    if (spread := stored.get("mean_prediction", {}).get("rmse", 0.0)) > MAX_LABEL_SPREAD:
+    spread = stored.get("mean_prediction", {}).get("rmse", 0.0)
+    if spread > MAX_LABEL_SPREAD:
         cause = f"The labels vary by about {spread:,.0f}, and normalise does not scale them"
         return cause, "express them and the target in a larger unit"
     if results.divergences:

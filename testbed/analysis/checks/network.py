@@ -34,8 +34,10 @@ def find_controller_caveats(results: Results) -> Iterator[Caveat]:
         text = f"The controller continued after errors in {len(affected)} of {len(errors)} runs ({affected[0][0]})"
         yield Caveat("controller", "warning", text, action=f"read {LOG_FILE} in the run's directory")
     if replaced := number_network(run.network).replaced:
-        others = f", and {len(replaced) - 1} more" if replaced[1:] else ""
-        text = f"Missing, invalid or duplicate identifiers in the script were replaced ({replaced[0]}{others})"
+        examples = replaced[0]
+        if len(replaced) > 1:
+            examples += f", and {len(replaced) - 1} more"
+        text = f"Missing, invalid or duplicate identifiers in the script were replaced ({examples})"
         yield Caveat("controller", "warning", text, action="correct them if the controller depends on them")
     if run.network.has_unknown_routes:
         text = "The controller chooses the paths; quoted RTTs and estimates of errors refer to the shortest ones"
@@ -71,7 +73,9 @@ def find_tied_routes(network: Network) -> Iterator[Caveat]:
         unused_links = set(map(frozenset, pairwise(other))) - used_links
         if any(not links[pair].is_unshaped for pair in unused_links):
             idle.append((route, other))
-    used, unused = (" > ".join(route) for route in (unequal or idle or ties)[0])
+    route, other = (unequal or idle or ties)[0]
+    used = " > ".join(route)
+    unused = " > ".join(other)
     text = f"The order of the links decides between tied routes: traffic takes {used}, and never {unused}"
     use_ecmp = 'set "ecmp: true" on the network'
     if network.forwarding == "sdn":
@@ -122,8 +126,11 @@ def check_network(comparison: Checked) -> Iterator[Caveat]:
 
 def check_script(comparison: Checked) -> Iterator[Caveat]:
     """Report what the import of a Mininet script dropped, changed or guessed."""
-    scripts = (run.network.script for run in comparison.results.specs.values())
-    for caveat in dict.fromkeys(caveat for script in scripts if script for caveat in script.caveats):
+    caveats = []
+    for run in comparison.results.specs.values():
+        if run.network.script:
+            caveats += list(run.network.script.caveats)
+    for caveat in dict.fromkeys(caveats):
         severity: Severity = "warning" if caveat.is_warning else "note"
         yield Caveat("script", severity, f"Mininet script: {caveat.text}", action=caveat.action)
 

@@ -9,6 +9,7 @@ from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.program_usage import read_usage
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import HostUsage
+from testbed.spec.hidden_values import mask_assignments
 from testbed.spec.run import RunSpec
 
 MIN_EXCHANGE, MAX_EXCHANGE = 1_000, 100_000
@@ -76,4 +77,4 @@ def _check_start_times(run: RunSpec) -> Iterator[Caveat]:
         start += program.after
         if start >= run.horizon.time:
             cause = f"it is due at {start:g} s, but the run ends at {run.horizon.time:g} s"
-            yield Caveat("program", "error", f'"{program.run}" never started: {cause}')
+            yield Caveat("program", "error", f'"{mask_assignments(program.run)}" never started: {cause}')

@@ -18,9 +18,11 @@ from testbed.analysis.quantities import format_duration
 from testbed.analysis.text.failures import describe_incidents
 from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
+from testbed.record.results import Results
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.metric import METRICS
 from testbed.spec.note_names import APPLIED_LR
+from testbed.spec.run import RunSpec
 
 MAX_RAISED = 5
 """Maximum number of different caveats shown of those that an algorithm raised."""
@@ -29,31 +31,54 @@ MAX_RAISED = 5
 def check_runs(comparison: Checked) -> Iterator[Caveat]:
     """Find runs that did not finish, were degraded, have no evaluation or used different code."""
     results = comparison.results
-    if lost := results.lost.to_dict("records"):
-        names = [
-            f"{name_algorithms(comparison, run['algorithm'])} seed {run['seed']} ({status})"
-            for run in lost
-            for status, _ in [get_display_status(run["state"], run["reason"])]
-        ]
-        text = f"Not shown: {len(lost)} of {len(results.runs)} runs: {join_truncated(names)}"
-        details = tuple(f"Not counted: {run}" for run in describe_excluded_runs(results))
-        yield Caveat("excluded", "error", text, tuple(results.lost["algorithm"].unique()), details=details)
-    timed = {label for (label, _), run in results.specs.items() if run.is_timed}
-    if labels := sorted(set(results.done["algorithm"]) - set(results.metrics["algorithm"]) - timed):
-        names = [name_algorithms(comparison, label) for label in labels]
-        is_program = any(run.algorithm.programs for (label, _), run in results.specs.items() if label in labels)
-        action = 'print "metric:" lines with the target metric, or set the program\'s "metrics"' if is_program else ""
-        yield Caveat("evaluation", "error", f"No evaluated model: {join_truncated(names)}", tuple(labels), action)
+    yield from _check_excluded(comparison)
+    yield from _check_evaluated(comparison)
     degraded = results.done["algorithm"][results.done["degraded"].astype(bool)]
     yield from describe_degraded(describe_degraded_runs(results), degraded)
-    yield from (Caveat("version", "warning", line) for line in results.warnings)
+    for line in results.warnings:
+        yield Caveat("version", "warning", line)
+
+
+def _check_excluded(comparison: Checked) -> Iterator[Caveat]:
+    results = comparison.results
+    names = []
+    for run in results.lost.to_dict("records"):
+        status, _ = get_display_status(run["state"], run["reason"])
+        names.append(f"{name_algorithms(comparison, run['algorithm'])} seed {run['seed']} ({status})")
+    if names:
+        text = f"Not shown: {len(names)} of {len(results.runs)} runs: {join_truncated(names)}"
+        details = tuple(f"Not counted: {run}" for run in describe_excluded_runs(results))
+        yield Caveat("excluded", "error", text, tuple(results.lost["algorithm"].unique()), details=details)
+
+
+def _check_evaluated(comparison: Checked) -> Iterator[Caveat]:
+    results = comparison.results
+    runs = _index_runs(results)
+    timed = {label for label, run in runs.items() if run.is_timed}
+    labels = sorted(set(results.done["algorithm"]) - set(results.metrics["algorithm"]) - timed)
+    if not labels:
+        return
+    action = ""
+    if any(runs[label].algorithm.programs for label in runs.keys() & labels):
+        action = 'print "metric:" lines with the target metric, or set the program\'s "metrics"'
+    names = [name_algorithms(comparison, label) for label in labels]
+    yield Caveat("evaluation", "error", f"No evaluated model: {join_truncated(names)}", tuple(labels), action)
+
+
+def _index_runs(results: Results) -> dict[str, RunSpec]:
+    """Return one run of each label."""
+    return {label: run for (label, _), run in results.specs.items()}
 
 
 def describe_degraded(runs: Sequence[str], labels: Iterable[str]) -> Iterator[Caveat]:
     """Yield one caveat for all degraded runs, given their descriptions and their algorithms' labels."""
-    if details := tuple(f"Degraded: {run}" for run in runs):
-        text = details[0] + (f" (and {len(runs) - 1} more)" if runs[1:] else "")
-        yield Caveat("degraded", "warning", text, tuple(dict.fromkeys(labels)), details=details)
+    if not runs:
+        return
+    details = tuple(f"Degraded: {run}" for run in runs)
+    text = details[0]
+    if len(runs) > 1:
+        text += f" (and {len(runs) - 1} more)"
+    yield Caveat("degraded", "warning", text, tuple(dict.fromkeys(labels)), details=details)
 
 
 def check_delivery(comparison: Checked) -> Iterator[Caveat]:
@@ -62,27 +87,35 @@ def check_delivery(comparison: Checked) -> Iterator[Caveat]:
     if results.lacks_dataset:  # see check_timed_rounds
         return
     stalled = {label for label, entry in comparison.incidents.items() if entry.stalls or entry.divergences}
-    if labels := tuple(label for label in find_undelivered(results) if label not in stalled):
-        run = next(iter(results.specs.values()))
-        text = f"No model was delivered within {run.horizon.time:g} s ({name_algorithms(comparison, *labels)})"
-        if size := get_model_size(results):
-            time = estimate_transfer_time(run, size)
-            text += f": one transfer takes at least {format_duration(time)}" if time >= 1 else ": rounds take longer"
-        yield Caveat("delivery", "error", text, labels)
-    elif labels := tuple(label for label in find_unevaluated(results) if label not in stalled):
-        cause = "the first round is longer than the run"
-        if any(
-            run.algorithm.name not in BUILTIN_ALGORITHMS or run.algorithm.file
-            for (label, _), run in results.specs.items()
-            if label in labels
-        ):
-            cause += ", or the algorithm never calls node.snapshot"
-        yield Caveat(
-            "snapshot",
-            "error",
-            f"Only the initial model was evaluated ({name_algorithms(comparison, *labels)}): {cause}",
-            labels,
-        )
+    undelivered = tuple(label for label in find_undelivered(results) if label not in stalled)
+    if undelivered:
+        yield _describe_undelivered(comparison, undelivered)
+        return
+    unevaluated = tuple(label for label in find_unevaluated(results) if label not in stalled)
+    if unevaluated:
+        yield _describe_unevaluated(comparison, unevaluated)
+
+
+def _describe_undelivered(comparison: Checked, labels: tuple[str, ...]) -> Caveat:
+    run = next(iter(comparison.results.specs.values()))
+    text = f"No model was delivered within {run.horizon.time:g} s ({name_algorithms(comparison, *labels)})"
+    if size := get_model_size(comparison.results):
+        time = estimate_transfer_time(run, size)
+        if time >= 1:
+            text += f": one transfer takes at least {format_duration(time)}"
+        else:
+            text += ": rounds take longer"
+    return Caveat("delivery", "error", text, labels)
+
+
+def _describe_unevaluated(comparison: Checked, labels: tuple[str, ...]) -> Caveat:
+    names = name_algorithms(comparison, *labels)
+    text = f"Only the initial model was evaluated ({names}): the first round is longer than the run"
+    runs = _index_runs(comparison.results)
+    algorithms = [runs[label].algorithm for label in runs.keys() & labels]
+    if any(algorithm.file or algorithm.name not in BUILTIN_ALGORITHMS for algorithm in algorithms):
+        text += ", or the algorithm never calls node.snapshot"
+    return Caveat("snapshot", "error", text, labels)
 
 
 def check_incidents(comparison: Checked) -> Iterator[Caveat]:
@@ -102,20 +135,18 @@ def check_subsamples(comparison: Checked) -> Iterator[Caveat]:
 
 def check_saved_models(comparison: Checked) -> Iterator[Caveat]:
     """Find saved models that missed the target, because they replaced the one that met it at the same instant."""
-    results = comparison.results
-    for (label, seed), run in results.specs.items():
+    metrics = comparison.results.metrics
+    for (label, seed), run in comparison.results.specs.items():
         if not (run.workload.save_model and run.stops_at_target):
             continue
-        metric, rows = METRICS[run.horizon.metric], results.metrics
-        rows = rows[(rows["algorithm"] == label) & (rows["seed"] == seed) & rows["distance"].isna()]
+        rows = metrics[(metrics["algorithm"] == label) & (metrics["seed"] == seed) & metrics["distance"].isna()]
         last = rows[rows["time"] == rows["time"].max()].sort_values("version")
+        metric = METRICS[run.horizon.metric]
         scores = metric.extract(last)
         hits = metric.meets_target(scores, run.horizon.target, 0.0)
         if last["node"].nunique() == 1 and hits.any() and not hits.iloc[-1]:
-            subject, score = (
-                f"{name_algorithms(comparison, label)} seed {seed}",
-                metric.format_value(scores.iloc[-1], 1),
-            )
+            subject = f"{name_algorithms(comparison, label)} seed {seed}"
+            score = metric.format_value(scores.iloc[-1], 1)
             text = f"The saved model of {subject} scores {score}, as it replaced the version that met the target"
             yield Caveat("saved", "warning", text, (label,), "run another seed, and use its model")
 
@@ -139,9 +170,13 @@ def check_algorithms(comparison: Checked) -> Iterator[Caveat]:
     notes = comparison.results.notes
     names = [name for name in notes["name"].unique() if name.startswith(NOTE_PREFIX)]
     for label, rows in notes[notes["name"].isin(names)].groupby("algorithm", sort=False):
-        shown = name_algorithms(comparison, str(label))
-        caveats = sort_caveats(filter(None, (decode_caveat(name, str(label), shown) for name in rows["name"].unique())))
+        display_name = name_algorithms(comparison, str(label))
+        raised = []
+        for name in rows["name"].unique():
+            if caveat := decode_caveat(name, str(label), display_name):
+                raised.append(caveat)
+        caveats = sort_caveats(raised)
         yield from caveats[:MAX_RAISED]
         if others := caveats[MAX_RAISED:]:
-            text = f"{shown}: {format_count(len(others), 'more caveat')}"
+            text = f"{display_name}: {format_count(len(others), 'more caveat')}"
             yield replace(others[0], text=text, action="see the notes table")
