@@ -40,6 +40,11 @@ def select_caption_notes(caveats: Iterable[Caveat]) -> list[Caveat]:
     return [note for note in select_caveats(caveats, ["note"]) if get_kind(note.kind).is_captioned]
 
 
+def is_repeated(caveat: Caveat, others: Iterable[Caveat]) -> bool:
+    """Return whether a caveat is a note whose text is part of a warning, as in another configuration of a sweep."""
+    return caveat.severity == "note" and any(caveat.text in other.text for other in select_caveats(others))
+
+
 def select_quoted_caveats(caveats: Collection[Caveat], headline: str = "") -> list[Caveat]:
     """Return the errors, the warnings and any note that times are simulated, for outputs that name no engine."""
     notes = [caveat for caveat in select_caveats(caveats, ["note"]) if caveat.kind == "simulation"]

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from testbed.analysis.checks.summaries import merge_similar
+from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.preview import PlannedComparison
 from testbed.errors import skip_if_read_only
 from testbed.node.algorithm_loader import build_catalogue
@@ -128,13 +129,16 @@ def preview_caveats(sweep: Sweep, *, compares: bool = True, may_use_torch: bool 
         runs[run.experiment].append(run)
     workloads = inspect_workloads(list(runs.values()), may_use_torch=may_use_torch)
 
+    guard = ErrorGuard()
     findings = {}
     for config, workload in zip(sweep.configs, workloads, strict=True):
         experiment = config.experiment
         planned = PlannedComparison(runs[experiment.name], workload)
-        caveats = list(planned.check_inputs())
-        if compares:
-            caveats += planned.check_comparison(will_tune=experiment.tune is not None)
+        caveats: list[Caveat] = []
+        with guard.attempt("the warnings before training"):
+            caveats += planned.check_inputs()
+            if compares:
+                caveats += planned.check_comparison(will_tune=experiment.tune is not None)
         findings[experiment.name] = select_caveats(caveats)
     return findings
 

@@ -11,7 +11,7 @@ from testbed.analysis.checks.runs import describe_degraded
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.failures import describe_incidents
 from testbed.analysis.text.formatting import format_count
-from testbed.record.caveat import Caveat, select_caveats, sort_caveats
+from testbed.record.caveat import Caveat, is_repeated, select_caveats, sort_caveats
 from testbed.record.caveat_kinds import Merge, get_kind
 from testbed.record.scale_error import find_scale_caveats
 
@@ -42,13 +42,11 @@ def merge_similar(configs: Sequence[tuple[Mapping[str, str], Sequence[Caveat]]])
                 key = attrgetter("kind", *merge.value)(caveat)
                 groups.setdefault(key, []).append((_format_scope(values), caveat))
 
-    problems = select_caveats(group[0][1] for group in groups.values())
+    examples = [group[0][1] for group in groups.values()]
     merged = []
-    for group in groups.values():
-        _, first = group[0]
-        if first.severity == "note" and any(first.text in problem.text for problem in problems):
-            continue  # the warning of another configuration says the same
-        merged.append(_describe_group(group, len(configs)))
+    for example, group in zip(examples, groups.values(), strict=True):
+        if not is_repeated(example, examples):
+            merged.append(_describe_group(group, len(configs)))
     return merged
 
 

@@ -33,7 +33,7 @@ from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import compute_rtt
 from testbed.network.scaling import scale_event, scale_network
 from testbed.paths import NETWORKS
-from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.caveat import Caveat, is_repeated, select_caption_notes, select_caveats
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
@@ -309,7 +309,7 @@ def format_subtitle(results: Results | Comparison, *, scores: bool = True, cavea
     setup = _describe_runs([comparison])
     lines = [f"{results.experiment}: {setup.network}; {setup.workload}", setup.engine]
     if caveats:
-        lines += [str(note) for note in select_caveats(comparison.caveats, ["note"]) if note.kind != "simulation"]
+        lines += [str(note) for note in select_caption_notes(comparison.caveats) if note.kind != "simulation"]
     lines.append(setup.tuning)
     if scores:
         lines.append(describe_replica_scores(results))
@@ -517,7 +517,9 @@ class SweepSetup(Comparison):
         # Notes that differ only in their numbers become one, with ranges.
         similar: dict[tuple[str, tuple[str, ...], str], list[Caveat]] = {}
         for _, summary in sweep.configs:
-            for note in select_caveats(summary.caveats, ["note"]):
+            for note in select_caption_notes(summary.caveats):
+                if is_repeated(note, sweep.caveats):
+                    continue
                 key = note.kind, note.subject, _NUMBERS.sub("", note.text)
                 similar.setdefault(key, []).append(note)
         caveats = select_caveats(sweep.caveats)
@@ -570,7 +572,7 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
         ]
         sentences += map(capitalise, [setup.tuning, *setup.rules])
     problems = [caveat.text for caveat in select_caveats(comparison.caveats) if caveat.text not in finding]
-    for note in select_caveats(comparison.caveats, ["note"]):
+    for note in select_caption_notes(comparison.caveats):
         if note.subject:  # it may start with a name, whose case must stay
             sentences.append(note.text)
         else:
