@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import html
 import logging
 from functools import cache, partial
 from pathlib import Path
 
 import pytest
 
+from testbed.analysis.report.build import write_report, write_sweep_report
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
+from testbed.runner.comparison import compare_directory
 from testbed.runner.loading import read_document
-from testbed.runner.settings_checks import warn_about_ignored_settings
+from testbed.runner.settings_checks import update_caveats, warn_about_ignored_settings
 from testbed.spec.experiment import Experiment
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.parsing.yaml_loader import Document
@@ -21,6 +24,7 @@ from testbed.spec.sections.horizon import HorizonSection
 from testbed.spec.sections.workload import WorkloadSection
 from testbed.workload.objective import Objective
 from tests.regression.cases import merge
+from tests.support.result_factory import FakeRun
 
 BASE = {
     "engine": "sim",
@@ -145,3 +149,23 @@ INEFFECTIVE = [
 def test_ineffective_key_warns(change, message, caplog):
     (warning,) = list_warnings(caplog, change)
     assert message in warning
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(("change", "message"), INEFFECTIVE, ids=[message for _, message in INEFFECTIVE])
+def test_warning_is_reported_once_without_the_file(change, message, tmp_path):
+    sweep = read(change)
+    for run in sweep.runs:
+        FakeRun(run.algorithm.label, run.seed, [(1.0, 0.5)], experiment=run.experiment).write(tmp_path)
+    update_caveats(sweep, tmp_path)
+
+    stored = compare_directory(tmp_path / sweep.name)
+    comparisons = [comparison for _, comparison in stored.comparisons]
+    for comparison in comparisons:
+        assert [caveat.severity for caveat in comparison.caveats if message in str(caveat)] == ["warning"]
+    page = tmp_path / "report.html"
+    if sweep.has_matrix:
+        write_sweep_report(stored.sweep, comparisons, page)
+    else:
+        write_report(comparisons[0], page)
+    assert html.unescape(page.read_text()).count(message) == 1

@@ -182,7 +182,7 @@ def check_task(comparison: Checked) -> Iterator[Caveat]:
 def describe_task(
     horizon: Horizon, facts: Sequence[Mapping[str, Any]], initial_scores: Sequence[float]
 ) -> Iterator[Caveat]:
-    """Yield the caveats of the data, and one for a target that a trivial model meets.
+    """Yield the caveats of the data, and one for each trivial model that meets the target.
 
     Args:
         horizon: The metric and its target.
@@ -191,19 +191,20 @@ def describe_task(
     """
     metric = METRICS[horizon.metric]
     caveats = []
-    baselines = []
+    majority_scores = []
     for run_facts in facts:
         for text, action in run_facts.get("data_caveats", ()):
             caveats.append(Caveat("data", "warning", capitalise(text), action=action))
-        baselines.append(("Always predicting the majority class", run_facts.get("majority", {}).get(metric.name)))
+        if metric.name in run_facts.get("majority", {}):
+            majority_scores.append(run_facts["majority"][metric.name])
     yield from dict.fromkeys(caveats)
 
-    untrained = [("The untrained model", score) for score in initial_scores]
-    for subject, score in [*untrained, *baselines]:
-        if score is not None and metric.meets_target(score, horizon.target, 0):
-            text = f"{subject} meets the target ({metric.label} {metric.format_value(score, 1)})"
+    baselines = {"The untrained model": initial_scores, "Always predicting the majority class": majority_scores}
+    for subject, scores in baselines.items():
+        met = [score for score in scores if metric.meets_target(score, horizon.target, 0)]
+        if met:
+            text = f"{subject} meets the target ({metric.label} {metric.format_value(met[0], 1)})"
             yield Caveat("target", "warning", text, action="use a harder target or another metric")
-            return
 
 
 def check_privacy(comparison: Checked) -> Iterator[Caveat]:

@@ -70,7 +70,7 @@ def test_sweep_table_has_the_caveats_of_its_configurations(tmp_path: Path) -> No
     matrix = {"network.links.bandwidth": ["1 kbit/s", "10 Mbit/s"]}
     text = flatten(str(simulate(tmp_path, algorithms=["ssgd"], matrix=matrix)))
     assert "=1 kbit/s: No model was delivered within 2 s (SSGD)" in text
-    assert text.count("No model was delivered") == text.count("Queues dropped packets") == 1
+    assert text.count("No model was delivered") == text.count("Simulated times") == 1
 
 
 @pytest.mark.exhaustive
@@ -179,8 +179,8 @@ def test_caveats_are_data_and_the_most_severe_come_first(sweep_dir: Path) -> Non
     assert [(item.kind, item.severity, item.subject, item.action) for item in caveats] == [
         ("delivery", "error", ("ssgd",), ""),
         ("algorithm", "error", ("fedavg",), "lower the learning rate"),
-        ("algorithm", "warning", ("fedavg",), ""),
         ("untuned", "warning", (), "add tune: {trials: 12} before quoting speedups"),
+        ("algorithm", "warning", ("fedavg",), ""),
         ("simulation", "note", (), ""),
         ("algorithm", "note", ("fedavg",), ""),
     ]

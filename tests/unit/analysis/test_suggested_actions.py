@@ -48,19 +48,12 @@ def test_ordinary_simulation_has_no_warning(tmp_path):
     assert [caveat.severity for caveat in find(results, "simulation")] == ["note"]
 
 
-def test_drops_are_a_known_cause_of_error(tmp_path):
+def test_drops_do_not_change_the_statement_of_error(tmp_path):
     network = NEAR | {"links": NEAR["links"] | {"queue": "30 kB"}}
     results = simulate(tmp_path, network=network, workload=DIGITS | {"payload": "2 MB"})
     assert results.records.links["drops"].max() > 0
-    assert "Warning: Queues dropped packets" in str(results)
-
-
-@pytest.mark.parametrize("restarts", [True, False])
-def test_slow_start_on_long_paths_is_a_known_cause_of_error(tmp_path, restarts):
-    network = NEAR | {"links": NEAR["links"] | {"rtt": "280 ms"}, "tcp": {"slow_start_after_idle": restarts}}
-    horizon = BASE["horizon"] | {"time": "15 s"}
-    results = simulate(tmp_path, network=network, workload=DIGITS | {"payload": "100 kB"}, horizon=horizon)
-    assert ("Warning: Slow start limits FedAvg" in str(results)) == restarts
+    assert [caveat.severity for caveat in find(results, "simulation")] == ["note"]
+    assert "Note: Simulated times. Not calibrated; usually within 22% of emulation." in str(results)
 
 
 def test_estimate_for_stock_buffers_matches_a_run_with_them(tmp_path):

@@ -13,6 +13,7 @@ from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS
 from testbed.record.provenance.invocation import read_command
 from testbed.runner.loading import find_builtin_experiment, install_builtin_datasets, read_experiment
+from testbed.runner.settings_checks import find_settings_caveats
 from testbed.spec.sweep import Sweep
 from testbed.workload.datasets import fashion_mnist, registry
 from tests.support.cli import print_comparison, run_cli, run_without_report
@@ -99,11 +100,10 @@ def test_name_cannot_leave_the_results_directory(tmp_path: Path) -> None:
         read(tmp_path, name="../up")
 
 
-def test_warns_about_a_rate_that_an_algorithm_overrides(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    warnings: list[str] = []
-    monkeypatch.setattr("testbed.runner.loading.log.warning", lambda text, *values: warnings.append(text % values))
-    read(tmp_path, "workload.lr=0.2", text=EXPERIMENT.replace("local_steps: 2", "lr: 0.5"))
-    assert len(warnings) == 1 and "--set algorithms.fedavg.lr=0.2" in warnings[0]
+def test_warns_about_a_rate_that_an_algorithm_overrides(tmp_path: Path) -> None:
+    sweep = read(tmp_path, "workload.lr=0.2", text=EXPERIMENT.replace("local_steps: 2", "lr: 0.5"))
+    (caveat,) = find_settings_caveats(sweep)["x"]
+    assert caveat.subject == ("fedavg",) and "--set algorithms.fedavg.lr=0.2" in caveat.action
 
 
 def test_named_variant_is_run_checked_and_reported(tmp_path: Path) -> None:
@@ -111,7 +111,8 @@ def test_named_variant_is_run_checked_and_reported(tmp_path: Path) -> None:
     variant = "x.yaml", "--engine", "sim", "--name", "fast", "--set", "workload.lr=0.2"
     assert run_without_report(tmp_path, *variant, "--jobs", "1").returncode == 0
     assert read_command(tmp_path / "results" / "fast-sim").startswith(f"testbed run {' '.join(variant)} ")
-    assert run_cli(tmp_path, "check", *variant).stderr == ""
+    (warning,) = run_cli(tmp_path, "check", *variant).stderr.splitlines()
+    assert warning.startswith("Hyperparameters are untuned")
     conflict = run_without_report(tmp_path, *variant[:-2])
     assert conflict.returncode == 2 and "--name second" in conflict.stderr
     for options in (variant[3:5], variant[3:]):  # the only results are simulated

@@ -140,7 +140,7 @@ def test_gallery_shows_question_result_figure_and_command(folder: Path) -> None:
     assert (title, name, question) == ("# Gallery", "## x", "*Which is fastest, and why?*")
     headline, caveat = answer.replace("\n", " ").split(" Simulated times. ")
     assert headline in print_comparison(folder, "x.yaml").stdout.replace("\n", " ")
-    assert caveat == "Not calibrated against emulation."
+    assert caveat.startswith("Not calibrated; usually within 22% of emulation.")
     assert figure == "![x: accuracy over time](gallery/x.png)"
     original = folder / "results" / "x" / "time_to_accuracy.png"
     assert (folder / "gallery" / "x.png").read_bytes() == original.read_bytes()

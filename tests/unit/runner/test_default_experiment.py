@@ -13,12 +13,12 @@ from matplotlib.text import Text
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.comparison import summarise
-from testbed.deprecated.caveats import list_container_warnings
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.paths import EXPERIMENTS, NETWORKS, PROJECT
 from testbed.record.results import load_results
 from testbed.runner.loading import read_experiment, read_single
 from testbed.setup import preview
+from testbed.spec.ineffective_settings import check_containers
 from testbed.spec.sections.tuning import apply_point
 from testbed.tools.studies.published import read_publication
 from tests.support.cli import run_without_report
@@ -141,4 +141,4 @@ def test_four_regions_uses_best_trial_with_equal_tuning_budget():
 def test_warns_if_containers_are_ignored(file, engine, has_container):
     experiment, runs = read_single(EXPERIMENTS / file, engine)
     assert {run.container is not None for run in runs} == {has_container}
-    assert len(list_container_warnings(experiment)) == (0 if has_container else 1)
+    assert len(list(check_containers(experiment))) == (0 if has_container else 1)

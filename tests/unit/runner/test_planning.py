@@ -156,7 +156,8 @@ def test_conflict_error_lists_changed_settings(project: Path) -> None:
 
 @pytest.mark.exhaustive
 def test_check_warns_about_conflicting_results(project: Path) -> None:
-    assert run_cli(project, "check", "x.yaml").stderr == ""
+    (warning,) = run_cli(project, "check", "x.yaml").stderr.splitlines()
+    assert warning.startswith("Hyperparameters are untuned")
     edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
     result = run_cli(project, "check", "x.yaml")
     assert result.returncode == 0 and "2 runs of mine, ssgd over 1 seed" in result.stdout  # the file is valid

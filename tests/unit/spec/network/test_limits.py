@@ -115,7 +115,7 @@ def test_flow_model_is_avoided_or_warns() -> None:
     (flow,) = read_runs(make_pair(LINK, keys=LIMITS), "engine: sim\nsim: {model: flow}")
     assert {"connection_bandwidth", "mtu"} < set(list_unsupported(flow))
     (warning,) = iter_network_warnings([flow])
-    assert warning.startswith("the simulator's flow model ignores connection_bandwidth and mtu")
+    assert warning == 'Not simulated: connection_bandwidth, mtu; use "sim: {model: packet}"'
 
 
 @pytest.mark.parametrize(("slowdown", "warns"), [(2, True), (10, False)])
