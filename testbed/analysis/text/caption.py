@@ -494,9 +494,10 @@ def describe_replica_scores(results: Results) -> str:
     with_replicas = trained["algorithm"][trained["node"] == MEAN].unique()
     if len(with_replicas):
         mode = results.horizon.score if results.specs else CONSENSUS
-        score = SCORES[mode]
         if mode == AVERAGE:
             score = "score of the average of the workers' models"
+        else:
+            score = SCORES[mode]
         parts.append(f"{', '.join(names[label] for label in with_replicas)}: {score}")
 
     others = trained[~trained["algorithm"].isin(with_replicas)]
