@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.exports import escape_formulas, export, export_sweep
 from testbed.analysis.figures.class_distribution import save_class_distribution
-from testbed.analysis.figures.comparison import save_comparison, save_figure
+from testbed.analysis.figures.comparison import plot_plain_curves, save_comparison, save_figure
 from testbed.analysis.figures.energy import save_energy_figure
 from testbed.analysis.figures.job_cost import list_plotted_jobs, plot_job_cost
 from testbed.analysis.figures.mechanisms import save_mechanism_figures
@@ -42,8 +42,9 @@ def write_experiment_files(
     results = comparison.results
     guard = comparison.guard
     if not results.metrics.empty:
+        paths = guard.call("the full main figure", save_comparison, comparison, out_dir)
         with guard.attempt("time_to_accuracy.png"):
-            yield from save_comparison(comparison, out_dir)
+            yield from paths or save_figure(plot_plain_curves(comparison), out_dir, "time_to_accuracy")
     with guard.attempt("cost.png"):
         yield from _write_cost(sweep, [results], out_dir)
     mechanisms = save_mechanism_figures(comparison, out_dir)

@@ -140,9 +140,7 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     )
     run = next(iter(results.specs.values()))
     network = run.network if run.workload.scale == 1 else scale_network(run.network, 1 / run.workload.scale)
-    unit = ""
-    with comparison.guard.attempt("the figure's map of the network"):
-        unit = draw_network(network_axes, network, culprit, "links change over time" if run.events else "")
+    unit = draw_network(network_axes, network, culprit, "links change over time" if run.events else "")
     faint = [result.algorithm for result in summary.ranked[NUM_HIGHLIGHTED:-1]] if len(rows) > MAX_DETAILED else []
     _draw_time(curve_axes, comparison, styles, faint)
     _set_title(network_axes, f"Network ({unit})" if unit else "Network")
@@ -171,6 +169,24 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     assert isinstance(fig.figure, PaperFigure)
     fig.figure.caption = format_paper_caption(comparison, finding, notes)
     return fig.figure
+
+
+@escape_text
+def plot_plain_curves(comparison: Comparison) -> Figure:
+    """Plot only each run's score against time. This replaces the main figure if that cannot be drawn."""
+    summary = comparison.summary
+    styles = get_styles(comparison.results)
+    figure = PaperFigure(figsize=(8, 4.5), layout="constrained")
+    figure.caption = f"{capitalise(summary.metric.label)} of each run against time. The dashed line is the target."
+    axes = figure.add_subplot(xlabel=get_time_label(comparison.results), ylabel=capitalise(summary.metric.label))
+    lines = {}
+    for label, runs in comparison.steps.groupby("algorithm"):
+        style = styles[str(label)]
+        for _, run in runs.groupby("seed"):
+            (lines[style.name],) = axes.step(run["time"], run["score"], where="post", color=style.colour)
+    axes.axhline(summary.target, color=BLACK, linestyle="--", linewidth=0.9)
+    axes.legend(lines.values(), lines.keys())
+    return figure
 
 
 def _format_key(summary: Summary, statistic: str) -> str:
