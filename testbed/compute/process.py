@@ -28,7 +28,7 @@ from testbed.compute.evaluator import RunEvaluator
 from testbed.compute.final_model import FinalModel
 from testbed.compute.jobs import run_job
 from testbed.compute.replicas import Replicas
-from testbed.compute.service import MAX_PACKET_BYTES
+from testbed.compute.service import MAX_PACKET_BYTES, MONITOR_VARIABLE, label_workload
 from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim_files, consume_file
@@ -38,6 +38,8 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise
 from testbed.usercode.errors import UserCodeError
+from testbed.usercode.open_log import set_label
+from testbed.usercode.open_monitor import attach
 from testbed.workload.objective import Objective
 
 _EPOLLEXCLUSIVE = 1 << 28
@@ -61,9 +63,12 @@ class Guest:
     workers: Sequence[str] = ()
     evaluation_time: float = 0.0
     """Virtual time of the model that this process is evaluating."""
+    label: str = ""
+    """Label of the files that its workload opens."""
 
     def capture(self, origin: Origin) -> None:
-        """Keep what the model, the loss and the metrics print from now on as this run's output."""
+        """Attribute to this run what the model, the loss and the metrics print and open from now on."""
+        set_label(self.label)
         if self.output is not None:
             self.output.locate = lambda: origin
             capture_output(self.output)
@@ -130,6 +135,7 @@ class ComputeProcess:
             capture_output(output)
         try:
             workload = deserialise(Workload, config["workload"])
+            set_label(label_workload(workload))
             sites = config["sites"]
             objective = Objective(workload, len(sites), config["seed"], sites, config["device"], config["locations"])
             if config["measured"]:
@@ -146,6 +152,7 @@ class ComputeProcess:
         spool = None if config["spool"] is None else Path(config["spool"])
         guest = self._guests[config["guest"]] = Guest(config["guest"], objective, slots, request_fd, response_fd, spool)
         guest.output = output
+        guest.label = label_workload(workload)
         guest.workers = config["workers"]
         horizon = deserialise(Horizon, config["horizon"])
         guest.evaluator = RunEvaluator(objective, horizon, config["seed"], config["isolated"])
@@ -259,6 +266,8 @@ def main() -> None:
     fds = [int(arg) for arg in sys.argv[1:] if arg.isdigit()]
     for module in sys.argv[1 : -len(fds)]:
         importlib.import_module(module)
+    if MONITOR_VARIABLE in os.environ:
+        attach(int(os.environ.pop(MONITOR_VARIABLE)))
     first, *others = (socket.socket(fileno=fd) for fd in fds)
     children, gpus = [], os.environ[VISIBLE_GPUS].split(",") if os.environ.get(VISIBLE_GPUS) else []
     for index, control in enumerate(others):

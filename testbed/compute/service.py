@@ -5,12 +5,14 @@ The main process never imports PyTorch, so it starts quickly and stays responsiv
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -20,12 +22,22 @@ from typing import Any
 from testbed.compute.determinism import NATIVE, get_deterministic_env
 from testbed.compute.device import VISIBLE_GPUS
 from testbed.compute.shared_memory import SlotLayout
-from testbed.spec.run import RunSpec
+from testbed.spec.run import RunSpec, Workload
 from testbed.spec.serialisation import serialise
+from testbed.usercode.open_log import OpenEvent, OpenRecorder
+from testbed.usercode.open_monitor import MISSED
 from testbed.usercode.search import build_child_env
 
 IDLE_PREFIX = ("chrt", "--idle", "0")
 MAX_PACKET_BYTES = 2**18
+MONITOR_VARIABLE = "TESTBED_MONITOR_FD"
+"""Environment variable with the descriptor of the socket to which the processes report the files that they open."""
+
+
+def label_workload(workload: Workload) -> str:
+    """Return the label of a workload's opens. Runs that share its modules share it, as a module may cache a file."""
+    modules = sorted({name.rpartition(":")[0] for name in workload.functions.values()})
+    return hashlib.sha256(repr(modules).encode()).hexdigest()
 
 
 class ComputeServiceError(Exception):
@@ -52,6 +64,7 @@ class ComputeService:
         idle: bool = False,
         arithmetic: str = NATIVE,
         gpus: Sequence[str] = (),
+        record_opens: bool = False,
     ) -> None:
         """Start the processes.
 
@@ -61,17 +74,24 @@ class ComputeService:
             idle: Whether to run under the SCHED_IDLE policy.
             arithmetic: Value of `torch.arithmetic` for all guests.
             gpus: IDs of the GPUs among which the processes are divided.
+            record_opens: Whether to record the files that custom models, losses and metrics open.
         """
         pairs = [socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(num_processes)]
         self.sockets = [sock for sock, _ in pairs]
         """Control sockets. Pass one to `receive` when it becomes readable."""
         self._pids: dict[socket.socket, int] = {}
         fds = [child_socket.fileno() for _, child_socket in pairs]
-        visible = {VISIBLE_GPUS: ",".join(gpus)} if gpus else {}
+        extra_env = {VISIBLE_GPUS: ",".join(gpus)} if gpus else {}
+        self._recorder = None
+        recorder_fds = []
+        if record_opens:
+            self._recorder = OpenRecorder(tempfile.TemporaryFile("a+b"))  # noqa: SIM115
+            recorder_fds.append(self._recorder.socket.fileno())
+            extra_env[MONITOR_VARIABLE] = str(recorder_fds[0])
         self._leader = subprocess.Popen(
             [*(IDLE_PREFIX if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, fds)],
-            pass_fds=fds,
-            env={**build_child_env(), **get_deterministic_env(arithmetic), "PYTHONHASHSEED": "0", **visible},
+            pass_fds=[*fds, *recorder_fds],
+            env={**build_child_env(), **get_deterministic_env(arithmetic), "PYTHONHASHSEED": "0", **extra_env},
             stdin=subprocess.DEVNULL,
             process_group=0,  # only the main process handles SIGINT; it then closes the sockets
         )
@@ -91,6 +111,15 @@ class ComputeService:
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             self._leader.wait()
+        if self._recorder is not None:
+            self._recorder.close()
+
+    def list_opens(self, run: RunSpec) -> list[OpenEvent]:
+        """Return the opens of a run's model, loss and metrics so far."""
+        if self._recorder is None or not run.workload.functions:
+            return []
+        label = label_workload(run.workload)
+        return [event for event in self._recorder.read_events() if event.label == label or event.kind == MISSED]
 
     def add_guest(
         self, guest: str, run: RunSpec, shm_path: Path, layout: SlotLayout, spool: Path | None = None,

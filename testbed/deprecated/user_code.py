@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
 from importlib.machinery import PathFinder
 from pathlib import Path
+from typing import Any
 
 from testbed.paths import ALGORITHMS, IMPORT_ROOT
+from testbed.record.provenance.stored_files import StoredFiles
 from testbed.record.provenance.user_code import assign_keys, hash_files, list_entry_copies
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.user_files import build_manifest
@@ -67,6 +70,11 @@ def find_inputs(run: RunSpec) -> dict[str, Path]:
 def hash_inputs(run: RunSpec) -> dict[str, str]:
     """Return the digest of each readable input, by provenance key."""
     return hash_files(_select_inputs(run))
+
+
+def hash_recorded_files(environment: Mapping[str, Any], run: RunSpec) -> dict[str, str]:
+    """Return the current digests of the files in the manifest of a parsed `env.json`."""
+    return StoredFiles(environment, run).hash_files()
 
 
 def _select_inputs(run: RunSpec) -> dict[str, UserFile]:

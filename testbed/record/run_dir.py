@@ -4,7 +4,8 @@
         spec.yaml          the resolved run spec
         env.json           versions, kernel, machine, component revisions, and digests of user code
         algorithm.py, data.py, model.py    copies of user code, if any
-        sources/ROLE/                      copies of the user's modules that it imports
+        sources/ROLE/                      copies of the other source files that it opened
+        inputs.json        the rest of the manifest, if it opened hundreds of files
         fidelity.json      the network as measured before training
         profile.json       breakdown of wall-clock time
         progress.json      latest progress, as shown by `testbed watch`
@@ -47,11 +48,19 @@ from testbed.record.learning_rates import SELECTION_KEY, SELECTION_REVISION
 from testbed.record.legacy import translate_digest
 from testbed.record.masked_files import read_masked
 from testbed.record.output import merge_parts
-from testbed.record.provenance.collect import Provenance, diff_provenance, read_provenance, serialise_provenance
+from testbed.record.provenance.collect import Provenance, read_provenance, serialise_provenance
 from testbed.record.provenance.environment import get_parser_revision
-from testbed.record.provenance.input_files import drop_outputs, stamp_inputs
+from testbed.record.provenance.input_files import stamp_inputs
+from testbed.record.provenance.opened_files import (
+    MORE_INPUTS_FILE,
+    OPEN_LOG,
+    PENDING_KEY,
+    complete_manifest,
+    describe_discovery,
+)
 from testbed.record.provenance.pooling import FinishedRun
-from testbed.record.provenance.user_code import get_recorded_paths, hash_recorded_files, list_source_copies
+from testbed.record.provenance.stored_files import StoredFiles
+from testbed.record.provenance.user_code import get_recorded_paths, list_source_copies
 from testbed.record.revisions import FLOW_MODEL, PARSER
 from testbed.record.stored_spec import StoredSpec, hash_spec
 from testbed.record.superseded import is_rerun, supersede
@@ -60,6 +69,7 @@ from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.spec.user_files import build_manifest
 from testbed.usercode.hidden_globals import mask_environment
+from testbed.usercode.open_log import OpenRecorder
 
 LOCK_FILE = ".lock"
 
@@ -204,10 +214,12 @@ class RunDir:
 
     def find_edits(self, run: RunSpec, stored: Provenance, current: Provenance) -> list[str]:
         """Return the names of the user's files and data that changed since the run, given their `current` digests."""
-        if not current:
-            return []
-        recorded = hash_recorded_files(read_json(self.path / "env.json"), run)
-        return diff_provenance(stored, {**recorded, **current})
+        return self.read_files(run).find_edits(stored, current, read_json(self.path / MORE_INPUTS_FILE))
+
+    def read_files(self, run: RunSpec) -> StoredFiles:
+        """Return the stored manifest, for comparison with the files of `run`."""
+        original = self.spec.read() if run.algorithm.programs else None
+        return StoredFiles(read_json(self.path / "env.json"), run, (original or run).algorithm.folder)
 
     def read_flow_model(self) -> str:
         """Return the revision of the flow model; empty if not recorded."""
@@ -230,17 +242,32 @@ class RunDir:
             metadata[SELECTION_KEY] = SELECTION_REVISION
         if stamps := stamp_inputs(run):
             metadata["input_stamps"] = stamps
+        manifest = build_manifest(run)
+        if discovery := describe_discovery(run, manifest, self.path):
+            metadata[PENDING_KEY] = discovery
         files = serialise_metadata(run, metadata)
-        files |= {name: file.read_bytes() for name, file in list_source_copies(build_manifest(run)).items()}
+        files |= {name: file.read_bytes() for name, file in list_source_copies(manifest).items()}
         self.clear()
         self.records_dir.mkdir(parents=True)
         for name, content in files.items():
             write_atomically(self.path / name, content)
 
+    def start_recorder(self) -> OpenRecorder | None:
+        """Start recording the files that a run opens, after `begin`. Return None if it has no user code."""
+        if not self._read_env(PENDING_KEY):
+            return None
+        return OpenRecorder((self.path / OPEN_LOG).open("a+b"))
+
+    def _complete_manifest(self) -> None:
+        environment = read_json(self.path / "env.json")
+        final = complete_manifest(environment, self.path)
+        if final != environment:
+            write_atomically(self.path / "env.json", json.dumps(final, indent=1) + "\n")
+        (self.path / OPEN_LOG).unlink(missing_ok=True)
+
     def finish(self) -> None:
         """Mark the run as done."""
-        if "input_stamps" in (environment := read_json(self.path / "env.json")):
-            write_atomically(self.path / "env.json", json.dumps(drop_outputs(environment), indent=1) + "\n")
+        self._complete_manifest()
         (self.path / "DONE").write_text("")
 
     def fail(self, reason: str) -> None:
@@ -248,6 +275,9 @@ class RunDir:
         with suppress(OSError):
             write_atomically(self.path / "FAILED", mask_environment(reason).rstrip() + "\n")
             merge_parts(self.records_dir)
+            if self._read_env(SELECTION_KEY):  # a trial that diverged is a result, which can become stale
+                self._complete_manifest()
+            (self.path / OPEN_LOG).unlink(missing_ok=True)
 
     def remove_records(self) -> None:
         """Remove the JSONL files once they are converted to tables, and keep the printed output."""

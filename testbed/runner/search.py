@@ -14,6 +14,7 @@ import hashlib
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import count, product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 from testbed.record.json_file import read_json
 from testbed.record.learning_rates import SELECTION_KEY
 from testbed.record.run_dir import RunDir
-from testbed.runner.staleness import find_pending_trials, has_result, warn_once
+from testbed.runner.staleness import can_keep_trials, find_pending_trials, has_result, warn_once
 from testbed.runner.tuning_trials import (
     DIVERGED_RESULT,
     HORIZON_FRACTIONS,
@@ -80,6 +81,14 @@ class SearchState:
     def algorithms(self) -> list[AlgorithmConfig]:
         return [config for config in self.experiment.algorithms if not config.programs]
 
+    def may_keep(self, label: str) -> bool:
+        """Return whether an algorithm's trials may stay at an earlier version. The answer holds for all batches."""
+        return label in self._finished_algorithms
+
+    @cached_property
+    def _finished_algorithms(self) -> set[str]:
+        return _find_finished_algorithms(self)
+
     def name_trial(self, suffix: str) -> str:
         """Return the experiment name of a trial, which is also its directory."""
         cell = self.experiment.name.partition("/")[2]
@@ -123,10 +132,37 @@ def read_searches(
     """
     states = _start_searches(sweep, results, rerun_stale)
     for state in states:
-        _read_trials(state, read_only)
-        if state.tune.trials is not None and not state.pending and not state.uses_earlier_rule:
-            _read_repeats(state, read_only)
+        _read_search(state, read_only)
     return {state.experiment.name: state for state in states}
+
+
+def _read_search(state: SearchState, read_only: bool) -> None:
+    _read_trials(state, read_only)
+    if state.tune.trials is not None and not state.pending and not state.uses_earlier_rule:
+        _read_repeats(state, read_only)
+
+
+def _find_finished_algorithms(state: SearchState) -> set[str]:
+    """Return the labels of the algorithms whose stored trials are of one version and need no additions."""
+    stored = SearchState(state.experiment, state.tune, state.tuning_dir, state.results)
+    _read_search(stored, read_only=True)
+    finished = set()
+    for config in stored.algorithms:
+        runs = [run for run in stored.runs if run.algorithm.label == config.label]
+        search = stored.searches.get(config.label)
+        if search is not None and stored.pending:  # the later batches cannot be proposed yet, so count their runs
+            pattern = _get_trial_pattern(stored, config)
+            num_stored = sum(has_result(RunDir(path)) for path in stored.results.glob(pattern))
+            if num_stored < len(search.points) * len(stored.tune.seeds):
+                continue
+        if can_keep_trials(runs, stored.results):
+            finished.add(config.label)
+    return finished
+
+
+def _get_trial_pattern(state: SearchState, config: AlgorithmConfig) -> str:
+    """Return the glob pattern of an algorithm's runs in a Sobol' search."""
+    return f"{glob.escape(state.name_trial('trial='))}*/{glob.escape(config.label)}/seed=*"
 
 
 def _read_trials(state: SearchState, read_only: bool) -> None:
@@ -157,7 +193,7 @@ def _add_batch(state: SearchState, batch: Sequence[Trial], read_only: bool) -> b
     """Add the runs of a batch to a search, and return whether all of them have finished."""
     runs = _list_runs(batch)
     state.runs += runs
-    state.pending = find_pending_trials(runs, state.results, state.rerun_stale, read_only)
+    state.pending = find_pending_trials(runs, state.results, state.rerun_stale, read_only, state.may_keep)
     return not state.pending
 
 
@@ -237,8 +273,7 @@ def list_stored_trials(sweep: Sweep, results: Path) -> list[tuple[Experiment, Ru
 
 def _iter_stored_points(state: SearchState) -> Iterator[Trial]:
     for config in state.algorithms:
-        pattern = f"{glob.escape(state.name_trial('trial='))}*/{glob.escape(config.label)}/seed=*"
-        for path in sorted(state.results.glob(pattern)):
+        for path in sorted(state.results.glob(_get_trial_pattern(state, config))):
             if run := RunDir(path).spec.read():
                 name = str(path.parents[1].relative_to(state.results))
                 yield build_trial(state.experiment, name, config, {}, run.horizon.time, (run.seed,))

@@ -10,12 +10,12 @@ import os
 import pickle
 import re
 import shlex
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError
 from testbed.record.json_file import read_json
@@ -38,13 +38,20 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+KeepRule: TypeAlias = Callable[[str], bool]
+"""Function that says, given an algorithm's label, whether the rest of its search allows keeping an earlier version."""
+
 
 class ConflictError(UserError):
     """A finished run has different settings than the experiment."""
 
 
 def find_pending_runs(
-    runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = False
+    runs: Sequence[RunSpec],
+    results: Path,
+    rerun_stale: bool = False,
+    read_only: bool = False,
+    may_keep: KeepRule | None = None,
 ) -> WorkItems:
     """Check for conflicting results and return the runs to execute.
 
@@ -56,11 +63,15 @@ def find_pending_runs(
     check_conflicts(runs, results)
     if read_only:
         return [item for item in _locate_runs(runs, results) if not (item[1].is_intact or has_diverged(*item))]
-    return find_missing_or_stale(runs, results, rerun_stale)
+    return find_missing_or_stale(runs, results, rerun_stale, may_keep)
 
 
 def find_pending_trials(
-    runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, read_only: bool = True
+    runs: Sequence[RunSpec],
+    results: Path,
+    rerun_stale: bool = False,
+    read_only: bool = True,
+    may_keep: KeepRule | None = None,
 ) -> WorkItems:
     """Return `find_pending_runs` for a batch of trials. Legacy trials are kept only if they make up all of it."""
     legacy = [(run, run_dir) for run, run_dir in _locate_runs(runs, results) if is_legacy_trial(run_dir)]
@@ -69,7 +80,7 @@ def find_pending_trials(
         return []
     skipped = {run_dir for _, run_dir in legacy}
     others = [run for run, run_dir in _locate_runs(runs, results) if run_dir not in skipped]
-    return [*find_pending_runs(others, results, rerun_stale, read_only), *legacy]
+    return [*find_pending_runs(others, results, rerun_stale, read_only, may_keep), *legacy]
 
 
 def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
@@ -94,14 +105,16 @@ def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
         )
 
 
-def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False) -> WorkItems:
+def find_missing_or_stale(
+    runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, may_keep: KeepRule | None = None
+) -> WorkItems:
     """Return the runs to execute, without checking for conflicts, and log a warning about stale runs.
 
     A finished run is repeated if its tuned learning rate or its custom code, data or image has changed. Other stale
     runs are kept unless `rerun_stale` is set or they would be pooled with new runs.
     """
     work = _locate_runs(runs, results)
-    checker = _StalenessChecker()
+    checker = _StalenessChecker(may_keep)
     pending: set[Path] = set()
     groups: dict[tuple[str, str], list[tuple[RunSpec, RunDir]]] = {}
     for run, run_dir in work:
@@ -125,6 +138,16 @@ def find_missing_or_stale(runs: Sequence[RunSpec], results: Path, rerun_stale: b
     return [(run, run_dir) for run, run_dir in work if run_dir.path in pending]
 
 
+def can_keep_trials(runs: Sequence[RunSpec], results: Path) -> bool:
+    """Return whether trials have all finished with one version, and no edit requires repeating any of them."""
+    group = [item for item in _locate_runs(runs, results) if not has_diverged(*item)]
+    return _StalenessChecker().can_keep_together(group, _read_provenances(group))
+
+
+def _read_provenances(group: WorkItems) -> dict[Path, Provenance]:
+    return {run_dir.path: run_dir.read_provenance(run) for run, run_dir in group if run_dir.is_intact}
+
+
 @dataclass(frozen=True)
 class _Decision:
     """Whether to execute a run, and why its stored result is stale, if it is."""
@@ -136,8 +159,8 @@ class _Decision:
 
 def _decide_group(group: WorkItems, checker: _StalenessChecker, rerun_stale: bool) -> Iterator[tuple[Path, _Decision]]:
     """Yield the decision for each of the runs that form one curve or search."""
-    stored = {run_dir.path: run_dir.read_provenance(run) for run, run_dir in group if run_dir.is_intact}
-    can_pool = can_keep(list(stored.values()), incomplete=len(stored) < len(group))
+    stored = _read_provenances(group)
+    can_pool = checker.can_keep_together(group, stored)
     for run, run_dir in group:
         if run_dir.path in stored:
             yield run_dir.path, checker.decide(run, run_dir, stored[run_dir.path], rerun_stale, can_pool)
@@ -159,7 +182,9 @@ def _warn_about_stale_runs(paths: Sequence[Path], decision: _Decision) -> None:
 class _StalenessChecker:
     """Helper that compares stored runs against the current provenance, which it caches."""
 
-    def __init__(self) -> None:
+    def __init__(self, may_keep: KeepRule | None = None) -> None:
+        self._may_keep = may_keep or (lambda label: True)
+        self._user_changes: dict[Path, str] = {}
         self._cache: dict[tuple[object, int], Provenance] = {}
 
     def _get(self, compute: Callable[[RunSpec], Provenance], run: RunSpec) -> Provenance:
@@ -168,15 +193,26 @@ class _StalenessChecker:
             self._cache[key] = compute(run)
         return self._cache[key]
 
+    def can_keep_together(self, group: WorkItems, stored: Mapping[Path, Provenance]) -> bool:
+        """Return whether a group has one version and gains no new run. An edit may affect only some of its runs."""
+        if not can_keep(list(stored.values()), incomplete=len(stored) < len(group)):
+            return False
+        return not any(self._get_user_changes(run, run_dir, stored[run_dir.path]) for run, run_dir in group)
+
+    def _get_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
+        if run_dir.path not in self._user_changes:
+            self._user_changes[run_dir.path] = self._describe_user_changes(run, run_dir, stored)
+        return self._user_changes[run_dir.path]
+
     def decide(self, run: RunSpec, run_dir: RunDir, stored: Provenance, rerun_stale: bool, can_pool: bool) -> _Decision:
         """Decide whether to repeat a finished run. `can_pool` is whether its group could be kept as it is."""
-        if cause := self._describe_user_changes(run, run_dir, stored):
+        if cause := self._get_user_changes(run, run_dir, stored):
             return _Decision(rerun=True, cause=cause)
 
         if cause := self._describe_upgrades(run, run_dir, stored):
             if rerun_stale:
                 return _Decision(rerun=True, cause=cause)
-            if not can_pool:
+            if not can_pool or not self._may_keep(run.algorithm.label):
                 return _Decision(rerun=True, cause=cause, hint="different versions cannot be pooled")
             return _Decision(rerun=False, cause=cause, hint="use --rerun-stale to rerun")
 
@@ -200,10 +236,13 @@ class _StalenessChecker:
         return ""
 
     def _describe_upgrades(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
-        """Describe what changed in the testbed or the libraries, or return an empty string."""
+        """Describe what changed in the testbed or the libraries, or the files that are gone; empty if nothing."""
         current = self._get(_compute_current_provenance, replace(run, seed=0))
-        if changes := [*diff_provenance(stored, current), *run_dir.spec.find_minor_changes(run)]:
+        files = run_dir.read_files(run)
+        if changes := [*diff_provenance(stored, files.drop_guesses(current)), *run_dir.spec.find_minor_changes(run)]:
             return f"a different version ({summarise_changes(changes)})"
+        if deleted := files.find_deleted(current):  # not an edit, as results may outlive their data
+            return f"code that read files which no longer exist ({summarise_changes(deleted)})"
         return ""
 
     def find_local_edits(self, run: RunSpec, run_dir: RunDir) -> str:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from pathlib import Path
 
+from testbed.paths import ALGORITHMS
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 from testbed.usercode.manifest import Dependencies, Manifest, UserFile, trace_built_in, trace_program
+from testbed.usercode.reference import Reference
 
 ALGORITHM = "algorithm"
 PROGRAM = "program"
@@ -27,6 +31,21 @@ def list_references(run: RunSpec) -> dict[str, str]:
         for index, file in enumerate(controller.files, start=1):
             references["controller" if index == 1 else f"controller-{index}"] = str(file)
     return references
+
+
+def list_role_dirs(run: RunSpec) -> dict[str, Path]:
+    """Return the directory of the user code of each role, except the data's. Only runs that have any record files."""
+    config = run.algorithm
+    directories = {}
+    if config.programs:
+        directories[PROGRAM] = Path(config.folder)
+    elif not config.file and config.name not in BUILTIN_ALGORITHMS:
+        directories[ALGORITHM] = ALGORITHMS
+    for role, text in list_references(run).items():
+        file = Reference.parse(text).find_file()
+        if role != DATA and file is not None:
+            directories[role] = file.parent
+    return {role: Path(os.path.abspath(path)) for role, path in directories.items()}
 
 
 def replace_references(run: RunSpec, references: dict[str, str]) -> RunSpec:

@@ -7,14 +7,18 @@ import hashlib
 import os
 import warnings
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any
 
+from testbed.paths import get_cache_dir
 from testbed.usercode.file_references import get_file_stamp
 
 DIGEST_LENGTH = 16
 """Digest length in hex digits. The probability of a collision among a million digests is below 1e-7."""
+_MIN_CACHED_BYTES = 10_000_000
+"""Size from which a file's digest is kept on disk, so that other runs and commands need not read it."""
 _IGNORED_FIELDS = ("ctx", "kind", "type_comment", "type_ignores")
 """Fields of the syntax tree that are redundant or have no effect."""
 _ALIAS = "\n# The code with digest {} is equivalent to "
@@ -48,6 +52,21 @@ def hash_file(file: Path) -> str:
 
 @cache
 def _hash_data(file: Path, stamp: str) -> str:
+    if file.stat().st_size < _MIN_CACHED_BYTES:
+        return _hash_content(file)
+    cached = get_cache_dir() / "digests" / _hash_bytes(os.fsencode(file.absolute()))
+    with suppress(OSError, ValueError):
+        digest, cached_stamp = cached.read_text().split()
+        if cached_stamp == stamp:
+            return digest
+    digest = _hash_content(file)
+    with suppress(OSError):
+        cached.parent.mkdir(parents=True, exist_ok=True)
+        cached.write_text(f"{digest} {stamp}")
+    return digest
+
+
+def _hash_content(file: Path) -> str:
     with file.open("rb") as content:
         return hashlib.file_digest(content, "sha256").hexdigest()
 

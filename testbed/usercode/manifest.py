@@ -1,7 +1,7 @@
 """The manifest: every module and file that a run's user code reads.
 
-Staleness, cache keys, stored sources, container mounts and cluster bundles all derive from it. It combines what the
-loader observed with a static scan, and building it executes no user code.
+This module discovers them before a run, for cache keys, container mounts and cluster bundles. It combines what the
+loader observed with a static scan, and executes no user code. A finished run's manifest lists what it really opened.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from pathlib import Path
 
 from testbed.paths import ALGORITHMS
 from testbed.usercode.ast_digest import DIGEST_LENGTH, hash_code, hash_file
+from testbed.usercode.file_kinds import MAX_SOURCE_BYTES, UserFileFilter
 from testbed.usercode.file_references import SYSTEM_DIRS, get_file_stamp, list_literals
 from testbed.usercode.observation import read_observations
 from testbed.usercode.reference import Reference
@@ -29,9 +30,6 @@ from testbed.usercode.search import (
     list_locations,
     locate_package,
 )
-
-MAX_SOURCE_BYTES = 1_000_000
-"""Maximum size of a file in a program's command that counts as source. Larger files are inputs only."""
 
 
 @dataclass(frozen=True)
@@ -155,7 +153,7 @@ def trace_built_in(role: str, name: str) -> Dependencies:
 
 
 def trace_program(role: str, directory: Path, arguments: Sequence[str]) -> Dependencies:
-    """Return the dependencies of commands that run in a directory. Programs are only scanned, never observed."""
+    """Return the likely dependencies of commands that run in a directory, judging by their words."""
     scripts = list_scripts(directory, arguments)
     tracer = _Tracer(role, directory, is_program=True)
     for script in reversed(scripts):  # in stored results, a name that several scripts have means the last
@@ -169,8 +167,17 @@ def list_scripts(directory: Path, arguments: Iterable[str]) -> list[Path]:
     """Return the small files that command-line arguments name. Directories expand to their Python files."""
     files = []
     for path in dict.fromkeys(directory / argument for argument in arguments):
-        files += sorted(path.rglob("*.py")) if os.path.isdir(path) else [path]
+        files += _find_python_files(path, UserFileFilter([directory])) if os.path.isdir(path) else [path]
     return [file for file in files if os.path.isfile(file) and file.stat().st_size <= MAX_SOURCE_BYTES]
+
+
+def _find_python_files(directory: Path, user_files: UserFileFilter) -> list[Path]:
+    """Return the Python files below a directory, except those of environments and results."""
+    files = []
+    for parent, dirs, names in os.walk(directory):
+        dirs[:] = [name for name in dirs if user_files.accepts(Path(os.path.abspath(parent), name))]
+        files += [Path(parent, name) for name in names if name.endswith(".py")]
+    return sorted(files)
 
 
 class _Tracer:
@@ -276,7 +283,7 @@ class _Tracer:
             if not is_local:
                 self._packages[name] = locations
             files = find_module_files(module, spec)
-            if self._is_program and is_local:  # nothing observes a program's computed imports
+            if self._is_program and is_local:  # a program may compute its imports
                 files |= dict(_iter_submodules(name, locations))
             elif module.endswith(".**"):
                 files |= dict(_iter_submodules(module.removesuffix(".**"), locations))

@@ -23,6 +23,7 @@ from testbed.engines.virtual.sizing import get_message_size
 from testbed.network.plan import Plan
 from testbed.network.planner import plan_changing_network
 from testbed.spec.run import RunSpec
+from testbed.usercode.open_log import OpenRecorder
 
 
 class RunProcess(ABC):
@@ -34,6 +35,8 @@ class RunProcess(ABC):
     """Path of the guest kernel executable, if any."""
     spool: Path | None = None
     """Directory of snapshots awaiting evaluation; None if they are passed through shared memory."""
+    recorder: OpenRecorder | None = None
+    """Recorder of the files that the next process opens, which `close` stops."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -64,6 +67,11 @@ class RunProcess(ABC):
     def _spawn(self, command: list[str], env: dict[str, str], pass_fds: tuple[int, ...] = ()) -> None:
         logging.getLogger(__name__).debug("%s: %s", self.name, shlex.join(command))
         self._offset = 0
+        if self.recorder is not None:
+            command = self.recorder.wrap(command)
+            pass_fds = (*pass_fds, self.recorder.socket.fileno())
+            if self.kernel is not None:
+                self.recorder.ignore(self.kernel)
         with self.console_log.open("wb") as console:
             self._process = subprocess.Popen(
                 command, pass_fds=pass_fds, stdin=subprocess.DEVNULL, stdout=console, stderr=subprocess.STDOUT,
@@ -108,5 +116,7 @@ class RunProcess(ABC):
         """Kill the process, remove its working directory, and return the exit code."""
         self.kill()
         code = self._process.wait(10) if self._process is not None else None
+        if self.recorder is not None:
+            self.recorder.close()
         self._tempdir.remove()
         return code

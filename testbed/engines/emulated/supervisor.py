@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -31,6 +32,8 @@ from testbed.spec.user_files import ALGORITHM, build_manifest, list_references
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.hidden_globals import mask_environment, select_hidden_globals
 from testbed.usercode.observation import read_observations
+from testbed.usercode.open_log import OpenEvent
+from testbed.usercode.open_monitor import MISSED
 from testbed.usercode.reference import Reference
 from testbed.workload.layout import get_layout
 from testbed.workload.partition.class_counts import count_classes
@@ -106,6 +109,7 @@ class SupervisedRun(RunHandle):
             sources = read_sources(file for file in entry_points if file and file.suffix == ".py")
             if variables := select_hidden_globals(sources):
                 config["user_variables"] = variables
+            self.process.recorder = run_dir.start_recorder()
             self.process.start(run, config, handles, slots)
         finally:
             os.close(handles.request_fd)
@@ -171,9 +175,20 @@ class SupervisedRun(RunHandle):
             self.fail(self.process.describe_exit())
         elif self._num_evaluators == 0 and not self.finished:
             self._write_results()
+            self._add_other_opens()
             self.run_dir.finish()
             self._state, self.finished = "done", True
             self._show_progress()
+
+    def _add_other_opens(self) -> None:
+        """Complete the log of opened files for the processes that do not descend from the run's own."""
+        recorder = self.process.recorder
+        if recorder is None:
+            return
+        recorder.add_events(self._service.list_opens(self.run))
+        if self.run.container is not None and self.process.kernel is None:
+            # The Docker daemon starts these workers. They can open only the discovered files, which therefore stay.
+            recorder.add_events([OpenEvent("", MISSED)])
 
     def _write_tables(self) -> list[str]:
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
@@ -207,6 +222,8 @@ class SupervisedRun(RunHandle):
         if self.finished:
             return
         self.process.kill()
+        with suppress(OSError):  # a full disk
+            self._add_other_opens()
         self.run_dir.fail(f"{reason.rstrip()}\nconsole:\n{self.process.tail()}")
         self._state, self.finished = "failed", True
         self._show_progress(mask_environment(reason).splitlines()[0])

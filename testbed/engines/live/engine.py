@@ -53,7 +53,10 @@ class LiveEngine(EmulationEngine):
 
     def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
         """Start an evaluation-only service at idle priority, and let it load before any timing is measured."""
-        service = ComputeService(1, list_slow_imports(runs), idle=True, arithmetic=runs[0].torch.arithmetic)
+        is_custom = any(run.workload.functions for run in runs)
+        service = ComputeService(
+            1, list_slow_imports(runs), idle=True, arithmetic=runs[0].torch.arithmetic, record_opens=is_custom
+        )
         select.select(service.sockets, [], [], LOAD_TIMEOUT)
         return service
 

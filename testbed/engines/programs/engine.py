@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
+from functools import cache
 from pathlib import Path
 
 from testbed.engines.host.resources import count_cpus
@@ -49,6 +50,14 @@ class ProgramEngine:
         return _ProgramRun(run, run_dir, programs, records, self._keep_going)
 
 
+@cache
+def _warn_about_unrecorded_files() -> None:
+    log.warning(
+        "this system does not report which files programs open, so only edits to the files that their commands name "
+        "repeat a run; after other edits, use a new --name"
+    )
+
+
 class _ProgramRun(RunHandle):
     """Handle for a run that executes user programs."""
 
@@ -63,6 +72,7 @@ class _ProgramRun(RunHandle):
         clock = {"guest_date": date.isoformat()} if kernel else {}
         self.run_dir.begin(run, collect_environment(kernel, run.algorithm) | describe_inputs(run) | clock)
         programs = prepare_programs(run.algorithm.programs, run, run.algorithm.folder)
+        self.programs.guest.recorder = self.run_dir.start_recorder()
         self.programs.start(run, programs, run.algorithm.folder, self.run_dir.path.resolve(), self._keep_going, date)
         self.fd = self.programs.pidfd
         self._update("booting")
@@ -97,6 +107,8 @@ class _ProgramRun(RunHandle):
         self.close()
         self._records.finish(self.programs.outcome)
         self.run_dir.finish()
+        if not self.run_dir.read_files(self.run).is_recorded:
+            _warn_about_unrecorded_files()
         self._update("done")
 
     def _update(self, state: State, detail: str = "") -> None:

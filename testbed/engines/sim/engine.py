@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from types import ModuleType
 from typing import Any
 
@@ -33,6 +34,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
 from testbed.usercode.hidden_globals import get_hidden_globals
+from testbed.usercode.open_log import OpenRecorder
 from testbed.workload.layout import get_model_bytes
 
 GRACE_PERIOD = 30.0
@@ -99,7 +101,9 @@ class _SimRun(RunHandle):
         self.process_indices = [allocation.index]
         """Indices of the compute processes that this run may use."""
         args = run, run_dir, self._writer, replace(allocation, grants=self._grant_reader), self._answer_reader, pdb
-        self._process = MP_CONTEXT.Process(target=execute_run, args=(*args, get_hidden_globals()), daemon=True)
+        self._args = (*args, get_hidden_globals())
+        self._process = MP_CONTEXT.Process(target=execute_run, args=self._args, daemon=True)
+        self._recorder: OpenRecorder | None = None
         self._progress = Progress(run.title, run.seed, "starting", scale=run.workload.scale)
 
     def start(self) -> None:
@@ -107,6 +111,10 @@ class _SimRun(RunHandle):
         provenance[UNSUPPORTED_KEY] = list_unsupported(self.run)
         with defer_signals(), self._writer:  # an interrupt must not leave a half-started process
             self.run_dir.begin(self.run, provenance)
+            self._recorder = self.run_dir.start_recorder()
+            if self._recorder is not None:
+                target = partial(execute_run, monitor=self._recorder.socket)
+                self._process = MP_CONTEXT.Process(target=target, args=self._args, daemon=True)
             with _hide_main_module():
                 self._process.start()
         self.fd, self.start_time = self._reader.fileno(), time.monotonic()
@@ -160,6 +168,8 @@ class _SimRun(RunHandle):
             connection.close()
         self._answer_reader.close()
         self._answer_writer.close()
+        if self._recorder is not None:
+            self._recorder.close()
 
     def _update(self, **changes: Any) -> None:
         self._progress = replace(self._progress, machine_seconds=self.elapsed, **changes)

@@ -7,6 +7,7 @@ import os
 import resource
 import select
 import signal
+import socket
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import chdir, suppress
@@ -27,6 +28,7 @@ from testbed.record.output import OutputLog, capture_output
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES, write_columns, write_rows
 from testbed.spec.run import RunSpec
+from testbed.usercode.open_monitor import attach
 from testbed.workload.backends.base import list_slow_imports
 
 if TYPE_CHECKING:
@@ -61,11 +63,12 @@ class Allocation:
 def execute_run(
     run: RunSpec, run_dir: RunDir, pipe: Connection, allocation: Allocation | None = None,
     answers: Connection | None = None, post_mortem: bool = False, variables: Mapping[str, str] | None = None,
+    monitor: socket.socket | None = None,
 ) -> None:  # fmt: skip
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED.
 
     `answers` supplies the input of the debugger, which `post_mortem` also opens at an exception. `variables` are added
-    to the environment, which dates from the start of the fork server.
+    to the environment, which dates from the start of the fork server. `monitor` records the files that it opens.
     """
     os.environ.update(variables or {})
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
@@ -75,6 +78,8 @@ def execute_run(
     locator = NodeLocator()
     output = OutputLog(run_dir.records_dir.resolve(), "sim", locator.locate)
     try:
+        if monitor is not None:
+            attach(monitor.detach())
         capture_output(output)
         if answers is not None:
             debugger = Debugger(f"{run.title} seed {run.seed}", output, pipe, answers)

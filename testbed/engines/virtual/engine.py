@@ -68,7 +68,10 @@ class VirtualEngine(EmulationEngine):
     def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
         torch = runs[0].torch
         count, gpus = get_num_compute_processes(torch), list_gpus(torch.device)
-        return ComputeService(count, list_slow_imports(runs), arithmetic=torch.arithmetic, gpus=gpus)
+        is_custom = any(run.workload.functions for run in runs)
+        return ComputeService(
+            count, list_slow_imports(runs), arithmetic=torch.arithmetic, gpus=gpus, record_opens=is_custom
+        )
 
     def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
         return PinnedGuest(name, self._kernel, [other.core for other in running if isinstance(other, PinnedGuest)])

@@ -17,8 +17,8 @@ from testbed.paths import ALGORITHMS
 from testbed.record.revisions import find_algorithm_component
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import CHECKPOINT, DATA, PROGRAM, list_references, replace_references
-from testbed.usercode.file_references import SYSTEM_DIRS
-from testbed.usercode.manifest import MAX_SOURCE_BYTES, Manifest, UserFile
+from testbed.usercode.file_kinds import MAX_SOURCE_BYTES, is_source_code
+from testbed.usercode.manifest import Manifest, UserFile
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import is_library_path
 
@@ -99,26 +99,6 @@ def get_recorded_paths(environment: Mapping[str, Any]) -> dict[str, str]:
         return {}
 
 
-def hash_recorded_files(environment: Mapping[str, Any], run: RunSpec) -> dict[str, str]:
-    """Return the current digests of the files in a stored manifest.
-
-    This finds edits to files that only observation reveals, after the project has moved or the cache was cleared.
-    """
-    references = list_references(run)
-    files = {}
-    for key, recorded_path in get_recorded_paths(environment).items():
-        entry = environment["manifest"][key]
-        role = str(entry.get("role"))
-        entry_point = Reference.parse(references.get(role, "")).find_file()
-        if entry_point is None:
-            continue
-        moved_path = os.path.normpath(entry_point.parent / str(entry.get("relative_path")))
-        path = next(filter(os.path.isfile, (moved_path, recorded_path)), None)
-        if path and not is_library_path(path) and not path.startswith(SYSTEM_DIRS):
-            files[key] = UserFile(role, key, Path(path), is_source=bool(entry.get("source")))
-    return hash_files(files)
-
-
 def list_entry_copies(manifest: Manifest) -> dict[str, Path]:
     """Return the files that a run references, by the name of their copy in its directory."""
     copies = {}
@@ -133,15 +113,23 @@ def list_entry_copies(manifest: Manifest) -> dict[str, Path]:
 
 def list_source_copies(manifest: Manifest) -> dict[str, Path]:
     """Return all the user's sources by the name of their copy. Inputs may be large or private, and are not copied."""
-    entry_copies = list_entry_copies(manifest)
+    entry_copies = {}
+    for name, path in list_entry_copies(manifest).items():
+        if path.suffix == ".py" or is_source_code(path):  # a program's arguments also name keys and data
+            entry_copies[name] = Path(os.path.abspath(path))
     copies = dict(entry_copies)
     for file in manifest.sources:
         is_library = is_library_path(file.path) and not file.path.is_relative_to(ALGORITHMS)
         if is_library or find_component(file) or file.path in entry_copies.values():
             continue
         if file.path.suffix == ".py" and file.path.stat().st_size <= MAX_SOURCE_BYTES:
-            copies[f"{SOURCES_DIR}/{file.role}/{file.name.replace('../', '')}"] = file.path
+            copies[name_source_copy(file.role, file.name)] = file.path
     return copies
+
+
+def name_source_copy(role: str, name: str) -> str:
+    """Return the path in a run directory of the copy of a source file, given its relative name."""
+    return f"{SOURCES_DIR}/{role}/{name.replace('../', '')}"
 
 
 def align_paths(run: RunSpec, reference: RunSpec) -> RunSpec:

@@ -18,7 +18,7 @@ from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_outcome, format_score_range, format_time_range
 from testbed.analysis.text.workload import describe_model_size
 from testbed.record.caveat import Caveat, select_caveats
-from testbed.record.provenance.collect import diff_provenance, hash_user_files
+from testbed.record.provenance.collect import diff_provenance
 from testbed.record.provenance.experiment_file import describe_edited_file
 from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes, summarise_changes
@@ -64,8 +64,8 @@ class Experiment:
         warnings = []
         for label, run in {run.label: run for run in self.runs if str(run.path) in self.data.outcomes}.items():
             with suppress(OSError, ValueError, SyntaxError):  # the file may be in the middle of an edit
-                if (spec := self.data.specs.get(label)) and (current := hash_user_files(spec)):
-                    warnings.append(describe_edited_code(RunDir(run.path), spec, self.names[label], current))
+                if spec := self.data.specs.get(label):
+                    warnings.append(describe_edited_code(RunDir(run.path), spec, self.names[label]))
         return list(filter(None, warnings))
 
     @property

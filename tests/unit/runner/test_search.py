@@ -227,3 +227,30 @@ def test_search_keeps_its_trials_when_a_hyperparameter_becomes_an_extension(tmp_
     assert run() == ({"delay": 9}, True)
     assert {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")} == stored
     assert run("--rerun-stale") == run() == ({}, False)
+
+
+def test_a_search_keeps_or_repeats_all_trials_of_an_earlier_version(tmp_path):
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
+    results = tmp_path / "results"
+    sweep = read_experiment(tmp_path / "x.yaml")
+
+    def execute(trials):
+        run_trials(trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+
+    def read_environments():
+        return {path: json.loads(path.read_text()) for path in results.glob("x/trials/*/*/seed=*/env.json")}
+
+    def make_earlier():
+        for path, environment in read_environments().items():
+            environment["code"]["numpy"] = "0.1"
+            path.write_text(json.dumps(environment))
+
+    execute(ExperimentPlan(sweep, results).trials)
+    execute(ExperimentPlan(sweep, results).trials[:1])  # interrupted in the second batch
+    make_earlier()
+    for _ in range(3):  # two batches and the repeats
+        execute(ExperimentPlan(sweep, results).trials)
+    assert [item["code"]["numpy"] == "0.1" for item in read_environments().values()] == [False] * (4 + 3)
+    make_earlier()
+    assert not ExperimentPlan(sweep, results).trials
