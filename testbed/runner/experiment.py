@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir, restore_ownership
 from testbed.record.provenance.invocation import choose_reproduction_dir, read_command, write_command
+from testbed.record.provenance.stored_files import drop_shared_outputs
+from testbed.record.run_dir import find_run_dirs
 from testbed.runner.captures import log_captures
 from testbed.runner.comparison import DirectoryComparison, compare, retarget_comparison, write_report
 from testbed.runner.events import Listener
@@ -241,6 +243,7 @@ def _tune(
             return plan
         with show_output(trials, listener, _get_debug_hint(plan, options), only_on_error=True):
             run_trials(trials, executor, listener, options.keep_going)
+        _drop_shared_outputs(plan, trials)
         plan = plan.refresh()
         if plan.trials == trials:  # the same batch would repeat forever
             directory = plan.results / plan.untuned.tuning_dir
@@ -296,8 +299,17 @@ def _execute_runs(
         log.warning(warning)
     with show_output(work, listener, _get_debug_hint(plan, options)):
         num_failed = execute_batch(work, executor, listener, forecast, plan.sweep.has_matrix, options.keep_going)
+    _drop_shared_outputs(plan, work)
     finished.set()
     return num_failed
+
+
+def _drop_shared_outputs(plan: ExperimentPlan, work: WorkItems) -> None:
+    """Prevent the files that a batch wrote from making other runs and trials of the experiment stale."""
+    names = {plan.untuned.name, plan.untuned.tuning_dir or plan.untuned.name}
+    readers = (path for name in names for path in find_run_dirs(plan.results / name))
+    with suppress(OSError):  # an unwritable directory is reported when results are written
+        drop_shared_outputs([run_dir.path for _, run_dir in work], readers)
 
 
 def _get_debug_hint(plan: ExperimentPlan, options: ExecutionOptions) -> str:

@@ -95,6 +95,9 @@ def _announce_label() -> None:
             os.open(open_monitor.LABEL_PREFIX + _labels[-1], os.O_RDONLY)
 
 
+os.register_at_fork(after_in_child=_announce_label)  # a forked process must not follow its parent's later pauses
+
+
 def parse_events(log: bytes) -> list[OpenEvent]:
     """Parse a log. A line that a full disk has damaged counts as a missed event."""
     events = []

@@ -132,4 +132,6 @@ def test_functions_that_found_a_runs_files(tmp_path):
     assert resolve("record.provenance.user_code:find_user_files")(run) == {"model.py": net}
     assert resolve("record.provenance.user_code:find_program_files")(run.algorithm) == []
     assert list(resolve("record.provenance.user_code:read_with_imports")(net)) == ["net.py", "near.py"]
+    stored = {"manifest": {name: {"role": "model", "path": str(tmp_path / name)} for name in ("a.json", "gone.json")}}
+    assert list(resolve("record.provenance.user_code:hash_recorded_files")(stored, run)) == ["a.json"]
     assert resolve("record.provenance.input_files:find_inputs")(run) == {"input:a.json": tmp_path / "a.json"}
