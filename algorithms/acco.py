@@ -17,11 +17,12 @@ replicas identical.
 The paper also shards the optimiser state, which does not affect the results.
 """
 
+from dataclasses import replace
 from itertools import count
 
 import numpy as np
 
-from testbed.api import Algorithm, Node, NoHyper, Optimiser, Task, Vector
+from testbed.api import PLAIN_SGD, Algorithm, Node, NoHyper, Optimiser, Task, Traits, Vector
 
 
 class ACCO(Algorithm[NoHyper]):
@@ -57,6 +58,15 @@ class ACCO(Algorithm[NoHyper]):
             total += np.append(gradient.vector, np.array([node.lr, 1], np.float32))
         node.log("gradients", total[-1])
         return total
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            uses_rings=True,
+            ordered_structure="ring",
+            needs_lr_agreement=False,
+        )
 
 
 def step(optimiser: Optimiser, model: Vector, total: Vector) -> None:

@@ -13,12 +13,22 @@ Failure handling is an extension: a lost neighbour is replaced with its own live
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 
 import numpy as np
 
-from testbed.api import Algorithm, GraphChoice, GraphOptions, Node, PeerLostError, Vector, find_live_neighbours
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    GraphChoice,
+    GraphOptions,
+    Node,
+    PeerLostError,
+    Traits,
+    Vector,
+    find_live_neighbours,
+)
 
 
 @dataclass(frozen=True)
@@ -57,3 +67,12 @@ class ADPSGDPull(Algorithm[Hyper]):
             optimiser.step(model, gradient.vector, lr_scale * node.lr)  # x_i <- (x_i + x_m) / 2 - lr * g
             node.publish(model, step)
             node.snapshot(model, step)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            follows_weighting=True,
+            scored_model="workers",
+            graph=self.hyper.graph_name,
+            needs_lr_agreement=False,
+        )

@@ -11,10 +11,10 @@ Each gradient is scaled by lr / N, so without momentum N pushes match the step s
 uses the full learning rate, as in the paper. The server applies the workload's momentum at every push.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
-from testbed.api import Algorithm, Node, serve_model
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, serve_model
 
 
 @dataclass(frozen=True)
@@ -54,3 +54,6 @@ class ASGD(Algorithm[Hyper]):
             message = await node.recv("model", node.server)
             gradient = await node.gradient(message.vector)
             await node.send(node.server, "gradient", gradient.vector, version=message.version)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)

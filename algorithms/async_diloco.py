@@ -16,12 +16,22 @@ warm-up of synchronous DiLoCo rounds.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, DelayedNesterov, EpochOptions, Node, PeerLostError, Range, serve_model
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    DelayedNesterov,
+    EpochOptions,
+    Node,
+    PeerLostError,
+    Range,
+    Traits,
+    serve_model,
+)
 
 
 @dataclass(frozen=True)
@@ -99,3 +109,6 @@ class AsyncDiLoCo(Algorithm[Hyper]):
             await node.send(node.server, "change", pseudo_grad, version=version, meta=meta)
             reply = await node.recv("model", node.server)
             model, version, steps = reply.vector, reply.version, reply.meta.get("steps", steps)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)

@@ -16,7 +16,7 @@ Each worker submits the model of its cluster for evaluation. The rows of the `by
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -24,6 +24,7 @@ import numpy as np
 from annotated_types import Ge, Gt, Le
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     EpochOptions,
     FederatedClient,
@@ -34,6 +35,7 @@ from testbed.api import (
     SelectionOptions,
     ServerOptimiser,
     ServerOptimiserOptions,
+    Traits,
     Vector,
     select_clients,
     weighted_mean,
@@ -108,3 +110,12 @@ class ClusteredFL(Algorithm[Hyper]):
             local_model = await node.train(models[j], self.hyper.local_steps)
             weight = node.get_weight(node.name, default=node.num_samples)
             await client.send("trained", local_model, meta={"cluster": j, "samples": weight})
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            weighting="samples",
+            follows_weighting=True,
+            scored_model="workers",
+            needs_lr_agreement=False,
+        )

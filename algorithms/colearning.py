@@ -10,14 +10,14 @@ The learning rate decays within each round and then restarts. T counts steps rat
 and their constants are reconstructed. Long rounds cause client drift on non-IID data; limit them with `most_steps`.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, EpochOptions, Node, Range
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits
 
 
 @dataclass(frozen=True)
@@ -58,3 +58,13 @@ class CoLearning(Algorithm[Hyper]):
                 steps = max(steps, min(2 * steps, hyper.most_steps))  # in the same round on all workers
             if node.rank == 0:
                 node.snapshot(global_model, version)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            uses_rings=True,
+            ordered_structure="ring",
+            rounds="data_dependent",
+            needs_lr_agreement=False,
+        )

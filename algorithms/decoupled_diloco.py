@@ -16,7 +16,7 @@ reconstructed as equal to the time to quorum. The paper specifies neither eta no
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal, TypeAlias
 
@@ -25,12 +25,14 @@ import numpy.typing as npt
 from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     EpochOptions,
     Message,
     Node,
     Range,
     Task,
+    Traits,
     Vector,
     build_fragments,
     count_fragment_values,
@@ -178,6 +180,15 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
         """Return the parameter indices of each fragment."""
         num_fragments = min(self.hyper.fragments, len(node.payload_tensors), node.tensors[-1].stop)
         return build_fragments(node.tensors, num_fragments, "balanced", like=node.payload_tensors)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=True,
+            compression=("quantisation",) if self.hyper.bits else (),
+            shape_dependence="sizes",
+            needs_lr_agreement=False,
+        )
 
 
 def radial_mean(vectors: Sequence[Vector], weights: Sequence[float]) -> Vector:

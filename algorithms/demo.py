@@ -17,7 +17,7 @@ locally, because their mean is never computed.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -26,10 +26,12 @@ from annotated_types import Ge, Le
 from scipy.fft import dctn, idctn
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     Node,
     Range,
     Tensor,
+    Traits,
     UpdateRuleOptions,
     Vector,
     count_sparse_bytes,
@@ -117,3 +119,12 @@ class DeMo(Algorithm[Hyper]):
         """Average sparse coefficients and apply the inverse DCT."""
         mean = sparse_mean(messages, size, of="senders")
         return np.concatenate([tensor.decode(mean) for tensor in tensors])
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            compression=("dct",),
+            shape_dependence="dimensions",
+            needs_lr_agreement=False,
+        )

@@ -14,14 +14,14 @@ updates. D = 0 is local SGD.
 """
 
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, EpochOptions, Node, Range, Task, Vector
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Task, Traits, Vector
 
 
 @dataclass(frozen=True)
@@ -54,3 +54,12 @@ class DGA(Algorithm[Hyper]):
                 stale_delta, reduction = in_flight.popleft()
                 model = model + await reduction / np.float32(len(node.workers)) - stale_delta
             node.snapshot(model, version)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            uses_rings=True,
+            ordered_structure="ring",
+            needs_lr_agreement=False,
+        )

@@ -20,14 +20,25 @@ optimiser contributes only weight decay. Under AdamW, the workers of a custom mo
 used, as DistributedDataParallel does, since a sparse update does not show it.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, Node, Range, UpdateRuleOptions, count_sparse_bytes, sparse_mean, sparse_vector, top_k
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    Node,
+    Range,
+    Traits,
+    UpdateRuleOptions,
+    count_sparse_bytes,
+    sparse_mean,
+    sparse_vector,
+    top_k,
+)
 
 
 @dataclass(frozen=True)
@@ -82,3 +93,12 @@ class DGC(Algorithm[Hyper]):
             x = optimiser.decay_factor(node.lr, used=used) * x - np.float32(node.lr) * mean
             if node.rank == 0:  # replicas are identical
                 node.snapshot(x, step)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            compression=("top_k",),
+            warm_up="warm_up" if self.hyper.warm_up else "",
+            needs_lr_agreement=False,
+        )

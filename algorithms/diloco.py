@@ -25,7 +25,7 @@ eta and m diverge if a round covers over 59% of the distance to a worker's optim
 `timeout`, `quorum` and rejoining workers are extensions in the manner of torchft; see `testbed.api.Group`.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
@@ -33,6 +33,7 @@ import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     EpochOptions,
     Group,
@@ -41,6 +42,7 @@ from testbed.api import (
     Optimiser,
     Range,
     Task,
+    Traits,
     Vector,
     fake_quantise,
     outer_step,
@@ -149,3 +151,15 @@ class DiLoCo(Algorithm[Hyper]):
             lr = node.lr
             optimiser.step(model, (await node.gradient(model)).vector, lr)
         return model
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            uses_rings=True,
+            ordered_structure="ring",
+            compression=("quantisation",) if self.hyper.bits else (),
+            warm_up="synchronous_steps" if self.hyper.synchronous_steps else "",
+            rounds="irregular" if self.hyper.eager else "periodic",
+            needs_lr_agreement=not self.hyper.nesterov,  # SlowMo rescales its momentum by the rate
+        )

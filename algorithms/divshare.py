@@ -17,7 +17,7 @@ model.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -25,7 +25,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, EpochOptions, Node, PeerLostError, Range, Task, Vector
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, PeerLostError, Range, Task, Traits, Vector
 
 
 @dataclass(frozen=True)
@@ -82,3 +82,6 @@ class DivShare(Algorithm[Hyper]):
             index, peer = queue[position]
             with suppress(PeerLostError):
                 await node.send(peer, f"fragment {index}", model[fragments[index]], version=version)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, scored_model="workers", graph=self.fixed_graph, needs_lr_agreement=False)

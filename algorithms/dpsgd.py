@@ -22,7 +22,7 @@ reconstructed. `quasi-global` follows Lin et al. 2021 (arXiv:2102.04761), `decen
 `workload`, `heavy-ball` and `tracking` overlap communication with computation; the other rules run them sequentially.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
@@ -30,12 +30,14 @@ import numpy as np
 from annotated_types import Ge, Le, Lt
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     EpochOptions,
     GraphChoice,
     GraphOptions,
     Node,
     Task,
+    Traits,
     UpdateRuleOptions,
     Vector,
     mixing_weights,
@@ -126,3 +128,6 @@ class DPSGD(Algorithm[Hyper]):
                 x = decay * mixed - eta * (m - c)
                 tracking_task = mix(c - m, "corrections")
             node.snapshot(x, step)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, scored_model="workers", graph=self.hyper.graph_name, needs_lr_agreement=False)

@@ -18,7 +18,7 @@ same mini-batch b, and v is reset to the full local gradient at the start of eac
 This doubles the step time and adds one pass over the local dataset per round.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -26,12 +26,14 @@ import numpy as np
 from annotated_types import Ge, Gt, Le
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     EpochOptions,
     GraphChoice,
     GraphOptions,
     Node,
     Range,
+    Traits,
     UpdateRuleOptions,
     Vector,
     mixing_weights,
@@ -91,3 +93,12 @@ class DSESGD(Algorithm[Hyper]):
             prev_gradient = await node.gradient(prev_x, again=True)  # same mini-batch
             v = gradient.vector + beta * (v - prev_gradient.vector)
         return optimiser.decay_factor(node.lr, gradient=v) * x - np.float32(node.lr) * v
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            graph=self.hyper.graph_name,
+            rounds="data_dependent",
+            needs_lr_agreement=False,
+        )

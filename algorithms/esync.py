@@ -17,14 +17,14 @@ preprint). This implements the preprint's rule, which balances compute time; the
 transmission time. Local momentum is reset in every round.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, Range, Vector, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Range, Traits, Vector, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -148,3 +148,6 @@ class ESync(Algorithm[Hyper]):
         """Send a progress report and query to the state server."""
         meta = {"steps": steps, "seconds": self.step_time}
         await node.send(node.members("state_server")[0], "state", version=round, meta=meta)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, follows_weighting=True, needs_lr_agreement=False)

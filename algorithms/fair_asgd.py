@@ -11,9 +11,10 @@ Fast workers block until the others catch up, which avoids the bias of `asgd` to
 the workload's momentum at every push. The paper's partial gradient averaging is not implemented.
 """
 
+from dataclasses import replace
 from itertools import count
 
-from testbed.api import Algorithm, Node, NoHyper
+from testbed.api import PLAIN_SGD, Algorithm, Node, NoHyper, Traits
 
 
 class FairASGD(Algorithm[NoHyper]):
@@ -41,3 +42,6 @@ class FairASGD(Algorithm[NoHyper]):
             reply = await node.recv("model", node.server)
             gradient = await node.gradient(reply.vector)
             await node.send(node.server, "gradient", gradient.vector, version=iteration, meta={"model": reply.version})
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)

@@ -11,13 +11,24 @@ AISTATS 2022 (arXiv:2106.06639), algorithm 1.
 `fraction` is the paper's concurrency divided by the number of workers. By default, all workers train continuously.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, ClientPool, EpochOptions, Node, Range, SamplingOptions, Vector, weighted_mean
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    ClientPool,
+    EpochOptions,
+    Node,
+    Range,
+    SamplingOptions,
+    Traits,
+    Vector,
+    weighted_mean,
+)
 
 
 @dataclass(frozen=True)
@@ -74,3 +85,6 @@ class FedBuff(Algorithm[Hyper]):
             message = await node.recv("model", node.server)
             delta = message.vector - await node.train(message.vector, self.hyper.local_steps)
             await node.send(node.server, "change", delta, version=message.version)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)

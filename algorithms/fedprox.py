@@ -18,7 +18,7 @@ Without momentum and rho, a_i is lr times the number of steps. The remaining opt
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -26,6 +26,7 @@ import numpy as np
 from annotated_types import Ge, Gt, Le
 
 from testbed.api import (
+    PLAIN_SGD,
     AggregationOptions,
     Algorithm,
     EpochOptions,
@@ -38,6 +39,7 @@ from testbed.api import (
     RunSettings,
     ServerOptimiser,
     ServerOptimiserOptions,
+    Traits,
     Vector,
     select_clients,
 )
@@ -123,3 +125,12 @@ class FedProx(Algorithm[Hyper]):
             weight = node.get_weight(node.name, default=node.num_samples)
             meta = {"samples": weight, "speed": steps / (node.now() - start), "way": float(-probe[0])}
             await client.send("trained", model, origin=message.vector, meta=meta)
+
+    def get_traits(self) -> Traits:
+        uses_weights = FederatedServer.uses_weights(self.hyper)
+        return replace(
+            PLAIN_SGD,
+            weighting="samples" if uses_weights else "equal",
+            follows_weighting=uses_weights,
+            needs_lr_agreement=False,
+        )

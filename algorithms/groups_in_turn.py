@@ -11,13 +11,13 @@ The token is sent one group ahead to keep the link busy. With m groups, every gr
 group gives SSGD, and groups of one worker give round-robin ASGD.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, split_evenly, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, split_evenly, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -62,3 +62,13 @@ class GroupsInTurn(Algorithm[Hyper]):
             gradient = await node.gradient(message.vector)
             await node.recv("turn", node.server)
             await node.send(node.server, "gradient", gradient.vector, version=message.version)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=True,
+            supplies_average=True,
+            groups_by_site=self.hyper.groups is None,
+            ordered_structure="turns",
+            needs_lr_agreement=False,
+        )

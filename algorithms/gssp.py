@@ -15,13 +15,13 @@ The grouping rule, which times one step at startup, is reconstructed. The public
 communication between servers. GDTopK compression is not implemented.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Clocks, Node, Range, split_evenly
+from testbed.api import PLAIN_SGD, Algorithm, Clocks, Node, Range, Traits, split_evenly
 
 
 @dataclass(frozen=True)
@@ -86,3 +86,13 @@ class GSSP(Algorithm[Hyper]):
         speed_rank = np.argsort(step_times, kind="stable").tolist().index(node.rank)
         parts = split_evenly(len(node.workers), min(self.hyper.groups, len(servers)))
         return next(server for server, part in zip(servers, parts, strict=False) if speed_rank < part.stop)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=True,
+            supplies_average=True,
+            groups_by_site=self.hyper.groups is None,
+            ordered_structure="groups",
+            needs_lr_agreement=False,
+        )

@@ -13,13 +13,13 @@ Only one update in K crosses the WAN, and it overlaps with training. Each site i
 public code. See `async_diloco` for Delayed Nesterov and H_i; normalising speeds per region is reconstructed.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, DelayedNesterov, EpochOptions, Node, Range
+from testbed.api import PLAIN_SGD, Algorithm, DelayedNesterov, EpochOptions, Node, Range, Traits
 
 
 @dataclass(frozen=True)
@@ -115,3 +115,6 @@ class HALoS(Algorithm[Hyper]):
             await node.send(region, "change", pseudo_grad, meta={"speed": steps / (node.now() - start)})
             reply = await node.recv("model", region)
             model, steps = reply.vector, reply.meta["steps"]
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, has_stale_updates=True, groups_by_site=True, needs_lr_agreement=False)

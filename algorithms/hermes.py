@@ -17,14 +17,14 @@ The reference code uses the test loss, which workers cannot access here, and als
 It sends accumulated gradients, which is equivalent to averaging the corresponding models.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, EpochOptions, Node, Range, Vector, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, Vector, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -93,3 +93,12 @@ class Hermes(Algorithm[Hyper]):
             optimiser.step(model, gradient.vector, node.lr)
             total_loss += gradient.loss
         return model, total_loss / steps
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=True,
+            supplies_average=True,
+            rounds="data_dependent",
+            needs_lr_agreement=False,
+        )

@@ -19,14 +19,14 @@ models and the global server runs the optimiser, which is equivalent to SSGD und
 """
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, EpochOptions, Node, Range, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -107,3 +107,12 @@ class HiPS(Algorithm[Hyper]):
                 update = await node.train(model, self.hyper.local_steps, reset=False)
             await node.send(region, "trained", update, version=version)
             model = (await node.recv("model", region)).vector
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=self.hyper.asynchronous,
+            supplies_average=self.hyper.asynchronous,
+            groups_by_site=True,
+            needs_lr_agreement=False,
+        )

@@ -18,12 +18,23 @@ step k, it averages with their models of step k - 1.
 There is no public code. The skipping rule and the weights are reconstructed.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, GraphChoice, GraphOptions, Message, Node, Range, Vector, weighted_mean
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    GraphChoice,
+    GraphOptions,
+    Message,
+    Node,
+    Range,
+    Traits,
+    Vector,
+    weighted_mean,
+)
 
 MAX_STEPS_UNUSED = 30
 """Number of consecutive steps after which a worker warns that it has dropped all models of a neighbour."""
@@ -104,3 +115,6 @@ class Hop(Algorithm[Hyper]):
         messages = self.latest_models.values()
         weights = [message.version - min_version + 1 for message in messages]
         return weighted_mean([x, *(message.vector for message in messages)], [self.hyper.staleness + 1, *weights])
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, scored_model="workers", graph=self.hyper.graph_name, needs_lr_agreement=False)

@@ -14,14 +14,14 @@ v_i with a neural network instead of a moving average. Its separate rule for GPU
 extension that also gives smaller batches to workers on slow links.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, Node, apportion, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, apportion, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -72,3 +72,6 @@ class LBBSP(Algorithm[Hyper]):
             node.log("batch", batch_size)
             meta = {"speed": batch_size / max(seconds, 1e-9)}
             await node.send(node.server, "gradient", gradient.vector, version=message.version, meta=meta)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, needs_lr_agreement=False)

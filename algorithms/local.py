@@ -7,9 +7,10 @@ decentralised method, so its consensus model corresponds to one-shot averaging a
 Weimer, Li, Smola: "Parallelized Stochastic Gradient Descent", NIPS 2010).
 """
 
+from dataclasses import replace
 from itertools import count
 
-from testbed.api import Algorithm, Node, NoHyper
+from testbed.api import PLAIN_SGD, Algorithm, Node, NoHyper, Traits
 
 
 class Local(Algorithm[NoHyper]):
@@ -25,3 +26,6 @@ class Local(Algorithm[NoHyper]):
         for step in count(1):
             model = await node.train(model, steps=1, reset=False)
             node.snapshot(model, step)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, scored_model="workers", needs_lr_agreement=False, is_control=True)

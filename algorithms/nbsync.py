@@ -27,7 +27,7 @@ The authors' code has no hyperparameters, so all of them are extensions, as are 
 `quorum`, N is the number of updates that arrive in time.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
@@ -35,12 +35,14 @@ import numpy as np
 from annotated_types import Ge, Gt, Le
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     Message,
     Node,
     Range,
     RoundOptions,
     Rounds,
+    Traits,
     Vector,
     poll_latest,
     recv_latest,
@@ -136,3 +138,12 @@ class NBSync(Algorithm[Hyper]):
         """Send an update in the background."""
         node.log("steps", steps)
         node.spawn(node.send(node.server, "change", delta, version=round, meta={"steps": steps}))
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            follows_weighting=True,
+            has_stale_updates=True,
+            supplies_average=True,
+            needs_lr_agreement=False,
+        )

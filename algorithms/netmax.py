@@ -39,7 +39,7 @@ Other differences from the paper:
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Annotated, Literal
 
@@ -47,6 +47,7 @@ import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     Graph,
     GraphChoice,
@@ -57,6 +58,7 @@ from testbed.api import (
     Range,
     RoundOptions,
     Rounds,
+    Traits,
     Vector,
     find_live_neighbours,
 )
@@ -361,6 +363,15 @@ class NetMax(Algorithm[Hyper]):
         reason, action = explain_infeasibility(fill_unmeasured(measured), adj)
         effect = "kept an outdated one" if self._has_policy else "selected peers uniformly"
         node.warn(f"the monitor found no feasible policy, so workers {effect}: {reason}", action=action)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            follows_weighting=True,
+            scored_model="workers",
+            graph=self.hyper.graph_name,
+            needs_lr_agreement=False,
+        )
 
 
 def _read_reports(node: Node, reports: list[Message]) -> tuple[Matrix, Matrix]:

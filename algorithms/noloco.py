@@ -14,14 +14,14 @@ The paper also routes activations randomly between pipeline stages, which adds m
 modelled, so this variant is weaker. The reference code and summaries of the paper disagree on c.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, EpochOptions, Node, Range, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -69,3 +69,6 @@ class NoLoCo(Algorithm[Hyper]):
         order = np.random.default_rng(version).permutation(len(node.workers)).tolist()  # identical on all workers
         index = order.index(node.rank) ^ 1  # pairs are (0, 1), (2, 3), ...
         return node.workers[order[index]] if index < len(order) else node.name
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, scored_model="workers", needs_lr_agreement=False)

@@ -13,14 +13,25 @@ updates twice, which nearly removes the correction, and lets fast workers take m
 steps. With l = u = 0, this algorithm matches `nbsync` except for NBSync's adaptive step counts.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import Algorithm, EpochOptions, Node, Range, RoundOptions, Rounds, recv_latest, weighted_mean
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    EpochOptions,
+    Node,
+    Range,
+    RoundOptions,
+    Rounds,
+    Traits,
+    recv_latest,
+    weighted_mean,
+)
 
 
 @dataclass(frozen=True)
@@ -74,3 +85,13 @@ class OverlapFedAvg(Algorithm[Hyper]):
             meta = {"samples": node.get_weight(node.name, default=node.num_samples)}
             node.spawn(node.send(node.server, "trained", local_model, version=version, meta=meta))
             version += 1
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            weighting="samples",
+            follows_weighting=True,
+            has_stale_updates=True,
+            supplies_average=True,
+            needs_lr_agreement=False,
+        )

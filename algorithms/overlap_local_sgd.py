@@ -10,14 +10,14 @@ Wang, Liang, Joshi: "Overlap Local-SGD: An Algorithmic Approach to Hide Communic
 b is the anchor momentum. Communication is fully hidden if an all-reduce takes less than K steps.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, EpochOptions, Node, Range
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits
 
 
 @dataclass(frozen=True)
@@ -54,3 +54,13 @@ class OverlapLocalSGD(Algorithm[Hyper]):
             velocity = momentum * velocity + model - anchor
             pending = node.spawn(node.all_reduce(node.workers, f"anchor {version}", anchor + velocity))
             node.snapshot(model, version)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            uses_rings=True,
+            ordered_structure="ring",
+            rounds="periodic",
+            needs_lr_agreement=False,
+        )

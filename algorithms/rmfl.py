@@ -15,7 +15,7 @@ Sending the momentum doubles the traffic of `fedavg`. The workload's optimiser c
 sampling, the shared options and rejoining workers are extensions; aggregation and attacks act on (y, r) as one vector.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -23,6 +23,7 @@ import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
 from testbed.api import (
+    PLAIN_SGD,
     AggregationOptions,
     Algorithm,
     AttackOptions,
@@ -33,6 +34,7 @@ from testbed.api import (
     Node,
     Range,
     SelectionOptions,
+    Traits,
     UpdateRuleOptions,
     select_clients,
 )
@@ -86,3 +88,13 @@ class RMFL(Algorithm[Hyper]):
                 y = node.optimiser().decay_factor(node.lr, gradient=g) * y - np.float32(node.lr) * v
             reply = np.append(y, r if self.hyper.reverse else v)
             await client.send("trained", reply, origin=state, meta={"samples": node.num_samples})
+
+    def get_traits(self) -> Traits:
+        uses_weights = FederatedServer.uses_weights(self.hyper)
+        return replace(
+            PLAIN_SGD,
+            weighting="samples" if uses_weights else "equal",
+            follows_weighting=uses_weights,
+            rounds="periodic",
+            needs_lr_agreement=False,
+        )

@@ -19,7 +19,7 @@ With `timeout` or `quorum` (extensions), x is the mean over the workers whose up
 `fraction` is below 1. A worker that has missed rounds uses their mean direction as G.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -27,6 +27,7 @@ import numpy as np
 from annotated_types import Ge, Le, Lt
 
 from testbed.api import (
+    PLAIN_SGD,
     Algorithm,
     EpochOptions,
     Node,
@@ -34,6 +35,7 @@ from testbed.api import (
     RoundOptions,
     Rounds,
     SamplingOptions,
+    Traits,
     UpdateRuleOptions,
     Vector,
     recv_latest,
@@ -114,3 +116,6 @@ class SCAFFOLD(Algorithm[Hyper]):
             direction = (previous - x) / (eta * np.float32(steps * max(num_rounds, 1)))
             if self.hyper.control:
                 c = mean[len(x) :]
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, rounds="periodic", needs_lr_agreement=False)

@@ -15,14 +15,14 @@ exact average.
 `overlap: t` selects algorithm 2 (OSGP): workers push every t steps, and block on a message only at the next push.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits
 
 
 @dataclass(frozen=True)
@@ -65,3 +65,12 @@ class SGP(Algorithm[Hyper]):
     def distance(self, push: int, size: int) -> int:
         """Return the rank offset of the receiver, cycling through the powers of two below `size`."""
         return 1 << (push - 1) % (size - 1).bit_length()
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            graph=self.fixed_graph,
+            ordered_structure="graph",
+            needs_lr_agreement=False,
+        )

@@ -13,14 +13,14 @@ servers in the network specification: `roles: {server: [s1, s2]}`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Message, Node, apportion, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Message, Node, Traits, apportion, weighted_mean
 
 MIN_RATE_FRACTION = 0.02
 """Lower bound on a server's fraction of the total throughput, so that it keeps a shard large enough to measure."""
@@ -87,3 +87,6 @@ class ShardedSSGD(Algorithm[Hyper]):
         balanced = apportion([max(rate, min_rate) for rate in rates], sum(sizes))
         new, old = (max(size / rate for size, rate in zip(split, rates, strict=True)) for split in (balanced, sizes))
         return balanced if new < 0.9 * old else sizes
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, scored_model="workers", needs_lr_agreement=False)

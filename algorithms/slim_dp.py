@@ -14,7 +14,7 @@ The overall scheme and the significance score, which combines parameter and grad
 details are reconstructed.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
@@ -22,7 +22,7 @@ import numpy as np
 import numpy.typing as npt
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, Range, Vector, top_k, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Range, Traits, Vector, top_k, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -89,3 +89,6 @@ class SlimDP(Algorithm[Hyper]):
         explorer_size = max(0, round(hyper.share * size) - len(self.core))
         explorer = np.random.default_rng(version).choice(candidates, explorer_size, replace=False)
         return np.concatenate([self.core, explorer])
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, compression=("top_k",), needs_lr_agreement=False)

@@ -18,13 +18,23 @@ Guerraoui and Rouault (2020, arXiv:2003.00010).
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated
 
 from annotated_types import Gt, Le
 
-from testbed.api import Algorithm, FederatedClient, FederatedOptions, FederatedServer, Node, RunSettings, select_clients
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    FederatedClient,
+    FederatedOptions,
+    FederatedServer,
+    Node,
+    RunSettings,
+    Traits,
+    select_clients,
+)
 
 
 @dataclass(frozen=True)
@@ -75,3 +85,11 @@ class SSGD(Algorithm[Hyper]):
             message = await client.recv("model")
             gradient = await node.gradient(message.vector, raw=True)  # g_i; the server clips and adds weight decay
             await client.send("gradient", gradient.vector)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            follows_weighting=FederatedServer.uses_weights(self.hyper),
+            rounds="periodic",
+            needs_lr_agreement=False,
+        )

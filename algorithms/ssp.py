@@ -19,14 +19,14 @@ approximate with momentum or other optimisers.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Any
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Clocks, Node, Range, Vector
+from testbed.api import PLAIN_SGD, Algorithm, Clocks, Node, Range, Traits, Vector
 
 
 @dataclass(frozen=True)
@@ -99,3 +99,6 @@ class SSP(Algorithm[Hyper]):
     def new_enough(self, cached: Mapping[str, Any], clock: int) -> bool:
         """Return whether the cached model is within the bound or, with caching off, includes all local updates."""
         return bool(clock <= cached["until"] if self.hyper.cache else clock == cached["clock"])
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)

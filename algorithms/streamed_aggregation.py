@@ -15,14 +15,14 @@ the means of its previous s steps are outstanding, so gradients are at most s st
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import Algorithm, Node, Range, Task, Vector, split_evenly, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Range, Task, Traits, Vector, split_evenly, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -106,3 +106,6 @@ class StreamedAggregation(Algorithm[Hyper]):
         self.optimiser.step(self.model, mean, means[0].meta.get("lr", node.lr), raw=True)  # x = x - lr * mean
         if node.rank == 0:
             node.snapshot(self.model, step)
+
+    def get_traits(self) -> Traits:
+        return replace(PLAIN_SGD, groups_by_site=self.hyper.levels == 2, needs_lr_agreement=False)

@@ -13,14 +13,14 @@ contiguous ranges, because small models have too few layers for the paper's stri
 quantisation, whereas the paper's 4-bit levels are powers of two.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import Algorithm, EpochOptions, Node, Range, fake_quantise, outer_step, split_evenly
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, fake_quantise, outer_step, split_evenly
 
 
 @dataclass(frozen=True)
@@ -94,3 +94,14 @@ class StreamingDiLoCo(Algorithm[Hyper]):
             w[part] = np.float32(hyper.mixing) * w[part] + np.float32(1 - hyper.mixing) * x[part]
             if node.rank == 0:  # the global model is identical on all workers
                 node.snapshot(x, version)
+
+    def get_traits(self) -> Traits:
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            uses_rings=True,
+            ordered_structure="ring",
+            compression=("quantisation",) if self.hyper.bits else (),
+            rounds="periodic",
+            needs_lr_agreement=False,
+        )

@@ -23,11 +23,11 @@ compute:
 
 # The best of 12 trials each, on validation data and other seeds: experiments/protocol/default-tuning.yaml
 algorithms:
-  - nbsync: {lr: 0.175, sgd_momentum: 0}
-  - netmax: {lr: 0.065, sgd_momentum: 0.9, period: 7.44, graph: bipartite}
-  - fedavg: {lr: 0.154, sgd_momentum: 0.5, local_steps: 7}
-  - adpsgd: {lr: 0.0784, sgd_momentum: 0.9, graph: bipartite}
-  - ssgd: {lr: 0.138, sgd_momentum: 0.9}
+  - nbsync: {lr: 0.175, sgd_momentum: 0, tuned: true}
+  - netmax: {lr: 0.065, sgd_momentum: 0.9, period: 7.44, graph: bipartite, tuned: true}
+  - fedavg: {lr: 0.154, sgd_momentum: 0.5, local_steps: 7, tuned: true}
+  - adpsgd: {lr: 0.0784, sgd_momentum: 0.9, graph: bipartite, tuned: true}
+  - ssgd: {lr: 0.138, sgd_momentum: 0.9, tuned: true}
   - local: {lr: 0.1, sgd_momentum: 0, max_seeds: 1}    # the control: no communication
 
 seeds: 1..6

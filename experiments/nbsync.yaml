@@ -12,11 +12,11 @@ compute: {step: 40 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0
 
 # The best of 12 trials each, on validation data and other seeds: experiments/protocol/nbsync-tuning.yaml
 algorithms:
-  - nbsync: {lr: 0.224, sgd_momentum: 0.5}
-  - fedavg: {lr: 0.224, sgd_momentum: 0.5, local_steps: 11}
-  - fedasync: {lr: 0.224, sgd_momentum: 0.5, local_steps: 11, alpha: 0.316, proximal: 0.01}
-  - esync: {lr: 0.392, sgd_momentum: 0.5, server_lr: 1.54}
-  - ssgd: {lr: 0.138, sgd_momentum: 0.9}
+  - nbsync: {lr: 0.224, sgd_momentum: 0.5, tuned: true}
+  - fedavg: {lr: 0.224, sgd_momentum: 0.5, local_steps: 11, tuned: true}
+  - fedasync: {lr: 0.224, sgd_momentum: 0.5, local_steps: 11, alpha: 0.316, proximal: 0.01, tuned: true}
+  - esync: {lr: 0.392, sgd_momentum: 0.5, server_lr: 1.54, tuned: true}
+  - ssgd: {lr: 0.138, sgd_momentum: 0.9, tuned: true}
 
 seeds: 1..6
 horizon:

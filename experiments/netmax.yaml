@@ -17,10 +17,10 @@ compute: {step: 40 ms, jitter: {lognormal: 0.1}}
 
 # The best of 12 trials each, on validation data and other seeds: experiments/protocol/netmax-tuning.yaml
 algorithms:
-  - netmax: {lr: 0.065, sgd_momentum: 0.9, period: 1.33}
-  - adpsgd: {lr: 0.0784, sgd_momentum: 0.9, graph: complete}
-  - prague: {lr: 0.325, sgd_momentum: 0.5, size: 2, lag: 11}
-  - allreduce: {lr: 0.166, sgd_momentum: 0.9, chunks: 1}
+  - netmax: {lr: 0.065, sgd_momentum: 0.9, period: 1.33, tuned: true}
+  - adpsgd: {lr: 0.0784, sgd_momentum: 0.9, graph: complete, tuned: true}
+  - prague: {lr: 0.325, sgd_momentum: 0.5, size: 2, lag: 11, tuned: true}
+  - allreduce: {lr: 0.166, sgd_momentum: 0.9, chunks: 1, tuned: true}
 
 seeds: 1..6
 horizon:

@@ -3,7 +3,7 @@
 An old name resolves to the same object as the new one and emits a `DeprecationWarning`. `compat.json` has four parts:
 
 * `names` maps an old `package.module` or `package.module:attribute` to the new one.
-* `members` maps old to new member names, by module and class.
+* `members` maps old to new member names, by module and class. A new name `module:function` computes the member.
 * `keywords` maps old to new parameter names, by module and function.
 * `signatures` gives the `wrapper` that serves old calls of a function whose parameters changed, by module and function.
   A call is old if it does not fit the current parameters, or if it has an argument of one of the listed `types`.
@@ -86,7 +86,13 @@ class _MemberAlias:
         self._old_name, self._new_name = old_name, new_name
 
     def __get__(self, instance: object, owner: type) -> Any:
-        value = getattr(owner if instance is None else instance, self._new_name)
+        module, _, name = self._new_name.rpartition(":")
+        if not module:
+            value = getattr(owner if instance is None else instance, name)
+        elif instance is None:
+            value = self
+        else:
+            value = getattr(import_module(module), name)(instance)
         _warn(f"{owner.__name__}.{self._old_name}", self._new_name)
         return value
 

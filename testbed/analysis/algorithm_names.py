@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import AlgorithmConfig
 
 if TYPE_CHECKING:
-    from testbed.api import Algorithm
     from testbed.record.results import Results
 
 PUBLISHED_NAMES = {name: row.published_name for name, row in BUILTIN_ALGORITHMS.items()}
@@ -64,12 +63,6 @@ def format_algorithm(configs: Sequence[AlgorithmConfig]) -> str:
         extensions = f"{len(descriptions)} extensions"
     variant = f"{PUBLISHED_NAMES[name]} + {extensions}"
     return variant if label == name else f"{label} ({variant})"
-
-
-def load_builtin(config: AlgorithmConfig) -> Algorithm[Any] | None:
-    """Instantiate a built-in algorithm to read its metadata, or return None for a user's code."""
-    is_builtin = config.name in PUBLISHED_NAMES and not config.file and not config.programs
-    return make_algorithm(config) if is_builtin else None
 
 
 def _list_extensions(config: AlgorithmConfig) -> list[str]:

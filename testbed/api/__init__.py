@@ -66,6 +66,7 @@ from testbed.api.selection import ClientPool, SamplingOptions, SelectionOptions,
 from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
+from testbed.api.traits import PLAIN_SGD, Traits
 from testbed.api.update_rule import UpdateRuleOptions
 from testbed.api.vectors import apportion, build_fragments, count_fragment_values, split_evenly, weighted_mean
 
@@ -79,6 +80,7 @@ from testbed.api.sparse import count_largest, largest, split_sparse
 from testbed.api.vectors import fragments, parts, shares
 
 __all__ = [
+    "PLAIN_SGD",
     "Activity",
     "AggregationOptions",
     "Algorithm",
@@ -136,6 +138,7 @@ __all__ = [
     "Tensor",
     "TestbedError",
     "TiedWeight",
+    "Traits",
     "UpdateRuleOptions",
     "UpdateTransform",
     "Vector",

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from dataclasses import MISSING, dataclass, fields
-from typing import ClassVar, Generic, TypeVar
+from functools import wraps
+from inspect import isfunction
+from typing import Any, ClassVar, Generic, TypeVar
 
 from testbed.api.aggregation import AggregationOptions
 from testbed.api.node import Node
 from testbed.api.search import SearchSpace
+from testbed.api.traits import Traits, inherit_traits
 
 
 @dataclass(frozen=True)
@@ -17,6 +21,20 @@ class NoHyper:
 
 
 H = TypeVar("H")
+
+
+def _limit_inheritance(method: Callable[[Any], Traits]) -> Callable[..., Traits]:
+    """Wrap a class's `get_traits`, so that its subclasses receive only the heritable traits, even through `super()`."""
+
+    @wraps(method)
+    def get_traits(self: Any) -> Traits:
+        traits = method(self)
+        is_inherited = vars(type(self)).get("get_traits") is not get_traits
+        if is_inherited and isinstance(traits, Traits):
+            return inherit_traits(traits)
+        return traits
+
+    return get_traits
 
 
 class Algorithm(ABC, Generic[H]):
@@ -43,9 +61,7 @@ class Algorithm(ABC, Generic[H]):
     status: ClassVar[str] = ""
     """Fidelity to the paper: `faithful`, or `reconstructed` if details were inferred or changed."""
     copied_from: ClassVar[str] = ""
-    """The built-in algorithm of which this file is a copy. The testbed then treats the two alike: a copy of `local` is
-    an unranked control, and collectives carry the position in a learning rate schedule only if the original's do.
-    """
+    """The built-in algorithm of which this file is a copy. It supplies the traits if the copy has no `get_traits`."""
     published: ClassVar[tuple[str, ...] | None] = None
     """The hyperparameters of the paper; by default, all. Any other is an extension. A run of a built-in algorithm that
     changes an extension from its default is displayed as a variant, such as "NBSync + server lr".
@@ -70,6 +86,19 @@ class Algorithm(ABC, Generic[H]):
 
     def __init__(self, hyper: H) -> None:
         self.hyper = hyper
+
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        super().__init_subclass__(**kwargs)
+        if isfunction(method := vars(cls).get("get_traits")):
+            cls.get_traits = _limit_inheritance(method)  # type: ignore[method-assign]
+
+    def get_traits(self) -> Traits:
+        """Return the algorithm's `Traits`, which may depend on `self.hyper`. By default, they are unknown.
+
+        It is called when the experiment is read. A subclass changes an inherited trait with
+        `dataclasses.replace(super().get_traits(), weighting="equal")`.
+        """
+        return Traits()
 
     @classmethod
     def is_extension(cls, name: str) -> bool:

@@ -137,6 +137,15 @@ class FederatedServer(Rounds):
             updates = [updates[index] for index in sorted(node.rng.choice(len(updates), goal, replace=False))]
         return updates
 
+    @staticmethod
+    def uses_weights(options: object) -> bool:
+        """Return whether `aggregate` weights the updates. The median, the trimmed mean and server noise do not.
+
+        Args:
+            options: Hyperparameters of the algorithm.
+        """
+        return AggregationOptions.of(options).is_weighted and not FederatedOptions.of(options).dp_server_noise
+
     def aggregate(self, updates: Sequence[Message], *, weight: str | None = None) -> Vector:
         """Return the mean of the updates, or the result of the `aggregator` that replaces it.
 

@@ -23,6 +23,7 @@ from testbed.api.options import Options, RunSettings
 
 GraphChoice: TypeAlias = Literal[GraphKind, "measured"] | Edges
 """Value of the `graph` hyperparameter: a topology of `build_graph`, a ring ordered by `measure_ring`, or edges."""
+LISTED_EDGES = "listed edges"
 _THRESHOLDS = (1.2, 3.0)
 """Multiples of the slowest link of the minimum spanning tree, up to which a candidate includes all links."""
 _build_shared = lru_cache(maxsize=2)(build_graph)
@@ -39,6 +40,12 @@ class GraphOptions(Options):
     def graph_choice(self) -> GraphChoice:
         """The value of `graph`."""
         return getattr(self, "graph", "complete")
+
+    @property
+    def graph_name(self) -> str:
+        """The value of `graph` if it is a name, and otherwise "listed edges"."""
+        choice = self.graph_choice
+        return choice if isinstance(choice, str) else LISTED_EDGES
 
     def check(self, run: RunSettings) -> None:
         """Require that explicit edges connect all workers of the network."""

@@ -6,7 +6,6 @@ Guests import this module, so it must avoid heavy imports.
 from __future__ import annotations
 
 import dataclasses
-import importlib.util
 import inspect
 import typing
 from collections.abc import Iterator, Mapping
@@ -16,10 +15,9 @@ from types import ModuleType
 from typing import Any
 
 from testbed.api import Algorithm
-from testbed.compat import BUILTIN_PACKAGE
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
-from testbed.spec.builtin_algorithms import HELPER_MODULES
+from testbed.spec.builtin_algorithms import HELPER_MODULES, import_builtin
 from testbed.spec.catalogue import AlgorithmSchema, Catalogue
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.serialisation import deserialise
@@ -100,7 +98,7 @@ def _make_schema(cls: type[Algorithm[Any]]) -> AlgorithmSchema:
     # A subclass may inherit `extension_space` but replace `Hyper` or `search_space`.
     unsearched = {field.name for field in dataclasses.fields(cls.Hyper)}.difference(cls.search_space)
     extensions = {name: values for name, values in cls.extension_space.items() if name in unsearched}
-    return AlgorithmSchema(cls.Hyper, cls.roles, cls.search_space, extensions, cls.copied_from)
+    return AlgorithmSchema(cls.Hyper, cls.roles, cls.search_space, extensions, cls.copied_from, cls)
 
 
 @cache
@@ -108,11 +106,8 @@ def _load_builtin(name: str) -> type[Algorithm[Any]]:
     location = f"algorithms/{name}.py"
     if name not in list_algorithm_names():
         raise AlgorithmLoadError(f"{location} does not exist")
-    # Only a checkout's package is imported as `algorithms`. Otherwise that name is left to the user's modules.
-    origin = getattr(importlib.util.find_spec("algorithms"), "origin", None)
-    package = "algorithms" if origin and Path(origin).resolve().parent == ALGORITHMS else BUILTIN_PACKAGE
     try:
-        module = importlib.import_module(f"{package}.{name}")
+        module = import_builtin(name)
     except (Exception, SystemExit) as error:
         raise AlgorithmLoadError(format_import_error(ALGORITHMS / f"{name}.py", error)) from error
     return _extract_algorithm(module, location)

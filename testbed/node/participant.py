@@ -66,7 +66,7 @@ def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes,
     output = OutputLog(context.records_dir, placement.name, lambda: Origin(placement.name, 0.0))
     try:
         capture_output(output)
-        if context.run.algorithm.file or not context.run.algorithm.builtin:
+        if context.run.algorithm.is_custom:
             output.open()  # before training, so that printing takes no virtual time
         reject_breakpoints()
         setns()

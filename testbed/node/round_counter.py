@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 
-from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import RunSpec
 
 IRREGULAR_FACTOR = 8
@@ -36,10 +35,9 @@ def count_required_rounds(run: RunSpec) -> float:
     """Return the number of a node's rounds after which the run ends; infinite if only its time is limited."""
     if run.max_rounds is None:
         return math.inf
-    name = run.algorithm.builtin
     if run.has_periodic_rounds:
         return run.max_rounds
     rounds = IRREGULAR_FACTOR * run.max_rounds
-    if name and BUILTIN_ALGORITHMS[name].is_stale:  # the server has a new model after each worker's update
+    if run.algorithm.traits.has_stale_updates:  # the server has a new model after each worker's update
         rounds *= math.ceil(len(run.network.workers) / 4)
     return rounds

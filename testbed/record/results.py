@@ -29,12 +29,14 @@ from testbed.record.scale_error import ScaleEstimate, read_scale_errors
 from testbed.record.seed_plan import SeedPlan, read_seed_plan
 from testbed.record.symlinks import check_symlinks
 from testbed.record.tables import TABLES, get_schema
+from testbed.record.tuned_entries import mark_tuned_entries
 from testbed.spec.horizon import Horizon
 from testbed.spec.note_names import DIVERGED
 from testbed.spec.pricing import Pricing
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.power import Power
 from testbed.spec.sections.seeds import StoppingRule
+from testbed.spec.traits import ResolvedTraits
 
 __all__ = ["RUN_COLUMNS", "Results", "load", "load_results", "read_table"]
 SEED_PREFIX = "seed="
@@ -106,6 +108,20 @@ class Results:
     def algorithms(self) -> list[str]:
         """All labels, in the order of `runs`."""
         return list(dict.fromkeys(self.runs["algorithm"]))
+
+    @property
+    def specs_by_label(self) -> dict[str, RunSpec]:
+        """The spec of one run of each label. A run that stored its traits is preferred."""
+        specs: dict[str, RunSpec] = {}
+        for (label, _), run in self.specs.items():
+            if label not in specs or run.algorithm.stored_traits is not None:
+                specs[label] = run
+        return specs
+
+    @property
+    def traits(self) -> dict[str, ResolvedTraits]:
+        """The `Traits` that each algorithm declared, by label. Reading them runs no user code."""
+        return {label: run.algorithm.traits for label, run in self.specs_by_label.items()}
 
     @property
     def controls(self) -> list[str]:
@@ -232,6 +248,7 @@ def load_results(
     warnings = relabel_unpoolable(stored_runs)
     runs, specs, frames = _read_runs(stored_runs, tables)
     specs = add_display_names(root, specs)
+    specs = mark_tuned_entries(root, specs)
     calibration, mismatch = _load_calibration(root, runs, specs)
     return Results(
         experiment, runs, specs=specs, calibration=calibration, calibration_doubt=mismatch, unlike=warnings,

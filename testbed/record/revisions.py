@@ -22,7 +22,7 @@ from collections.abc import Callable
 from testbed.network.dynamics import number_streams, select_links
 from testbed.network.gso import get_queue_fraction
 from testbed.network.routes import is_routed
-from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, HELPER_MODULES, RING_ALGORITHMS
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, HELPER_MODULES
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE
 from testbed.spec.run import RunSpec
@@ -135,7 +135,8 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
         run.tcp.send_buffer or any(get_queue_fraction(link) < 1 for link in run.network.links)
     ),
     "collectives.ring": lambda run: (
-        not run.algorithm.programs and (run.algorithm.file or run.algorithm.name in RING_ALGORITHMS)
+        not run.algorithm.programs
+        and (run.algorithm.file or (run.algorithm.builtin and run.algorithm.traits.uses_rings))
     ),
     "collectives.lr_schedule": lambda run: run.agrees_on_lr,
     "network.events": lambda run: run.events,

@@ -135,7 +135,7 @@ def _normalise(run: RunSpec) -> RunSpec:
     return replace(
         run,
         experiment="",
-        algorithm=replace(run.algorithm, lr=None, sgd_momentum=None, copied_from=""),
+        algorithm=replace(run.algorithm, lr=None, sgd_momentum=None, copied_from="", stored_traits=None),
         network=replace(run.network, name="", script=script),
         compute=replace(run.compute, profile=""),
         horizon=replace(horizon, sampled_for=""),

@@ -17,6 +17,7 @@ from testbed.record.symlinks import check_symlinks
 from testbed.runner.axis_values import find_axis_values
 from testbed.runner.finished_runs import (
     add_stale_warnings,
+    apply_declarations,
     list_provenance_warnings,
     update_display_names,
     update_power_and_prices,
@@ -340,6 +341,7 @@ def load_runs(
         records = _apply_target(records, expected[0].horizon)
     if power is not None:
         records = replace(records, power=power)
+    records = apply_declarations(records, expected)
     return add_stale_warnings(records, expected)
 
 

@@ -14,6 +14,7 @@ from testbed.record.display_names import write_display_names
 from testbed.record.provenance.collect import Provenance, hash_user_files
 from testbed.record.provenance.pooling import diff_shared_code
 from testbed.record.run_dir import RunDir
+from testbed.record.tuned_entries import write_tuned_entries
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -52,12 +53,13 @@ def update_power_and_prices(sweep: Sweep, results: Path) -> None:
 
 
 def update_display_names(sweep: Sweep, results: Path) -> None:
-    """Store the current display names with the results. They only affect the outputs."""
+    """Store the current display names and `tuned` keys with the results. They only affect the outputs."""
     for config in sweep.configs:
         root = results / config.experiment.name
         if root.is_dir():
             with skip_if_read_only():
                 write_display_names(root, config.experiment.algorithms)
+                write_tuned_entries(root, config.experiment.algorithms)
 
 
 def update_source(sweep: Sweep, results: Path) -> None:
@@ -101,6 +103,20 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
         root = next(iter(run_dirs.values())).path.parents[1]
         lines += filter(None, [describe_edited_file(root)])
     return replace(records, unlike=(*records.warnings, *lines))
+
+
+def apply_declarations(records: Results, runs: Sequence[RunSpec]) -> Results:
+    """Return the results with the `tuned` keys of the current specs, and their traits where a run stored none."""
+    entries = {run.algorithm.label: run.algorithm for run in runs}
+    specs = dict(records.specs)
+    for (label, seed), run in records.specs.items():
+        if label not in entries:
+            continue
+        algorithm = replace(run.algorithm, is_tuned=entries[label].is_tuned)
+        if algorithm.stored_traits is None:
+            algorithm = replace(algorithm, stored_traits=entries[label].stored_traits)
+        specs[label, seed] = replace(run, algorithm=algorithm)
+    return replace(records, specs=specs)
 
 
 def list_provenance_warnings(configs: Sequence[Results]) -> list[str]:

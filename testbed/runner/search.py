@@ -294,10 +294,9 @@ def propose_sobol(state: SearchState) -> Iterator[list[Trial]]:
         while start < (state.tune.trials or 0):
             limits = _find_time_limits(state)
             yield [
-                build_trial(experiment, _name_point(state, config, search, point, limit), config, point, limit)
+                _build_point(state, config, point, limits[config.label])
                 for config in group
-                for search, limit in [(state.searches[config.label], limits[config.label])]
-                for point in search.points[start:stop]
+                for point in state.searches[config.label].points[start:stop]
             ]
             start, stop = stop, 2 * stop
 
@@ -312,8 +311,7 @@ def propose_repeats(state: SearchState) -> dict[Trial, Trial]:
         stable = [(trial, result) for trial, result in outcomes.items() if result != DIVERGED_RESULT]
         stable.sort(key=lambda item: item[1].sort_key)
         for trial, _ in stable[: count_repeats(len(stable))]:
-            name = _name_point(state, config, state.searches[config.label], trial.point, limit, seeds)
-            repeats[trial] = build_trial(experiment, name, config, trial.point, limit, seeds)
+            repeats[trial] = _build_point(state, config, trial.point, limit, seeds)
     return repeats
 
 
@@ -321,6 +319,14 @@ def choose_repeat_seed(tuning_seeds: Collection[int], reported_seeds: Collection
     """Return the seed of the repeats, which neither the other trials nor the reported runs use."""
     candidates = (seed % (MAX_SEED + 1) for seed in count(max(tuning_seeds) + REPEAT_SEED_OFFSET))
     return next(seed for seed in candidates if seed not in tuning_seeds and seed not in reported_seeds)
+
+
+def _build_point(
+    state: SearchState, config: AlgorithmConfig, point: Mapping[str, Any], limit: float, seeds: tuple[int, ...] = ()
+) -> Trial:
+    search = state.searches[config.label]
+    name = _name_point(state, config, search, point, limit, seeds)
+    return build_trial(state.experiment, name, search.apply_traits(config, point), point, limit, seeds)
 
 
 def _name_point(

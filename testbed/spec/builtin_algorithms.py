@@ -1,35 +1,38 @@
 """The table of built-in algorithms. Any other file in `algorithms/` is user code, which has no revision."""
 
+import importlib.util
 import re
 from collections.abc import Collection
+from pathlib import Path
+from types import ModuleType
 from typing import NamedTuple
+
+from testbed.compat import BUILTIN_PACKAGE
+from testbed.paths import ALGORITHMS
 
 
 class BuiltinAlgorithm(NamedTuple):
-    """What the testbed needs to know about an algorithm without importing it."""
+    """How an algorithm is listed. Its behaviour is in its `Traits`."""
 
     published_name: str
     is_core: bool = False  # one of the five algorithms of the default experiment
-    is_shape_dependent: bool = False  # its message sizes are not proportional to the size of the model
-    is_stale: bool = False  # its server applies updates that were computed from an earlier model
-    weights_by_samples: bool = False  # as published, it weights the workers by their samples instead of equally
 
 
 BUILTIN_ALGORITHMS = {
-    "nbsync": BuiltinAlgorithm("NBSync", is_core=True, is_stale=True),
+    "nbsync": BuiltinAlgorithm("NBSync", is_core=True),
     "netmax": BuiltinAlgorithm("NetMax", is_core=True),
-    "fedavg": BuiltinAlgorithm("FedAvg", is_core=True, weights_by_samples=True),
+    "fedavg": BuiltinAlgorithm("FedAvg", is_core=True),
     "adpsgd": BuiltinAlgorithm("AD-PSGD", is_core=True),
     "ssgd": BuiltinAlgorithm("SSGD", is_core=True),
     "acco": BuiltinAlgorithm("ACCO"),
     "adpsgd_pull": BuiltinAlgorithm("AD-PSGD (pull)"),
     "allreduce": BuiltinAlgorithm("AllReduce"),
-    "asgd": BuiltinAlgorithm("ASGD", is_stale=True),
-    "async_diloco": BuiltinAlgorithm("Async DiLoCo", is_stale=True),
-    "clustered_fl": BuiltinAlgorithm("Clustered FL", weights_by_samples=True),
+    "asgd": BuiltinAlgorithm("ASGD"),
+    "async_diloco": BuiltinAlgorithm("Async DiLoCo"),
+    "clustered_fl": BuiltinAlgorithm("Clustered FL"),
     "colearning": BuiltinAlgorithm("Co-learning"),
-    "decoupled_diloco": BuiltinAlgorithm("Decoupled DiLoCo", is_shape_dependent=True, is_stale=True),
-    "demo": BuiltinAlgorithm("DeMo", is_shape_dependent=True),
+    "decoupled_diloco": BuiltinAlgorithm("Decoupled DiLoCo"),
+    "demo": BuiltinAlgorithm("DeMo"),
     "dga": BuiltinAlgorithm("DGA"),
     "dgc": BuiltinAlgorithm("DGC"),
     "diloco": BuiltinAlgorithm("DiLoCo"),
@@ -37,33 +40,33 @@ BUILTIN_ALGORITHMS = {
     "dpsgd": BuiltinAlgorithm("D-PSGD"),
     "dse_sgd": BuiltinAlgorithm("DSE-SGD"),
     "esync": BuiltinAlgorithm("ESync"),
-    "fair_asgd": BuiltinAlgorithm("Fair ASGD", is_stale=True),
-    "fedasync": BuiltinAlgorithm("FedAsync", is_stale=True),
-    "fedbuff": BuiltinAlgorithm("FedBuff", is_stale=True),
-    "fedprox": BuiltinAlgorithm("FedProx", weights_by_samples=True),
-    "groups_in_turn": BuiltinAlgorithm("Groups in turn", is_stale=True),
-    "gssp": BuiltinAlgorithm("GSSP", is_stale=True),
-    "halos": BuiltinAlgorithm("HALoS", is_stale=True),
-    "hermes": BuiltinAlgorithm("Hermes", is_stale=True),
+    "fair_asgd": BuiltinAlgorithm("Fair ASGD"),
+    "fedasync": BuiltinAlgorithm("FedAsync"),
+    "fedbuff": BuiltinAlgorithm("FedBuff"),
+    "fedprox": BuiltinAlgorithm("FedProx"),
+    "groups_in_turn": BuiltinAlgorithm("Groups in turn"),
+    "gssp": BuiltinAlgorithm("GSSP"),
+    "halos": BuiltinAlgorithm("HALoS"),
+    "hermes": BuiltinAlgorithm("Hermes"),
     "hips": BuiltinAlgorithm("HiPS"),
     "hop": BuiltinAlgorithm("Hop"),
     "lb_bsp": BuiltinAlgorithm("LB-BSP"),
     "local": BuiltinAlgorithm("Local"),
     "noloco": BuiltinAlgorithm("NoLoCo"),
-    "overlap_fedavg": BuiltinAlgorithm("Overlap-FedAvg", is_stale=True, weights_by_samples=True),
+    "overlap_fedavg": BuiltinAlgorithm("Overlap-FedAvg"),
     "overlap_local_sgd": BuiltinAlgorithm("Overlap-Local-SGD"),
     "pipeline": BuiltinAlgorithm("Pipeline"),
     "planned_gossip": BuiltinAlgorithm("Planned gossip"),
-    "powersgd": BuiltinAlgorithm("PowerSGD", is_shape_dependent=True),
+    "powersgd": BuiltinAlgorithm("PowerSGD"),
     "prague": BuiltinAlgorithm("Prague"),
-    "rmfl": BuiltinAlgorithm("RMFL", weights_by_samples=True),
+    "rmfl": BuiltinAlgorithm("RMFL"),
     "scaffold": BuiltinAlgorithm("SCAFFOLD"),
     "sgp": BuiltinAlgorithm("SGP"),
     "sharded_ssgd": BuiltinAlgorithm("Sharded SSGD"),
     "slim_dp": BuiltinAlgorithm("Slim-DP"),
-    "sparseloco": BuiltinAlgorithm("SparseLoCo", is_shape_dependent=True),
-    "splitfed": BuiltinAlgorithm("SplitFed", weights_by_samples=True),
-    "ssp": BuiltinAlgorithm("SSP", is_stale=True),
+    "sparseloco": BuiltinAlgorithm("SparseLoCo"),
+    "splitfed": BuiltinAlgorithm("SplitFed"),
+    "ssp": BuiltinAlgorithm("SSP"),
     "streamed_aggregation": BuiltinAlgorithm("Streamed aggregation"),
     "streaming_diloco": BuiltinAlgorithm("Streaming DiLoCo"),
 }
@@ -74,11 +77,14 @@ RING_ALGORITHMS = (
     "acco", "allreduce", "colearning", "dga", "diloco", "overlap_local_sgd", "pipeline", "powersgd", "prague",
     "streaming_diloco",
 )  # fmt: skip
-"""The built-in algorithms that use ring collectives."""
-PERIODIC_ALGORITHMS = (
-    "allreduce", "diloco", "fedavg", "overlap_local_sgd", "rmfl", "scaffold", "ssgd", "streaming_diloco",
-)  # fmt: skip
-"""The built-in algorithms whose rounds are all alike, so that a few suffice to time them."""
+
+
+def import_builtin(name: str) -> ModuleType:
+    """Import a module in `algorithms/`."""
+    # Only a checkout's package is imported as `algorithms`. Otherwise that name is left to the user's modules.
+    origin = getattr(importlib.util.find_spec("algorithms"), "origin", None)
+    package = "algorithms" if origin and Path(origin).resolve().parent == ALGORITHMS else BUILTIN_PACKAGE
+    return importlib.import_module(f"{package}.{name}")
 
 
 def resolve_algorithm_name(name: str) -> str:

@@ -30,6 +30,8 @@ class AlgorithmSchema:
     """See `testbed.api.Algorithm.extension_space`."""
     copied_from: str = ""
     """See `testbed.api.Algorithm.copied_from`."""
+    cls: type | None = None
+    """The algorithm's class, which declares its traits."""
 
 
 def is_path(name: str) -> bool:

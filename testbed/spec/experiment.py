@@ -73,7 +73,8 @@ def _parse_network(value: Any, info: ValidationInfo) -> Topology:
 
 
 def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
-    return parse_algorithms(value, Context.get(info))
+    topology = info.data.get("network")
+    return parse_algorithms(value, Context.get(info), topology and topology.network)
 
 
 @accepts(dict[str, FailureInput | list[FailureInput]])
@@ -322,7 +323,7 @@ class Experiment(Section):
         if self.tune is not None and self.tune.trials is not None:
             algorithms = [(entry, Context.get(info).catalogue.lookup(entry)) for entry in self.algorithms]
             try:
-                self._searches = plan_searches(self.tune, algorithms, self.workload.to_workload())
+                self._searches = plan_searches(self.tune, algorithms, self.workload.to_workload(), self.network.network)
             except ValidationError as error:
                 raise prefix_errors(error, "tune") from None
         return self

@@ -11,19 +11,22 @@ import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.network.capture import Capture
 from testbed.network.dynamics import Event, expand_events, number_streams
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, generate_transfers
-from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, PERIODIC_ALGORITHMS
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.gpu import Gpu
 from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.metric import MetricConfig
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.shell import needs_shell, split_words
 from testbed.spec.throughput import Compression
+
+if TYPE_CHECKING:
+    from testbed.spec.traits import ResolvedTraits
 
 Partition: TypeAlias = str | dict[str, int | float]
 """Data partition: "iid", "natural" (by sample origin), "contiguous" (in dataset order), or a non-IID scheme with its
@@ -306,6 +309,26 @@ class AlgorithmConfig:
     """Name that the outputs show instead of the label. It is stored with the experiment, not with its runs."""
     copied_from: str = field(default="", repr=False, compare=False, metadata={"omit_default": True})
     """See `testbed.api.Algorithm.copied_from`. It is part of the code, not a setting."""
+    is_tuned: bool = field(default=False, repr=False, compare=False, metadata={"transient": True})
+    """Whether the entry has `tuned: true`. It is stored with the experiment, not with its runs."""
+    stored_traits: dict[str, Any] | None = field(
+        default=None, repr=False, compare=False, metadata={"omit_default": True, "alias": "traits"}
+    )
+    """The traits that a custom algorithm declares with these settings. They are part of the code, not settings."""
+
+    @cached_property
+    def traits(self) -> ResolvedTraits:
+        """What the algorithm declares about itself; see `testbed.api.Traits`."""
+        return self.resolve_traits()
+
+    def resolve_traits(self, network: Network | None = None) -> ResolvedTraits:
+        """Return the traits. Given the run's network, they include the edges of the graph."""
+        # The guests of external programs do not otherwise import the algorithms' API.
+        from testbed.spec.traits import decode_traits, evaluate_builtin_traits
+
+        if self.stored_traits is None and self.builtin:
+            return evaluate_builtin_traits(self.builtin, self.hyper, network)
+        return decode_traits(self.stored_traits or {})
 
     @property
     def builtin(self) -> str:
@@ -314,6 +337,11 @@ class AlgorithmConfig:
         if self.programs or name not in BUILTIN_ALGORITHMS:
             return ""
         return name
+
+    @property
+    def is_custom(self) -> bool:
+        """Whether this is a user's code, which includes copies of built-in algorithms."""
+        return bool(self.file) or not self.builtin
 
     def apply_to(self, workload: Workload) -> Workload:
         """Return a workload with this algorithm's overrides."""
@@ -329,7 +357,7 @@ class AlgorithmConfig:
     @property
     def is_control(self) -> bool:
         """Whether this is the no-communication baseline, which is excluded from rankings."""
-        return self.builtin == CONTROL
+        return not self.programs and self.traits.is_control
 
 
 CRASH, SILENT, PAUSE = "crash", "silent", "pause"
@@ -498,7 +526,7 @@ class RunSpec:
         omits_workers = any(key in self.algorithm.hyper for key in ("fraction", "quorum", "timeout"))
         if omits_workers or self.failures or self.compute.jitter.kind != "none":
             return False
-        return self.algorithm.builtin in PERIODIC_ALGORITHMS and not self.algorithm.hyper.get("eager")
+        return self.algorithm.traits.rounds == "periodic"
 
     @property
     def can_stop_early(self) -> bool:
@@ -530,14 +558,10 @@ class RunSpec:
 
     @property
     def agrees_on_lr(self) -> bool:
-        """Whether collectives must carry the position in the learning rate schedule.
-
-        The replicas of built-in algorithms agree without it, except in SlowMo, which rescales its momentum by the rate.
-        """
-        algorithm = self.algorithm
-        is_custom = not algorithm.builtin
-        is_slowmo = algorithm.builtin == "diloco" and not algorithm.hyper.get("nesterov", True)
-        return (is_custom or is_slowmo) and not algorithm.programs and bool(self.workload.get_lrs(1, 0, 1))
+        """Whether collectives must carry the position in the learning rate schedule."""
+        if self.algorithm.programs or not self.workload.get_lrs(1, 0, 1):
+            return False
+        return self.algorithm.traits.needs_lr_agreement
 
     @property
     def has_large_payload(self) -> bool:

@@ -17,9 +17,6 @@ DEFAULT_TIME_LIMIT = "720 h"
 DEFAULT_BATCH_SIZE = 32
 _WORKLOAD_KEYS = ("parameters", "precision", "batch", "batch_size", "scale")
 _NOT_TRAINED = 'does not apply, because "workload.parameters" times steps without training'
-_DATA_DEPENDENT = ("colearning", "dse_sgd", "hermes")
-"""Algorithms in which the length of a round depends on the data or the loss."""
-_WARM_UP_KEYS = {"dgc": "warm_up", "diloco": "synchronous_steps"}
 
 
 def has_parameter_count(content: dict[str, Any]) -> bool:
@@ -82,14 +79,14 @@ def iter_algorithm_issues(entries: Sequence[AlgorithmConfig], content: dict[str,
     """Yield an issue for each algorithm whose step time does not follow from the file."""
     for index, entry in enumerate(entries):
         location = ("algorithms", index)
-        warm_up = _WARM_UP_KEYS.get(entry.builtin, "")
-        if entry.builtin in _DATA_DEPENDENT:
+        warm_up = entry.traits.warm_up
+        if entry.traits.rounds == "data_dependent":
             yield location, f'the rounds of {entry.name} depend on the data; remove it, or use "data" and "payload".'
         elif entry.hyper.get("local_epochs"):
             yield location, "local_epochs needs a dataset; use local_steps."
         elif entry.lr is not None or entry.sgd_momentum is not None:
             yield location, f"lr or sgd_momentum {_NOT_TRAINED}; remove it."
-        elif entry.hyper.get(warm_up):
+        elif warm_up:
             yield location, f"{warm_up} would be timed instead of the rounds that follow it; remove it."
         elif "activation_bytes" in entry.hyper and not has_batch_size(content):
             yield location, 'activations grow with the batch; add e.g. "batch_size: 32" to the workload.'

@@ -52,6 +52,11 @@ class StartingPoint(Algorithm[Hyper]):
             await node.send(node.server, "delta", local_model - message.vector, version=message.version)
 
 
+# Once the algorithm is written, declare its traits, so that the testbed can tell whether a comparison is fair:
+#
+#   def get_traits(self) -> Traits:           import Traits from testbed.api; omitted traits are unknown
+#       return Traits(weighting="equal", scored_model="server", has_stale_updates=False)
+#
 # Overview of the Node API; see testbed/api/node.py for details.
 #
 #   await node.gradient(model)                compute a mini-batch gradient, for custom update rules

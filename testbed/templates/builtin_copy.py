@@ -89,15 +89,24 @@ def render_modules(name: str, template: str, class_name: str) -> dict[str, str]:
 
 def _declare_origin(source: str, class_name: str, template: str) -> str:
     """Set `copied_from` below the docstring of the algorithm's class."""
+    comment = "the original; keep get_traits true as you edit this copy"
+    if template == CONTROL:
+        comment = "an unranked control; remove this line once the workers communicate"
+        source = _remove_traits(source)
     classes = {node.name: node for node in ast.parse(source).body if isinstance(node, ast.ClassDef)}
     docstring = classes[class_name].body[0]
     assert docstring.end_lineno is not None
-    comment = "the testbed treats this copy like the original"
-    if template == CONTROL:
-        comment = "an unranked control; remove this line once the workers communicate"
     lines = source.split("\n")
     lines.insert(docstring.end_lineno, f'\n    copied_from = "{template}"  # {comment}')
     return "\n".join(lines)
+
+
+def _remove_traits(source: str) -> str:
+    """Remove the control's last method and its imports. None of its traits need hold once the workers communicate."""
+    source = source[: source.index("\n    def get_traits(")]
+    for text in ("from dataclasses import replace\n", "PLAIN_SGD, ", ", Traits"):
+        source = source.replace(text, "")
+    return source
 
 
 def _rename(source: str, old_name: str, new_name: str) -> str:

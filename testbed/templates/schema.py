@@ -49,6 +49,7 @@ _ENTRY_KEYS: Schema = {
         "description": "Overrides workload.momentum.",
     },
     "max_seeds": {"type": "integer", "minimum": 1, "description": "Uses only this many of the experiment's seeds."},
+    "tuned": {"type": "boolean", "description": "States that this entry's settings were tuned for this experiment."},
 }
 """Keys that every entry of `algorithms` has in addition to its hyperparameters."""
 

@@ -10,14 +10,13 @@ import numpy as np
 from testbed.analysis.measures.activity import WINDOW_ROUNDS, drop_control_messages, find_default_window
 from testbed.analysis.measures.time_intervals import union_length
 from testbed.record.results import Results
+from testbed.spec.run import SAMPLES
 
 MIN_OVERLAP = 0.5
 """Fraction of the transfer time with concurrent computation from which an algorithm counts as overlapping."""
 MAX_BLOCKING_OVERLAP = 0.05
 """Fraction of the transfer time with concurrent computation up to which an algorithm counts as blocking."""
 MAX_MEASURED_WORKERS = 40
-STANDARD_BASELINE = "fedavg"
-"""The blocking algorithm that is preferred for a comparison."""
 
 
 def measure_overlap(run: Results) -> float | None:
@@ -48,15 +47,14 @@ def select_overlap_pair(runs: Mapping[str, Results]) -> tuple[str, str] | None:
     """Return the labels of an overlapping and a blocking algorithm, or None if either kind is missing.
 
     Args:
-        runs: One run of each algorithm, in order of preference. Among blocking algorithms, FedAvg comes first.
+        runs: One run of each algorithm, in order of preference. A blocking one that weights as FedAvg does is first.
     """
     overlaps = {label: overlap for label, run in runs.items() if (overlap := measure_overlap(run)) is not None}
     overlapping = [label for label, overlap in overlaps.items() if overlap >= MIN_OVERLAP]
     blocking = [label for label, overlap in overlaps.items() if overlap <= MAX_BLOCKING_OVERLAP]
     if not overlapping or not blocking:
         return None
-    names = {label: spec.algorithm.name for run in runs.values() for (label, _), spec in run.specs.items()}
-    standard = [label for label in blocking if names[label] == STANDARD_BASELINE]
+    standard = [label for label in blocking if runs[label].traits[label].weighting == SAMPLES]
     return overlapping[0], (standard or blocking)[0]
 
 

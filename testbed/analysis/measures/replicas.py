@@ -11,9 +11,7 @@ import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY, compute_lower_bounds, compute_scores, compute_time_to_target
 from testbed.analysis.measures.speedup import round_time_bound
-from testbed.record.results import Results
 from testbed.record.tables import MEAN
-from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.horizon import SCORES, Horizon
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 
@@ -40,27 +38,6 @@ def summarise_replicas(metrics: pd.DataFrame, metric: Metric = ACCURACY) -> Repl
     scores = last.assign(score=metric.extract(last).fillna(metric.worst_value))[~is_mean].groupby(RUN_KEY)["score"]
     worst = scores.min() if metric.higher_is_better else scores.max()
     return ReplicaStats(float(worst.mean()), float(last["distance"][is_mean].mean()))
-
-
-def find_averaged(metrics: pd.DataFrame) -> list[str]:
-    """Return the algorithms for which an average of the workers' models was evaluated."""
-    return [str(label) for label in metrics["algorithm"][metrics["node"] == MEAN].unique()]
-
-
-def find_stale_servers(results: Results) -> list[str]:
-    """Return the algorithms whose server applies stale updates. Custom code reveals that by logging `staleness`."""
-    notes = results.notes
-    stale = set(notes["algorithm"][(notes["name"] == "staleness") & (notes["value"] > 0)])
-    labels: dict[str, None] = {}
-    for (label, _), run in results.specs.items():
-        algorithm = run.algorithm
-        is_custom = bool(algorithm.file) or not algorithm.builtin
-        is_stale = is_custom and label in stale
-        if algorithm.builtin:
-            is_stale |= BUILTIN_ALGORITHMS[algorithm.builtin].is_stale or bool(algorithm.hyper.get("asynchronous"))
-        if is_stale:
-            labels[label] = None
-    return list(labels)
 
 
 def is_averaged_by_server(metrics: pd.DataFrame) -> bool:

@@ -128,6 +128,27 @@ def list_outdated_settings(results: Results, requested: Sequence[RunSpec] = ()) 
     return list(dict.fromkeys(warnings))
 
 
+def list_searched(results: Results) -> list[str]:
+    """Return the labels whose runs use a setting that a search selected."""
+    if results.runs.empty or not results.specs:
+        return []
+    name = next(iter(results.specs.values())).experiment
+    root = Path(results.runs["path"].iloc[0]).parents[1]
+    if "/" in name:  # a sweep has one file for all its configurations
+        root = root.parent
+    rates = read_json(root / RATES_FILE).get(name, {})  # older results have no table of trials
+    selected: dict[str, Mapping[str, Any]] = {label: {LR: rate} for label, rate in rates.items()}
+    selected |= _get_selected(_read_all_trials(results))
+
+    paths = dict(zip(results.runs["algorithm"], results.runs["path"], strict=True))
+    searched = []
+    for label, run in results.specs_by_label.items():
+        settings = selected.get(Path(paths.get(label, "")).parent.name)  # `label` differs if the run cannot be pooled
+        if settings and not _diff_settings(run, settings):
+            searched.append(label)
+    return searched
+
+
 def count_configurations(results: Results) -> dict[str, int]:
     """Return the number of different settings that tuning tried for each algorithm.
 

@@ -15,6 +15,7 @@ from testbed.network.presets import star
 from testbed.spec.horizon import CONSENSUS, Horizon
 from testbed.spec.note_names import DIVERGED
 from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, Workload
+from testbed.spec.traits import encode_traits, evaluate_traits
 from testbed.workload.objective import Objective
 
 
@@ -64,14 +65,16 @@ def trial(
     """
     score = changes.pop("score", CONSENSUS)
     channel = Channel(20e6, 0.010)
+    hyper = kind.Hyper() if hyper is None else hyper
+    traits = encode_traits(evaluate_traits(kind, hyper))
+    algorithm = AlgorithmConfig(kind.__name__.lower(), kind.__name__, stored_traits=traits)
     run = RunSpec(
-        "trial", AlgorithmConfig(kind.__name__.lower(), kind.__name__), seed, star([(channel, channel)] * workers),
+        "trial", algorithm, seed, star([(channel, channel)] * workers),
         Tcp(), Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02), Horizon(horizon, 1e-6, 0.8, score=score),
         engine="sim",
     )  # fmt: skip
     run = dataclasses.replace(run, **changes)
     objective = objective or Objective.from_run(run)
-    hyper = kind.Hyper() if hyper is None else hyper
     snapshots: list[Snapshot] = []
     rows = simulate(run, lambda: kind(hyper), objective, snapshots.append, finished=finished).rows
     tables = {name: list(rows.get(name, ())) for name in ("messages", "spans", "notes", "links")}

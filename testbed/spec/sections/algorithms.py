@@ -17,6 +17,7 @@ from pydantic import BeforeValidator, Field, PydanticUserError, ValidationError,
 from pydantic_core import InitErrorDetails
 
 from testbed.api.graphs import Edges
+from testbed.network.model import Network
 from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.catalogue import AlgorithmSchema, Context, is_path
 from testbed.spec.directory_names import is_valid_name
@@ -36,7 +37,8 @@ from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import DURATION, parse_quantity
 from testbed.spec.run import AlgorithmConfig
-from testbed.spec.serialisation import serialise
+from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.traits import TraitError, encode_traits, evaluate_traits
 
 LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 """Pattern of valid labels, which are used as directory names."""
@@ -55,7 +57,7 @@ _BASELINES = {
 _SYNTAX_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
 
 
-def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmConfig, ...]:
+def parse_algorithms(value: Any, context: Context, network: Network | None = None) -> tuple[AlgorithmConfig, ...]:
     """Parse the algorithm entries in file order, collecting all errors in one `ValidationError`."""
     if isinstance(value, str):
         value = [value]
@@ -65,7 +67,7 @@ def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmConfig, ...
     errors: list[InitErrorDetails] = []
     for index, entry in enumerate(value):
         try:
-            config = _parse_entry(entry, context)
+            config = _parse_entry(entry, context, network)
             if any(config.label == other.label for other in configs):
                 example = f"{{use: {config.file or config.name}, label: {config.name}-2}}"
                 if config.display_name:
@@ -81,7 +83,24 @@ def parse_algorithms(value: Any, context: Context) -> tuple[AlgorithmConfig, ...
     return tuple(configs)
 
 
-def _parse_entry(entry: Any, context: Context) -> AlgorithmConfig:
+def add_traits(config: AlgorithmConfig, schema: AlgorithmSchema, network: Network | None) -> AlgorithmConfig:
+    """Return an entry with the traits that its custom algorithm declares.
+
+    Raises:
+        ValidationError: If `get_traits` fails or returns an invalid value.
+    """
+    if not config.is_custom or schema.cls is None:
+        return config
+    try:
+        traits = encode_traits(evaluate_traits(schema.cls, deserialise(schema.hparams, config.hyper), network))
+    except TraitError as error:
+        raise field_error(f"{config.file or config.name}: {error}.") from None
+    if traits or config.copied_from:  # without stored traits, a copy would have those of its original
+        return dataclasses.replace(config, stored_traits=traits)
+    return dataclasses.replace(config, stored_traits=None)
+
+
+def _parse_entry(entry: Any, context: Context, network: Network | None) -> AlgorithmConfig:
     loc: KeyPath
     if isinstance(entry, str):
         name, settings, loc = entry, {}, ()
@@ -106,7 +125,8 @@ def _parse_entry(entry: Any, context: Context) -> AlgorithmConfig:
         base, schema = _find_algorithm(name, context)
         if not isinstance(settings, dict):
             raise field_error(f"expected a mapping, got {quote(settings)}; {_SYNTAX_HINT}")
-        return _apply_settings(base, dict(settings), schema)
+        config = _apply_settings(base, dict(settings), schema)
+        return add_traits(config, schema, network)
     except ValidationError as error:
         raise prefix_errors(error, *loc) from None
 
@@ -188,6 +208,11 @@ def _apply_settings(base: AlgorithmConfig, settings: dict[str, Any], schema: Alg
         max_seeds = settings.pop("max_seeds")
         if type(max_seeds) is not int or max_seeds < 1:
             errors.append(make_details(("max_seeds",), format_expected("a number of seeds, such as 2", max_seeds)))
+    is_tuned = False
+    if "tuned" in settings and "tuned" not in hparam_names:
+        is_tuned = settings.pop("tuned")
+        if not isinstance(is_tuned, bool):
+            errors.append(make_details(("tuned",), format_expected("true or false", is_tuned)))
     if "seeds" in settings and "seeds" not in hparam_names:
         del settings["seeds"]
         hint = 'to run this one on only the first two, use "max_seeds: 2".'
@@ -200,7 +225,14 @@ def _apply_settings(base: AlgorithmConfig, settings: dict[str, Any], schema: Alg
         raise ValidationError.from_exception_data(base.name, errors)
     lr, momentum = (None if value is None else float(value) for value in (lr, momentum))
     return dataclasses.replace(
-        base, label=label, hyper=values, lr=lr, sgd_momentum=momentum, max_seeds=max_seeds, display_name=display_name
+        base,
+        label=label,
+        hyper=values,
+        lr=lr,
+        sgd_momentum=momentum,
+        max_seeds=max_seeds,
+        display_name=display_name,
+        is_tuned=is_tuned,
     )
 
 

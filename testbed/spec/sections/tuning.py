@@ -13,13 +13,14 @@ from pydantic import AfterValidator, Field, PlainValidator, TypeAdapter, Validat
 
 from testbed.api.search import Range, SearchSpace
 from testbed.api.update_rule import UpdateRuleOptions
+from testbed.network.model import Network
 from testbed.spec.catalogue import AlgorithmSchema
 from testbed.spec.parsing.diagnostics import KeyPath, field_error, format_unknown, prefix_errors, value_error
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import Percent
 from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.spec.search_space import find_near_bound, iter_points
-from testbed.spec.sections.algorithms import MAX_LR, validate_hparams, validate_values
+from testbed.spec.sections.algorithms import MAX_LR, add_traits, validate_hparams, validate_values
 from testbed.spec.sections.seeds import parse_seeds
 from testbed.spec.sections.target import TargetKey
 from testbed.spec.serialisation import deserialise, serialise
@@ -164,6 +165,12 @@ class Search:
     """Function that returns the search of revision 1, which stored trials may follow."""
     plan_with_extensions: Callable[[], Search] | None = field(default=None, compare=False, repr=False)
     """Function that returns the search with the extensions that this one omits, which stored trials may follow."""
+    traits: tuple[dict[str, Any] | None, ...] = field(default=(), compare=False, repr=False)
+    """The `stored_traits` of the algorithm at each point."""
+
+    def apply_traits(self, config: AlgorithmConfig, point: Mapping[str, Any]) -> AlgorithmConfig:
+        """Return an algorithm with the traits that it has at one of the points."""
+        return replace(config, stored_traits=self.traits[self.points.index(point)])
 
     def iter_near_bounds(self, point: Mapping[str, Any]) -> Iterator[tuple[str, float]]:
         """Yield each hyperparameter of a point that is close to a bound, and that bound."""
@@ -186,7 +193,10 @@ def apply_point(config: AlgorithmConfig, point: Mapping[str, Any]) -> AlgorithmC
 
 
 def plan_searches(
-    tune: TuneSection, algorithms: Sequence[tuple[AlgorithmConfig, AlgorithmSchema]], workload: Workload
+    tune: TuneSection,
+    algorithms: Sequence[tuple[AlgorithmConfig, AlgorithmSchema]],
+    workload: Workload,
+    network: Network | None = None,
 ) -> dict[str, Search]:
     """Return the search of each algorithm by label. Settings in an algorithm's entry stay fixed.
 
@@ -232,7 +242,9 @@ def plan_searches(
         space |= _check_space(overrides, config, schema, ("space", config.label))
         space |= {MOMENTUM: momenta} if momenta and config.sgd_momentum is None else {}
         omitted = () if tune.extensions else declared.keys() & schema.extension_space.keys() - {*overrides, *shared}
-        plan = partial(_plan_search, config=config, schema=schema, workload=workload, budget=tune.trials or 0)
+        plan = partial(
+            _plan_search, config=config, schema=schema, workload=workload, budget=tune.trials or 0, network=network
+        )
         searches[config.label] = plan({key: values for key, values in space.items() if key not in omitted})
         if omitted:  # earlier versions searched them
             revision_1, extended = cache(partial(plan, space, revision=1)), cache(partial(plan, space))
@@ -281,10 +293,10 @@ def _check_space(space: SearchSpace, config: AlgorithmConfig, schema: AlgorithmS
 
 def _plan_search(
     space: SearchSpace, config: AlgorithmConfig, schema: AlgorithmSchema, workload: Workload, budget: int,
-    revision: int = REVISION,
+    revision: int = REVISION, network: Network | None = None,
 ) -> Search:  # fmt: skip
     """Return the default settings, followed by Sobol' points. Invalid combinations do not count towards the budget."""
-    plan_revision_1 = cache(partial(_plan_search, space, config, schema, workload, budget, 1))
+    plan_revision_1 = cache(partial(_plan_search, space, config, schema, workload, budget, 1, network))
     if revision > 1 and _find_own_momentum(schema, config.hyper) is not None:
         space = {key: values for key, values in space.items() if key != MOMENTUM}
     defaults = [_find_defaults(space, config, schema, workload)] if revision > 1 else []
@@ -307,7 +319,8 @@ def _plan_search(
             samples.append({} if index < len(defaults) else sample)
         if len(points) == budget:
             break
-    return Search(space, tuple(points), tuple(samples), revision, plan_revision_1)
+    traits = tuple(add_traits(apply_point(config, point), schema, network).stored_traits for point in points)
+    return Search(space, tuple(points), tuple(samples), revision, plan_revision_1, traits=traits)
 
 
 def _find_own_momentum(schema: AlgorithmSchema, hyper: Mapping[str, Any]) -> float | None:

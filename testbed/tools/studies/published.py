@@ -168,7 +168,17 @@ def _hash_experiment(file: Path, sweep: Sweep) -> str:
         )
         for config in sweep.configs
     ]
-    return hashlib.sha256(json.dumps([read_yaml(file).value, configs], default=str).encode()).hexdigest()[:16]
+    settings = _omit_tuned(read_yaml(file).value)
+    return hashlib.sha256(json.dumps([settings, configs], default=str).encode()).hexdigest()[:16]
+
+
+def _omit_tuned(value: Any) -> Any:
+    """Remove `tuned: true` from the entries of an experiment file, since it changes no run."""
+    if isinstance(value, list):
+        return [_omit_tuned(item) for item in value]
+    if isinstance(value, dict):
+        return {key: _omit_tuned(item) for key, item in value.items() if key != "tuned" or item is not True}
+    return value
 
 
 def write_publication(path: Path, publication: Publication) -> None:

@@ -118,6 +118,7 @@ def flatten_spec(run: RunSpec) -> dict[str, Value]:
     """Flatten a run spec into dotted keys, omitting sites, links and events."""
     spec = {**serialise(run), "workers": len(run.network.workers)}
     del spec["experiment"]
+    spec["algorithm"].pop("traits", None)  # they are not settings
     if run.algorithm.programs:  # programs supply their own model and data
         del spec["workload"], spec["horizon"]["evaluate_every"]
     return dict(_flatten(spec, ""))

@@ -64,7 +64,7 @@ class StageRunner:
 def _hash_settings(experiment: Experiment) -> str:
     """Return a digest of an experiment's settings, without its name, its seeds and the location of the user's code."""
     (run,) = expand(experiment.model_copy(update={"name": "", "seeds": (0,)}))
-    algorithm = replace(run.algorithm, file=os.path.basename(run.algorithm.file), folder="")
+    algorithm = replace(run.algorithm, file=os.path.basename(run.algorithm.file), folder="", stored_traits=None)
     run = replace(run, algorithm=algorithm, workload=run.workload.map_paths(os.path.basename))
     if any("=" not in entry for program in algorithm.programs for entry in program.env):
         run = hash_hidden_values(run)  # the value of a variable that is passed by name is a setting too

@@ -10,13 +10,14 @@ import pytest
 from testbed.api import Algorithm
 from testbed.record.tables import MEAN
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
-from testbed.spec.run import Failure, Jitter
+from testbed.spec.run import AlgorithmConfig, Failure, Jitter
 from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve, solve_builtin
 
 SPEEDS = (1.0, 1.3, 2.0, 3.1)
 WITHOUT_AVERAGE = {"decoupled_diloco", "halos"}
 """Servers that cannot reconstruct a worker's model from what they receive."""
-STALE = [name for name, row in BUILTIN_ALGORITHMS.items() if row.is_stale]
+TRAITS = {name: AlgorithmConfig(name, name).traits for name in BUILTIN_ALGORITHMS}
+STALE = [name for name, traits in TRAITS.items() if traits.has_stale_updates]
 SHORT = {"async_diloco": {"local_steps": 4}, "hermes": {"local_steps": 2, "window": 3}, "halos": {"merge_after": 2}}
 
 
@@ -130,7 +131,7 @@ def test_unknown_worker_in_the_average_is_an_error():
 )  # fmt: skip
 def test_weighting_decides_the_optimum(name, hyper):
     """With unit curvature, the optimum of the weighted loss is the weighted mean of the workers' optima."""
-    weighting = "equal" if BUILTIN_ALGORITHMS[name].weights_by_samples else "samples"  # not the published one
+    weighting = "equal" if TRAITS[name].weighting == "samples" else "samples"  # not the published one
     sizes = [70, 10, 10, 10]
     problem = Quadratic(4, replace(WORKLOAD, lr=0.02, weighting=weighting), curvature=(1.0, 1.0))
     problem.parts = [np.arange(size) for size in sizes]

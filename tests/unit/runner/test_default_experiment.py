@@ -56,6 +56,7 @@ def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name):
     points = {row.algorithm: json.loads(row.settings) for row in best.itertuples()}
     selected = [apply_point(config, points[config.label]) for config in tuning.algorithms]
     assert [replace(config, max_seeds=None) for config in experiment.algorithms] == selected
+    assert all(config.is_tuned or config.is_control for config in experiment.algorithms)
     assert all(format_algorithm([config]) == PUBLISHED_NAMES[config.name] for config in experiment.algorithms)
 
 

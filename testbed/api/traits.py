@@ -1,0 +1,72 @@
+"""What an algorithm declares about itself."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Literal
+
+
+@dataclass(frozen=True, kw_only=True)
+class Traits:
+    """The properties of an algorithm that decide whether a comparison is fair and whether a setting applies.
+
+    `None` means unknown. To declare all traits at once, list the differences from `PLAIN_SGD`, as in
+    `dataclasses.replace(PLAIN_SGD, weighting="samples")`.
+    """
+
+    weighting: Literal["equal", "samples"] | None = None
+    """Weight of each worker's loss in the objective, unless `workload.weighting` changes it."""
+    follows_weighting: bool | None = None
+    """Whether it applies `workload.weighting`, through `Node.get_weight` or `FederatedServer`."""
+    scored_model: Literal["server", "workers"] | None = None
+    """Who calls `Node.snapshot`. The workers' models are averaged before they are scored."""
+    has_stale_updates: bool | None = None
+    """Whether its server applies updates that were computed from an earlier model."""
+    supplies_average: bool | None = None
+    """Whether its server passes `average` to `Node.snapshot`, which `score: average` then ranks."""
+    graph: str | None = None
+    """Name of its gossip graph, or an empty string for none. `GraphOptions` or `fixed_graph` supply the default."""
+    uses_rings: bool | None = None
+    """Whether it uses ring collectives, such as `Node.all_reduce`."""
+    groups_by_site: bool | None = None
+    """Whether it groups the workers by their configured sites, without measuring the network."""
+    ordered_structure: str | None = None
+    """What the order of the hosts defines apart from the `graph` option, such as "ring", or an empty string."""
+    compression: tuple[Literal["quantisation", "top_k", "low_rank", "dct"], ...] | None = None
+    """The methods of `compute.compression` for which it is charged."""
+    shape_dependence: Literal["none", "sizes", "dimensions"] | None = None
+    """What its message sizes depend on besides the size of the model: the tensors' sizes, or also their dimensions."""
+    warm_up: str | None = None
+    """The hyperparameter that makes its first rounds unlike the rest; an empty string if there is no warm-up."""
+    rounds: Literal["periodic", "irregular", "data_dependent"] | None = None
+    """Whether its rounds are all alike, may differ, or depend on the data. Subclasses do not inherit `periodic`."""
+    needs_lr_agreement: bool = True
+    """Whether collectives must carry the position in a learning rate schedule. Subclasses do not inherit `False`."""
+    is_control: bool = False
+    """Whether it is an unranked baseline whose workers never communicate. Subclasses do not inherit this."""
+
+
+PLAIN_SGD = Traits(
+    weighting="equal",
+    follows_weighting=False,
+    scored_model="server",
+    has_stale_updates=False,
+    supplies_average=False,
+    graph="",
+    uses_rings=False,
+    groups_by_site=False,
+    ordered_structure="",
+    compression=(),
+    shape_dependence="none",
+    warm_up="",
+    rounds="irregular",
+)
+"""The traits of a server that averages fresh, uncompressed updates with equal weights."""
+
+
+def inherit_traits(traits: Traits) -> Traits:
+    """Return the traits of a subclass. Those that change a run or its rank are reset, as an override may break them."""
+    inherited = replace(traits, is_control=False, needs_lr_agreement=True)
+    if traits.rounds == "periodic":
+        return replace(inherited, rounds=None)
+    return inherited
