@@ -79,7 +79,7 @@ def write_report(
     if not results.specs:
         context = _build_provenance(comparison, comparison.caveats)
         context |= {"experiment": results.experiment, "headline": f"No run of {results.experiment} has finished."}
-        return _write_page(path, "", context)
+        return _write_page(path, "", context, [comparison])
 
     images = {}
     for file in mechanisms:
@@ -93,7 +93,7 @@ def write_report(
     context |= _build_provenance(comparison, comparison.caveats)  # last, to list the parts that failed
     context.update(experiment=results.experiment, descriptions=descriptions, images=images)
     context["extra_sections"] = extra_sections
-    return _write_page(path, "page.html.j2", context)
+    return _write_page(path, "page.html.j2", context, [comparison])
 
 
 def write_sweep_report(sweep: SweepSummary, comparisons: Sequence[Comparison], path: Path) -> Path:
@@ -135,10 +135,10 @@ def write_sweep_report(sweep: SweepSummary, comparisons: Sequence[Comparison], p
     if sweep.bandwidth_curves and not comparisons[0].results.lacks_dataset:
         context["example"] = ""  # the report of one configuration is about its target
         context["setup_line"] = format_setup_line([item.results for item in comparisons], by_size=True)
-    return _write_page(path, "sweep.html.j2", context)
+    return _write_page(path, "sweep.html.j2", context, comparisons)
 
 
-def _write_page(path: Path, sections: str, context: Mapping[str, Any]) -> Path:
+def _write_page(path: Path, sections: str, context: Mapping[str, Any], comparisons: Sequence[Comparison]) -> Path:
     """Write a report whose middle part is the template `sections`, if given."""
     loader = PackageLoader(str(__package__), "")
     env = Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
@@ -154,6 +154,8 @@ def _write_page(path: Path, sections: str, context: Mapping[str, Any]) -> Path:
     assets = {kind: Markup(read_asset(f"shared.{kind}") + read_asset(f"page.{kind}")) for kind in ("css", "js")}
     variables = defaults | dict(context) | assets
     text = env.get_template("layout.html.j2").render(variables, sections_template=sections, plotly=_compress_plotly())
+    for comparison in comparisons:
+        text = provenance.mask_directory_name(text, comparison.results)
     return write_atomically(path, text)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,9 @@ from testbed.record.json_file import read_json
 from testbed.record.masked_files import read_masked
 from testbed.record.provenance.invocation import read_command
 from testbed.record.results import Results
+from testbed.spec.hidden_values import list_hidden_values
+from testbed.spec.matrix import format_cell_name
+from testbed.spec.parsing.diagnostics import quote
 
 MAX_SPEC_LINES = 1000
 """Number of lines above which the middle of a spec is omitted, as it lists every host and link."""
@@ -43,6 +47,18 @@ def read_rerun_command(results: Results) -> str:
     run = next(iter(results.specs.values()))
     directory = Path(results.runs["path"].iloc[0]).parents[1]
     return read_command(directory.parent if "/" in run.experiment else directory)
+
+
+def mask_directory_name(page: str, results: Results) -> str:
+    """Mask the credentials after which earlier versions named the directory of a sweep's configuration."""
+    for run in results.specs.values():
+        for value in list_hidden_values(run):
+            # The end of a cell's name, such as "=abc", whatever its axis.
+            label = format_cell_name({"axis": quote(value).strip('"')}).removeprefix("axis")
+            for setting in re.split("[/,]", run.experiment):
+                if setting.endswith(label):
+                    page = re.sub(rf"{re.escape(setting)}(?![\w-])", setting.removesuffix(label) + "=hidden", page)
+    return page
 
 
 def read_example_spec(results: Results) -> tuple[str, str]:
