@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pandas as pd
 
 from testbed.analysis.checks.fairness import (
+    build_lineup,
     check_graphs,
     check_knowledge,
     check_order,
     check_score_kinds,
-    check_tuning,
     check_weighting,
 )
 from testbed.analysis.checks.learning import describe_task, describe_unscaled
+from testbed.analysis.checks.lineup import compare_tuning
 from testbed.analysis.checks.network import check_controller, check_network, check_script
 from testbed.analysis.checks.programs import check_programs
 from testbed.analysis.checks.settings import check_settings
@@ -74,10 +75,13 @@ class PlannedComparison:
         if ENGINES[run.engine].simulated:
             yield from describe_ignored_settings(run, list_unsupported(run))
 
-    def check_comparison(self, *, will_tune: bool) -> Iterator[Caveat]:
-        """Find reasons why the comparison will be unfair, or its times inaccurate."""
+    def check_comparison(self, *, searched: Collection[str]) -> Iterator[Caveat]:
+        """Find reasons why the comparison will be unfair, or its times inaccurate.
+
+        Args:
+            searched: Labels of the entries for which a search will choose a setting.
+        """
         for check in COMPARISON_CHECKS:
             yield from check(self._comparison)
-        if not will_tune:
-            yield from check_tuning(self._comparison)
+        yield from compare_tuning(replace(build_lineup(self._comparison), searched=searched))
         yield from find_sim_caveats(self._comparison.results, ignored=())

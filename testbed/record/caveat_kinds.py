@@ -76,6 +76,7 @@ KINDS = {
     "tuning": CaveatKind(Consequence.VERDICT),
     "pacing": CaveatKind(Consequence.VERDICT),
     "contention": CaveatKind(Consequence.VERDICT),
+    "traits": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, is_captioned=False),
     "order": CaveatKind(Consequence.MINOR),
     "knowledge": CaveatKind(Consequence.MINOR),
     # Learning

@@ -18,6 +18,7 @@ from testbed.node.lifecycle import check_restarts
 from testbed.record.caveat import Caveat, select_caveats, sort_caveats, write_caveats
 from testbed.runner.workload_preview import inspect_workloads
 from testbed.spec import ineffective_settings
+from testbed.spec.experiment import Experiment
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithm_options import find_option_caveats
 from testbed.spec.sweep import Sweep, SweepConfig
@@ -138,9 +139,19 @@ def preview_caveats(sweep: Sweep, *, compares: bool = True, may_use_torch: bool 
         with guard.attempt("the warnings before training"):
             caveats += planned.check_inputs()
             if compares:
-                caveats += planned.check_comparison(will_tune=experiment.tune is not None)
-        findings[experiment.name] = select_caveats(caveats)
+                caveats += planned.check_comparison(searched=_list_searched(experiment))
+        unjudged = [caveat for caveat in caveats if caveat.kind == "traits"]  # silence would suggest a fair comparison
+        findings[experiment.name] = select_caveats(caveats) + unjudged
     return findings
+
+
+def _list_searched(experiment: Experiment) -> list[str]:
+    """Return the labels of the entries for which `tune` chooses a setting."""
+    if experiment.tune is None:
+        return []
+    if experiment.tune.trials is None:  # a grid replaces the learning rate of every entry
+        return [entry.label for entry in experiment.algorithms]
+    return [label for label, search in experiment.searches.items() if search.points[0]]
 
 
 def log_caveats(sweep: Sweep, *findings: Findings) -> None:

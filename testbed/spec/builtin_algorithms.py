@@ -73,10 +73,6 @@ BUILTIN_ALGORITHMS = {
 """One row per file in `algorithms/`, keyed by the name in experiment files."""
 HELPER_MODULES = {"_netmax_policy": "netmax"}
 """Modules in `algorithms/` that define no algorithm, each with the algorithm whose revision covers it."""
-RING_ALGORITHMS = (
-    "acco", "allreduce", "colearning", "dga", "diloco", "overlap_local_sgd", "pipeline", "powersgd", "prague",
-    "streaming_diloco",
-)  # fmt: skip
 
 
 def import_builtin(name: str) -> ModuleType:

@@ -10,7 +10,6 @@ from testbed.network.dynamics import Event
 from testbed.network.gso import get_queue_fraction
 from testbed.network.model import Link, Network
 from testbed.network.routes import compute_rtt, find_used_links, is_routed
-from testbed.spec.builtin_algorithms import RING_ALGORITHMS
 from testbed.spec.caveat import Caveat
 from testbed.spec.engines import ENGINES
 from testbed.spec.expand import select_container
@@ -21,8 +20,6 @@ from testbed.spec.sweep import Sweep, SweepConfig
 SHALLOW_QUEUE, MAX_ACCURATE_RATE = 0.1, 100e6
 """Fraction of the bandwidth-delay product below which, and rate in bit/s above which, CUBIC is faster than measured on
 real machines; see `benchmarks/real_networks.py shallow-queue`."""
-COMPRESSORS = {"dgc": "top_k", "sparseloco": "top_k", "slim_dp": "top_k", "powersgd": "low_rank", "demo": "dct"}
-"""The throughput of `compute.compression` that each built-in algorithm uses, besides quantisation."""
 
 
 def check_failures(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
@@ -202,7 +199,7 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
             text = f"horizon.{key} does not stop programs, which run until they exit or until horizon.time"
             yield _describe_unused(text, "stop within the program")
     if any(run.tcp.ring_pacing for run in sweep.runs):
-        rings = [run for run in algorithms if run.algorithm.file or run.algorithm.name in RING_ALGORITHMS]
+        rings = [run for run in algorithms if run.algorithm.traits.uses_rings is not False]
         if not any(run.tcp.ring_pacing and run.tcp.congestion != "bbr" for run in rings):
             text = "network.tcp.ring_pacing has no effect without cubic or reno and a ring, as in allreduce"
             yield _describe_unused(text)
@@ -211,7 +208,7 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
     sections = [config.experiment.compute for config in sweep.configs if config.experiment.compute]
     if any(section.compression for section in sections) and not any(map(_pays_for_compression, algorithms)):
         text = "compute.compression has no effect, because no algorithm compresses with a method that it lists"
-        yield _describe_unused(text)
+        yield _describe_unused(text, "remove it, or declare your algorithm's compression in get_traits")
     if any(section.aggregation for section in sections) and not algorithms:
         yield _describe_unused("compute.aggregation does not apply to programs")
     if any(section.interconnect for section in sections) and not any(run.algorithm.is_timing_only for run in programs):
@@ -222,12 +219,10 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
 
 
 def _pays_for_compression(run: RunSpec) -> bool:
-    algorithm, throughputs = run.algorithm, run.compute.compression
-    if algorithm.file:  # it may use any method
+    methods = run.algorithm.traits.compression
+    if methods is None:  # it may use any method
         return True
-    if algorithm.hyper.get("bits") and throughputs.quantisation:
-        return True
-    return algorithm.name in COMPRESSORS and bool(getattr(throughputs, COMPRESSORS[algorithm.name]))
+    return any(getattr(run.compute.compression, method) for method in methods)
 
 
 def _check_overrides(sweep: Sweep) -> Iterator[Caveat]:

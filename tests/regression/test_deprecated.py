@@ -10,6 +10,7 @@ from matplotlib.figure import Figure
 
 from testbed.analysis.figures.styles import assign_styles
 from testbed.node.algorithm_loader import build_catalogue
+from testbed.record.results import create_empty_results
 from testbed.runner.comparison import compare_directory
 from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import apply_tuning
@@ -135,3 +136,20 @@ def test_functions_that_found_a_runs_files(tmp_path):
     stored = {"manifest": {name: {"role": "model", "path": str(tmp_path / name)} for name in ("a.json", "gone.json")}}
     assert list(resolve("record.provenance.user_code:hash_recorded_files")(stored, run)) == ["a.json"]
     assert resolve("record.provenance.input_files:find_inputs")(run) == {"input:a.json": tmp_path / "a.json"}
+
+
+def test_lists_and_flags_that_traits_replaced():
+    rows = resolve("spec.builtin_algorithms:BUILTIN_ALGORITHMS")
+    assert rows["nbsync"].is_stale and rows["fedavg"].weights_by_samples and rows["demo"].is_shape_dependent
+    assert sum(row.is_stale for row in rows.values()) == 13
+    assert len(resolve("spec.builtin_algorithms:RING_ALGORITHMS")) == 10
+    assert resolve("analysis.timing_caveats:SHAPE_COMPRESSORS") == ("demo", "powersgd")
+
+    specs = {(name, 1): make_run_spec(name, 1) for name in ("fedavg", "nbsync", "prague")}
+    results = replace(create_empty_results(), specs=specs)
+    assert resolve("analysis.measures.weighting:find_weightings")(results)["fedavg"] == "samples"
+    assert resolve("analysis.measures.replicas:find_stale_servers")(results) == ["nbsync"]
+    assert resolve("analysis.measures.replicas:find_averaged")(results.metrics) == []
+    assert resolve("analysis.measures.graphs:group_by_graph")(results) == [{"prague": "complete"}]
+    assert resolve("analysis.measures.graphs:get_fixed_graph")(specs["prague", 1]) == "complete"
+    assert resolve("analysis.algorithm_names:load_builtin")(specs["fedavg", 1].algorithm).roles == ("server",)

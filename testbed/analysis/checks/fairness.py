@@ -31,7 +31,7 @@ MIN_HANDICAP = 1.2
 """Ratio of the times to target of the average and the server's own model, above which the score is a handicap."""
 
 
-def _build_lineup(comparison: Scored) -> Lineup:
+def build_lineup(comparison: Scored) -> Lineup:
     """Describe the entries that have a finished run, or all entries of a plan."""
     results = comparison.results
     finished = set(results.done["algorithm"])
@@ -49,22 +49,22 @@ def _build_lineup(comparison: Scored) -> Lineup:
 
 def check_weighting(comparison: Scored) -> Iterator[Caveat]:
     """Find algorithms that minimise different losses."""
-    return compare_weightings(_build_lineup(comparison))
+    return compare_weightings(build_lineup(comparison))
 
 
 def check_score_kinds(comparison: Scored) -> Iterator[Caveat]:
     """Find algorithms that are scored by different kinds of model."""
-    return compare_score_kinds(_build_lineup(comparison))
+    return compare_score_kinds(build_lineup(comparison))
 
 
 def check_graphs(comparison: Checked) -> Iterator[Caveat]:
     """Find gossip algorithms on different graphs."""
-    return compare_graphs(_build_lineup(comparison))
+    return compare_graphs(build_lineup(comparison))
 
 
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:
     """Find untuned algorithms, and those for which tuning tried at most half as many configurations as for another."""
-    yield from compare_tuning(_build_lineup(comparison))
+    yield from compare_tuning(build_lineup(comparison))
     counts = count_configurations(comparison.results)
     most = max(counts, key=counts.__getitem__, default="")
     labels = tuple(label for label, count in counts.items() if 2 * count <= counts[most])

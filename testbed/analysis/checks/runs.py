@@ -19,7 +19,6 @@ from testbed.analysis.text.failures import describe_incidents
 from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
 from testbed.record.results import Results
-from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.metric import METRICS
 from testbed.spec.note_names import APPLIED_LR
 from testbed.spec.run import RunSpec
@@ -113,7 +112,7 @@ def _describe_unevaluated(comparison: Checked, labels: tuple[str, ...]) -> Cavea
     text = f"Only the initial model was evaluated ({names}): the first round is longer than the run"
     runs = _index_runs(comparison.results)
     algorithms = [runs[label].algorithm for label in runs.keys() & labels]
-    if any(algorithm.file or algorithm.name not in BUILTIN_ALGORITHMS for algorithm in algorithms):
+    if any(algorithm.is_custom for algorithm in algorithms):
         text += ", or the algorithm never calls node.snapshot"
     return Caveat("snapshot", "error", text, labels)
 
@@ -160,8 +159,9 @@ def check_replicas(comparison: Checked) -> Iterator[Caveat]:
         names = name_algorithms(comparison, *labels)
         text = f"The replicas of {names} drifted apart, as they used different learning rates"
         action = "read node.lr straight after a collective, or send it with the gradient"
-        if any(run.algorithm.copied_from for (label, _), run in comparison.results.specs.items() if label in labels):
-            action = f"remove copied_from from the class, and {action}"
+        traits = comparison.results.traits
+        if not all(traits[label].needs_lr_agreement for label in labels):
+            action = f"remove copied_from and needs_lr_agreement=False from the class, and {action}"
         yield Caveat("replicas", "error", text, labels, action)
 
 
