@@ -40,6 +40,7 @@ from testbed.commands.serve import serve
 from testbed.commands.trace import trace
 from testbed.commands.watch import watch
 from testbed.commands.what_if import what_if
+from testbed.confinement.context import allow_fork
 from testbed.errors import DISK_FULL, DiskFullError, IncompleteError, UserError
 from testbed.terminal.console import LogLevel, configure_logging, set_log_level
 from testbed.terminal.help import Heading, SectionedCommand, SectionedGroup
@@ -102,6 +103,7 @@ def main() -> None:
         if isinstance(stream, io.TextIOWrapper):  # site names may not be encodable in the terminal's charset
             stream.reconfigure(errors="backslashreplace")
     configure_logging()
+    allow_fork()
     if sys.version_info.releaselevel != "final":  # pip accepts a pre-release of the required version
         version = platform.python_version()
         print(f"warning: Python {version} is a pre-release, on which PyTorch may fail; use a release", file=sys.stderr)

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import settings
 
 from testbed.compute.determinism import enable_determinism
+from testbed.confinement.context import allow_fork
 from testbed.engines.sim.gc_tuning import throttle_gc
 
 TESTS = Path(__file__).parent
@@ -38,6 +39,7 @@ LONGEST_FILES = (
 """Files that start first, so that all cores finish together. `--durations=50` shows the candidates."""
 
 enable_determinism()
+allow_fork()
 os.environ["TESTBED_STRICT"] = "1"  # a failing explanation or figure raises, also in subprocesses
 settings.register_profile("no_deadline", deadline=None)  # deadlines are flaky under load
 settings.load_profile("no_deadline")

@@ -14,6 +14,7 @@ from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Literal
 
+from testbed.confinement.execution import confine_user_code
 from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import format_unknown
@@ -66,6 +67,7 @@ class AlgorithmDescription:
         )
 
 
+@confine_user_code
 def describe_algorithms(requested: Sequence[str]) -> list[AlgorithmDescription]:
     """Describe the given algorithms and algorithm files.
 

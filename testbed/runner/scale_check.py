@@ -6,14 +6,13 @@ import hashlib
 import json
 import logging
 import pickle
-import subprocess
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from random import Random
 
+from testbed.confinement.execution import run_confined
 from testbed.record.provenance.collect import hash_user_files
 from testbed.record.provenance.environment import hash_algorithm
 from testbed.record.revisions import FLOW_MODEL, get_revision
@@ -89,11 +88,7 @@ def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
 
 
 def _simulate(pairs: Sequence[tuple[RunSpec, RunSpec]]) -> list[ScaleEstimate]:
-    """Compute estimates in a subprocess to isolate user code. A crash or timeout truncates the list."""
-    command = [sys.executable, "-m", "testbed.runner.scale_simulation"]
-    request, timeout = pickle.dumps(pairs), TIMEOUT * len(pairs)
-    try:
-        output = subprocess.run(command, input=request, capture_output=True, timeout=timeout, check=False).stdout
-    except subprocess.TimeoutExpired as error:
-        output = error.stdout or b""
+    """Compute estimates in a confined process. A crash or timeout truncates the list."""
+    timeout = TIMEOUT * len(pairs)
+    output = run_confined("testbed.runner.scale_simulation", input=pickle.dumps(pairs), timeout=timeout).stdout
     return [ScaleEstimate(**json.loads(line)) for line in output.splitlines()]

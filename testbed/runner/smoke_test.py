@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import pickle
-import subprocess
-import sys
 import tempfile
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from testbed.confinement.execution import run_confined
 from testbed.errors import UserError
 from testbed.usercode.search import build_child_env
 
@@ -16,7 +15,7 @@ if TYPE_CHECKING:
     from testbed.spec.run import RunSpec
 
 TIMEOUT = 60.0
-"""Total timeout in seconds, including the import of torch. On timeout, the smoke test is skipped."""
+"""Total timeout in seconds, including the import of torch. On timeout, the remaining algorithms are skipped."""
 
 
 def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "") -> None:
@@ -31,19 +30,11 @@ def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "") -> None:
     custom = {(run.algorithm.file, repr(run.algorithm.hyper)): run for run in runs if run.algorithm.file}
     if not custom:
         return
-    command, request = [sys.executable, "-m", "testbed.runner.smoke_test_main"], pickle.dumps([*custom.values()])
-    try:
-        with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
-            result = subprocess.run(
-                [*command, scratch],
-                input=request,
-                env=build_child_env(),
-                capture_output=True,
-                timeout=TIMEOUT,
-                check=False,
-            )
-    except subprocess.TimeoutExpired:
-        return
+    request = pickle.dumps([*custom.values()])
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+        result = run_confined(
+            "testbed.runner.smoke_test_main", [scratch], input=request, env=build_child_env(), timeout=TIMEOUT
+        )
     if errors := result.stdout.decode(errors="replace").split("\0")[:-1]:
         distinct = {error.partition("\n")[0]: error for error in errors}
         raise UserError("\n".join([*distinct.values(), hint]).rstrip())

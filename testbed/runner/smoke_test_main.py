@@ -1,7 +1,7 @@
 """Smoke test subprocess: reads pickled runs from stdin and prints a NUL-terminated message per failing algorithm.
 
 The test uses the experiment's network, workers and hyperparameters. Gradients are synthetic to keep the test fast,
-and failure injection is disabled. Files that an algorithm writes go to the scratch directory given as the argument.
+and failure injection is disabled. Each algorithm gets an empty working directory below the one given as the argument.
 """
 
 from __future__ import annotations

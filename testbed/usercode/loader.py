@@ -12,6 +12,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from testbed.confinement.context import announce_user_code
 from testbed.usercode.errors import UserCodeError, format_call_error, format_import_error, suggest_name
 from testbed.usercode.isolation import Scope, make_builtins, unload_packages
 from testbed.usercode.observation import forget_loaded_code, is_loaded_code_current, note_source, record_accesses
@@ -85,6 +86,7 @@ def load_function(name: str) -> Callable[..., Any]:
         UserCodeError: If the import fails or the module has no such callable.
     """
     reference = Reference.parse(name)
+    announce_user_code(reference.file)
     scope = _get_scope(reference.file, reference.module)
     if scope not in _function_scopes:
         _function_scopes.append(scope)

@@ -1,22 +1,21 @@
 """Dry run of a workload's custom parts, which finds errors before any run starts.
 
-The dry run trains and evaluates the model on a few samples. Its report is cached, and it runs in a subprocess unless
-PyTorch is already imported.
+The dry run trains and evaluates the model on a few samples. Its report is cached, and it runs in a confined process.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
-import subprocess
+import os
 import sys
-import tempfile
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from testbed.atomic_write import write_atomically
 from testbed.breakpoints import skip_breakpoints
+from testbed.confinement.execution import call_confined, call_outside, run_confined
 from testbed.paths import get_cache_dir
 from testbed.spec.metric import CLASSIFICATION_METRICS, REGRESSION_METRICS
 from testbed.spec.run import Workload
@@ -26,7 +25,7 @@ from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.search import build_child_env
-from testbed.usercode.tracebacks import DEBUG_CHECKS, debug_failed_check
+from testbed.usercode.tracebacks import DEBUG_CHECKS, debug_checks, debug_failed_check
 from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.cache import ensure_writable
@@ -35,6 +34,8 @@ from testbed.workload.layout import BUILD_TIMEOUT, get_layout_path, store_layout
 from testbed.workload.task import resolve_task
 
 NUM_TEST_SAMPLES = 4
+_REPORT_MARKER = "\0report\0"
+"""Separates the report from what the user's code prints."""
 
 
 @dataclass(frozen=True)
@@ -65,10 +66,20 @@ def run_dry(workload: Workload, device: str = "") -> DryRunReport:
         workload.data, workload.model, SAMPLE_SIZE, 0.1, loss=workload.loss, ignore_index=workload.ignore_index,
         metrics=custom_metrics, checkpoint=workload.checkpoint, normalise=workload.normalise, task=workload.task,
     )  # fmt: skip
+    return call_outside(_load_or_execute, workload, device)  # the cache's keys describe the real files
+
+
+def _load_or_execute(workload: Workload, device: str) -> DryRunReport:
     if get_layout_path(workload.model, workload.data).exists():
         with suppress(OSError, ValueError, TypeError):
             return _parse_report(_get_report_path(workload, device).read_text())
-    report = (_execute if "torch" in sys.modules else _execute_in_subprocess)(workload, device)
+    if "torch" in sys.modules:
+        report = call_confined(_execute, workload, device)
+    else:
+        report = _execute_in_subprocess(workload, device)
+    if report.error and DEBUG_CHECKS.get():
+        DEBUG_CHECKS.set(False)  # validation may repeat the check
+        call_confined(_execute, workload, device, debug=True)
     if not report.error:
         path = _get_report_path(workload, device)  # the manifest now includes what the dry run read
         with ensure_writable(path.parent):
@@ -94,33 +105,21 @@ def _parse_report(text: str) -> DryRunReport:
 
 
 def _execute_in_subprocess(workload: Workload, device: str = "") -> DryRunReport:
-    with tempfile.NamedTemporaryFile("r") as file:
-        command = [sys.executable, "-m", "testbed.workload.dry_run", json.dumps(serialise(workload)), file.name]
-        try:
-            result = subprocess.run(
-                [*command, device],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                errors="replace",
-                env=build_child_env(),
-                timeout=BUILD_TIMEOUT,
-                check=False,
-            )
-        except subprocess.TimeoutExpired:
-            return DryRunReport(f"{workload.model}: building the model timed out after {BUILD_TIMEOUT:g} s", "model")
-        if text := file.read():
-            report = _parse_report(text)
-            if report.error and DEBUG_CHECKS.get():
-                return _execute(workload, device)  # the prompt needs this process's terminal
-            if report.error and result.stdout:
-                last_lines = result.stdout.splitlines()[-10:]
-                print("Last output of the workload's test:", *last_lines, sep="\n", file=sys.stderr)
-            return report
+    arguments = [json.dumps(serialise(workload)), device]
+    result = run_confined("testbed.workload.dry_run", arguments, env=build_child_env(), timeout=BUILD_TIMEOUT)
+    if result.timed_out:
+        return DryRunReport(f"{workload.model}: building the model timed out after {BUILD_TIMEOUT:g} s", "model")
+    output, _, rest = result.stdout.decode(errors="replace").partition(_REPORT_MARKER)
+    if rest:
+        report = _parse_report(rest.partition("\n")[0])
+        if report.error and output and not DEBUG_CHECKS.get():
+            print("Last output of the workload's test:", *output.splitlines()[-10:], sep="\n", file=sys.stderr)
+        return report
     reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
     return DryRunReport(f"{workload.model} cannot be built for {workload.data}: {reason}", "model")
 
 
-def _execute(workload: Workload, device: str = "") -> DryRunReport:
+def _execute(workload: Workload, device: str = "", *, debug: bool = False) -> DryRunReport:
     import torch
 
     from testbed.workload.backends.criterion import LossError
@@ -131,8 +130,9 @@ def _execute(workload: Workload, device: str = "") -> DryRunReport:
         return replace(_try_workload(workload, device or "cpu"), device=device or "cpu")
     except (UserCodeError, DatasetError) as error:
         if not device and torch.cuda.is_available():
-            return _execute(workload, "cuda")
-        debug_failed_check(error)
+            return _execute(workload, "cuda", debug=debug)
+        with debug_checks(debug):
+            debug_failed_check(error)
         keys = {LossError: "loss", MetricError: "metrics", CheckpointError: "checkpoint", DatasetError: "data"}
         return DryRunReport(str(error), keys.get(type(error), "model"))
 
@@ -187,6 +187,13 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
     return replace(report, metrics=REGRESSION_METRICS if is_regression else ("accuracy", *CLASSIFICATION_METRICS))
 
 
+def main() -> None:
+    """Print the report for the workload and the device on the command line."""
+    with os.fdopen(os.dup(1), "w") as output:  # the user's code may redirect standard output
+        report = _execute(deserialise(Workload, json.loads(sys.argv[1])), sys.argv[2])
+        sys.stdout.flush()
+        print(_REPORT_MARKER + json.dumps(serialise(report)), file=output)
+
+
 if __name__ == "__main__":
-    outcome = _execute(deserialise(Workload, json.loads(sys.argv[1])), *sys.argv[3:])
-    Path(sys.argv[2]).write_text(json.dumps(serialise(outcome)))
+    main()

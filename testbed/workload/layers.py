@@ -15,6 +15,7 @@ from pathlib import Path
 
 from testbed.api import Layer, merge_layers
 from testbed.atomic_write import write_atomically
+from testbed.confinement.execution import confine_user_code
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
@@ -136,6 +137,7 @@ def _get_path(workload: Workload) -> Path:
     return get_cache_dir() / "layouts" / f"layers-{hashlib.sha256(key + _read_code()).hexdigest()[:16]}.json"
 
 
+@confine_user_code
 def _store_layers(workload: Workload, path: Path) -> None:
     import torch
 

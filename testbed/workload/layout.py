@@ -9,15 +9,16 @@ from __future__ import annotations
 import hashlib
 import json
 import math
-import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from operator import attrgetter
 from pathlib import Path
 
 from testbed.api import Tensor
 from testbed.atomic_write import write_atomically
 from testbed.breakpoints import skip_breakpoints
+from testbed.confinement.execution import call_outside, confine_user_code, run_confined
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
@@ -107,7 +108,9 @@ def get_layout_path(model: str, data: str) -> Path:
 def _identify_code(model: str) -> bytes:
     """Return a value that changes with the code of a model, and with the files that it reads."""
     if is_user_code(model):
-        return Manifest.from_references({"model": model}).cache_key.encode()
+        manifest = Manifest.from_references({"model": model})
+        key: str = call_outside(attrgetter("cache_key"), manifest)  # a confined process may see copies of the files
+        return key.encode()
     return read_sources([Path(__file__).parent / "models" / f"{MODELS[model].factory.partition(':')[0]}.py"])
 
 
@@ -117,19 +120,9 @@ def _compute_in_subprocess(model: str, data: str, path: Path) -> None:
 
 def run_builder(arguments: list[str], model: str, data: str) -> None:
     """Run a module that builds a model, with its arguments. Raise `UserCodeError` if it fails."""
-    command = [sys.executable, "-m", *arguments]
-    try:
-        result = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            env=build_child_env(),
-            timeout=BUILD_TIMEOUT,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
-        raise UserCodeError(f"{model}: building the model timed out after {BUILD_TIMEOUT:g} s") from None
+    result = run_confined(arguments[0], arguments[1:], env=build_child_env(), timeout=BUILD_TIMEOUT)
+    if result.timed_out:
+        raise UserCodeError(f"{model}: building the model timed out after {BUILD_TIMEOUT:g} s")
     if result.returncode == EXIT_USER_ERROR:
         raise UserCodeError(result.stderr.splitlines()[-1])
     if result.returncode:
@@ -137,6 +130,7 @@ def run_builder(arguments: list[str], model: str, data: str) -> None:
         raise UserCodeError(f"{model} cannot be built for {data}: {reason}")
 
 
+@confine_user_code
 @skip_breakpoints()
 def _compute_layout(model: str, data: str, path: Path) -> None:
     from torch.nn.parameter import is_lazy

@@ -21,6 +21,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from testbed.confinement.context import keep_new_files
+from testbed.confinement.execution import call_confined, call_outside, confine_user_code
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.usercode.errors import UserCodeError
@@ -30,7 +32,7 @@ from testbed.usercode.reference import Reference
 from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.char_lm import read_characters
-from testbed.workload.datasets.dependencies import has_untracked_modules, is_stale, track_dependencies
+from testbed.workload.datasets.dependencies import has_untracked_modules, is_stale, stamp_paths, track_dependencies
 from testbed.workload.datasets.lazy import LazyReader, is_lazy
 from testbed.workload.datasets.lazy_inspection import inspect_lazy
 from testbed.workload.datasets.validation import Metadata, check_arrays
@@ -72,7 +74,7 @@ def get_labelled_info(name: str) -> DatasetInfo:
     if (record := cache.load_metadata(key)) is None or record["base"] != base:
         with cache.lock_dataset(key):
             if (record := cache.load_metadata(key)) is None or record["base"] != base:
-                arrays, metadata, _ = inspect_lazy(name, scan_labels=True)
+                arrays, metadata, _ = call_confined(inspect_lazy, name, scan_labels=True)
                 record = {_METADATA: _store_metadata(metadata), "base": base}
                 cache.save_arrays(key, arrays, record)
     return _make_info(name, key, record)
@@ -99,7 +101,7 @@ def refresh_custom(name: str) -> None:
 
     def is_current() -> bool:
         stamps = (_load_record(name) or {}).get("dependencies")
-        return stamps is not None and not is_stale(stamps) and not has_untracked_modules(name, stamps)
+        return stamps is not None and not call_outside(is_stale, stamps) and not has_untracked_modules(name, stamps)
 
     if not is_current():
         with cache.lock_dataset(_make_cache_key(name)):
@@ -176,7 +178,17 @@ def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
 
 
 def _build(name: str) -> dict[str, Any]:
-    with track_dependencies(name) as dependencies:
+    """Cache a dataset, and return its record."""
+    record = call_outside(_load_into_cache, name)
+    # The loader's downloads have only now reached their real paths.
+    record["dependencies"] = call_outside(stamp_paths, list(record["dependencies"]))
+    cache.update_metadata(_make_cache_key(name), record)
+    return record
+
+
+@confine_user_code
+def _load_into_cache(name: str) -> dict[str, Any]:
+    with keep_new_files(), track_dependencies(name) as dependencies:
         source_hash = _hash_source(name)
         arrays, metadata, extra = _load_source(name)
     shared = {key: array for key, array in arrays.items() if not key.startswith("validation")}  # only trials use those

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from testbed.paths import get_cache_dir
@@ -29,7 +29,12 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
     for source in manifest.sources:  # native readers may also open files in the working directory
         accessed.update(filter(os.path.isfile, list_literals(source.name, source.path.read_bytes())))
     paths = {*filter(_is_data, accessed), *(str(file.path) for file in manifest.files)}
-    stamps.update({path: _stamp_path(path) for path in sorted(paths) if not is_library_path(os.path.abspath(path))})
+    stamps.update(stamp_paths(path for path in sorted(paths) if not is_library_path(os.path.abspath(path))))
+
+
+def stamp_paths(paths: Iterable[str]) -> dict[str, str]:
+    """Return the current version stamp of each file or directory."""
+    return {path: _stamp_path(path) for path in paths}
 
 
 def _is_data(path: str) -> bool:
