@@ -15,8 +15,10 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from testbed.compute.determinism import enable_determinism
+from testbed.confinement.execution import call_confined
 from testbed.spec.run import Workload
 from testbed.spec.sections.profiles import format_step_time
+from testbed.spec.user_code import is_user_code
 
 if TYPE_CHECKING:
     from testbed.workload.objective import Objective
@@ -61,6 +63,12 @@ def measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: floa
     Raises:
         KeyError: If the model or dataset is unknown.
     """
+    if is_user_code(model) or is_user_code(dataset):
+        return call_confined(_measure_in_new_process, model, dataset, sizes, duration)
+    return _measure_in_new_process(model, dataset, sizes, duration)
+
+
+def _measure_in_new_process(model: str, dataset: str, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
     enable_determinism()  # match the settings of a run, which may be slower than the defaults
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         return pool.submit(_measure_steps, model, dataset, sizes, duration).result()

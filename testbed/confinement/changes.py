@@ -77,7 +77,7 @@ def apply_new_files(changes: Iterable[Change]) -> None:
                 _move_out(change)
     if discarded:
         others = f" and {len(discarded) - 1} more" if discarded[1:] else ""
-        action = "delete the file if the loader must write it again"
+        action = 'if they are needed, run a data loader with "testbed data get", or delete the file'
         log.warning("discarded a loader's changes to the existing %s%s; %s", discarded[0], others, action)
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
+from testbed.confinement.execution import confine_user_code
 from testbed.errors import UserError
 from testbed.spec.caveat import Caveat
 from testbed.spec.metric import METRICS, REGRESSION_METRICS
@@ -65,11 +66,17 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
         report = _get_report(workload)
     except DatasetError as error:
         return "data", str(error)
-    if workload.flip_labels and info.lazy and not (report and report.error):
-        _, target = BatchReader(workload, info, load_dataset(workload.data)).read_sample()
-        if not can_flip(target):
-            return "flip_labels", "the dataset's batches have no tensor of labels to flip; remove this key."
-    return (report.key, report.error) if report and report.error else None
+    if report and report.error:
+        return report.key, report.error
+    if workload.flip_labels and info.lazy and not _can_flip_labels(workload):
+        return "flip_labels", "the dataset's batches have no tensor of labels to flip; remove this key."
+    return None
+
+
+@confine_user_code
+def _can_flip_labels(workload: Workload) -> bool:
+    _, target = BatchReader(workload, resolve_task(workload), load_dataset(workload.data)).read_sample()
+    return can_flip(target)
 
 
 def check_on_device(workload: Workload, device: str) -> str:

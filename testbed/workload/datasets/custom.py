@@ -110,9 +110,9 @@ def refresh_custom(name: str) -> None:
 
 
 def rebuild_custom(name: str) -> None:
-    """Rebuild the cached dataset unconditionally."""
+    """Rebuild the cached dataset unconditionally. As the user asked for this, the loader may change existing files."""
     with cache.lock_dataset(_make_cache_key(name)):
-        _build(name)
+        _load_into_cache(name)
 
 
 def get_custom_digest(name: str) -> str:
@@ -179,7 +179,7 @@ def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
 
 def _build(name: str) -> dict[str, Any]:
     """Cache a dataset, and return its record."""
-    record = call_outside(_load_into_cache, name)
+    record = call_outside(_load_confined, name)
     # The loader's downloads have only now reached their real paths.
     record["dependencies"] = call_outside(stamp_paths, list(record["dependencies"]))
     cache.update_metadata(_make_cache_key(name), record)
@@ -187,6 +187,10 @@ def _build(name: str) -> dict[str, Any]:
 
 
 @confine_user_code
+def _load_confined(name: str) -> dict[str, Any]:
+    return _load_into_cache(name)
+
+
 def _load_into_cache(name: str) -> dict[str, Any]:
     with keep_new_files(), track_dependencies(name) as dependencies:
         source_hash = _hash_source(name)

@@ -1,30 +1,45 @@
-"""Replacements for the side effects of a script's main block: processes, changes to files, and waiting.
+"""Replacements for a script's commands and waiting, and protection for machines that cannot confine it.
 
-They patch the standard library for good, so only the child process of `script.py` may install them. They prevent
-accidents, such as a script that overwrites its earlier measurements; they are not a sandbox.
+They patch the standard library for good, so only the child process of `script.py` may install them.
 """
 
 from __future__ import annotations
 
 import builtins
+import gc
 import io
+import multiprocessing.context
 import os
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from types import FrameType
 from typing import Any, Self
+
+from testbed.confinement.context import is_confined
 
 UNUSED_PID = 2**22 + 1
 """A process ID above Linux's maximum."""
+REDIRECTED_DIR = "redirected"
+"""Subdirectory of the scratch directory that stands for the root directory."""
 _FILE_OPERATIONS = {
     os: "remove unlink rmdir mkdir mkfifo rename replace link symlink chmod chown truncate utime",
     shutil: "rmtree move copy copy2 copyfile copytree",
 }
-_NETWORK_EVENTS = ("socket.connect", "socket.sendto", "socket.sendmsg", "socket.getaddrinfo", "socket.gethostbyname")
+_NETWORK_EVENTS = (
+    "socket.connect",
+    "socket.sendto",
+    "socket.sendmsg",
+    "socket.getaddrinfo",
+    "socket.gethostbyname",
+    "socket.bind",
+)
 
 
 def do_nothing(*_: Any, **__: Any) -> None:
@@ -72,8 +87,32 @@ def replace_processes(record: Callable[[str], None]) -> None:
 
     replace_everywhere(subprocess.Popen, RecordedProcess)
     vars(subprocess)["Popen"] = RecordedProcess
-    vars(os).update(system=lambda command: RecordedProcess(command).wait(), kill=do_nothing, killpg=do_nothing)
+    vars(os).update(system=lambda command: RecordedProcess(command).wait(), killpg=do_nothing)
+    vars(os)["kill"] = _spare_pools(os.kill, do_nothing)
     vars(os).update(getuid=lambda: 0, geteuid=lambda: 0)
+
+
+def is_pool(frame: FrameType) -> bool:
+    """Return whether a frame belongs to a library that manages worker processes."""
+    return str(frame.f_globals.get("__name__")).startswith(("multiprocessing.", "concurrent.", "joblib.", "loky."))
+
+
+def _spare_pools(original: Callable[..., None], replacement: Callable[..., None]) -> Callable[..., None]:
+    """Return a replacement that does not apply to process pools, which really wait for their workers and stop them."""
+
+    def call(*args: Any) -> None:
+        function = original if is_pool(sys._getframe(1)) else replacement
+        function(*args)
+
+    return call
+
+
+def fork_workers() -> None:
+    """Keep process pools from starting new interpreters, which would lack the stand-in for Mininet."""
+    contexts = vars(multiprocessing.context)["_concrete_contexts"]
+    contexts.update(spawn=contexts["fork"], forkserver=contexts["fork"])
+    vars(multiprocessing.context)["_default_context"]._default_context = contexts["fork"]
+    os.environ["JOBLIB_MULTIPROCESSING"] = "0"
 
 
 def replace_everywhere(original: Any, replacement: Any) -> None:
@@ -84,9 +123,13 @@ def replace_everywhere(original: Any, replacement: Any) -> None:
 
 
 def protect_files(scratch: str) -> None:
-    """Redirect written files to the directory `scratch`, skip other changes to files, and refuse connections."""
+    """Redirect written files to their own paths below `scratch`, skip other changes, and refuse connections.
+
+    In a confined process, only changes that fail are redirected or skipped. They may depend on a command that was not
+    run, such as `mkdir`, or on being root.
+    """
     real_open = builtins.open
-    copies: dict[str, str] = {}
+    real_mkdir = os.mkdir
     tempfile.tempdir = scratch
 
     def is_protected(file: Any) -> bool:
@@ -94,35 +137,76 @@ def protect_files(scratch: str) -> None:
             return False
         return not os.path.abspath(os.fsdecode(file)).startswith((scratch, os.devnull))
 
-    def open_copy(file: Any, mode: str = "r", *args: Any, **options: Any) -> Any:
-        if is_protected(file):
-            path = os.path.abspath(os.fsdecode(file))
-            if set(mode) & set("wax+") and path not in copies:
-                copies[path] = os.path.join(scratch, str(len(copies)))
-                if "r" in mode:
-                    with real_open(path, "rb") as source, real_open(copies[path], "wb") as copy:
-                        shutil.copyfileobj(source, copy)
-            file = copies.get(path, file)
-        return real_open(file, mode, *args, **options)
+    def open_file(file: Any, mode: str = "r", *args: Any, **options: Any) -> Any:
+        if not is_protected(file):
+            return real_open(file, mode, *args, **options)
+        copy = os.path.join(scratch, REDIRECTED_DIR) + os.path.realpath(os.fsdecode(file))
+        if os.path.isfile(copy):
+            return real_open(copy, mode, *args, **options)
+        if not set(mode) & set("wax+"):
+            return real_open(file, mode, *args, **options)
+        if is_confined():
+            with suppress(OSError):
+                return real_open(file, mode, *args, **options)
+        os.makedirs(os.path.dirname(copy), exist_ok=True)
+        if "r" in mode:
+            with real_open(file, "rb") as source, real_open(copy, "wb") as target:
+                shutil.copyfileobj(source, target)
+        return real_open(copy, mode, *args, **options)
 
     def restrict(operation: Callable[..., Any]) -> Callable[..., Any]:
         def apply(*args: Any, **options: Any) -> Any:
             paths = [value for value in (*args, *options.values()) if isinstance(value, str | bytes | os.PathLike)]
-            return None if any(map(is_protected, paths)) else operation(*args, **options)
+            if not any(map(is_protected, paths)):
+                return operation(*args, **options)
+            if is_confined():
+                with suppress(OSError):
+                    if operation is real_mkdir:
+                        _create_parent(paths[0])
+                    return operation(*args, **options)
+            return None
 
         return apply
 
-    def audit(event: str, args: tuple[Any, ...]) -> None:
+    def refuse_write(event: str, args: tuple[Any, ...]) -> None:
         if event == "open" and args[2] & (os.O_WRONLY | os.O_RDWR) and is_protected(args[0]):
             raise PermissionError("files are not changed while a script is read")
-        if event in (*_NETWORK_EVENTS, "socket.bind"):
-            raise PermissionError("the network is not available while a script is read")
 
-    vars(builtins)["open"] = vars(io)["open"] = open_copy
+    vars(builtins)["open"] = vars(io)["open"] = open_file
     for module, names in _FILE_OPERATIONS.items():
         for name in names.split():
             setattr(module, name, restrict(getattr(module, name)))
+    if not is_confined():
+        sys.addaudithook(refuse_write)
+    _refuse_network()
+
+
+def _create_parent(path: Any) -> None:
+    """Create a path's directory. `Path.mkdir` does that only after an error, which `protect_files` hides."""
+    parent = os.path.dirname(os.path.abspath(path))
+    if not os.path.exists(parent):
+        os.makedirs(parent)
+
+
+def _refuse_network() -> None:
+    """Refuse connections and servers at once, with a clear message, instead of letting a script wait for them."""
+
+    def audit(event: str, args: tuple[Any, ...]) -> None:
+        if event not in _NETWORK_EVENTS:
+            return
+        is_local = getattr(args[0], "family", None) == socket.AF_UNIX
+        if not (is_local and is_confined()):
+            raise PermissionError("the network is not available while a script is read")
+
     sys.addaudithook(audit)
+
+
+def flush_files() -> None:
+    """Flush the files that the script has left open."""
+    for item in gc.get_objects():
+        if type(item) in (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom):
+            with suppress(OSError, ValueError, RuntimeError):
+                item.flush()
 
 
 class Clock:
@@ -139,7 +223,7 @@ class Clock:
             on_sleep()
 
         replace_everywhere(time.sleep, do_nothing)
-        vars(time)["sleep"] = sleep
+        vars(time)["sleep"] = _spare_pools(time.sleep, sleep)
         for name in ("time", "monotonic", "perf_counter"):
             setattr(time, name, self._shift(getattr(time, name)))
 

@@ -1,8 +1,8 @@
 """Child process that executes a Mininet script and describes its network, without starting it.
 
 It reads a request from standard input and writes a reply to standard output, both in JSON. A separate process keeps the
-file's imports, output and global state away from the caller, and lets Mininet be patched for good. The guards prevent
-accidents, such as a script that runs `mn -c` on import; they are not a sandbox.
+file's imports, output and global state away from the caller, and lets Mininet be patched for good. The caller confines
+it; see `testbed.confinement`.
 
 Links are constructed by their own classes, with placeholder nodes. Mininet's rules for `params1`, `cls1`, `partial` and
 subclasses therefore apply without being restated here. A main block runs against `recorder.py` instead.
@@ -28,6 +28,7 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 from testbed.mininet_import import import_mininet
+from testbed.spec.importers.mininet import effects
 from testbed.spec.importers.mininet.dependence import ShapingCode
 from testbed.spec.importers.mininet.recorder import (
     MININET,
@@ -87,6 +88,7 @@ class _Reader:
 
     def __init__(self, path: Path, version: int, max_workers: int | None) -> None:
         self.version = version
+        self.pid = os.getpid()
         self.max_workers = max_workers
         self.host_counts: Counter[object] = Counter()
         self.tree = ast.Module([], [])
@@ -104,6 +106,9 @@ class _Reader:
         os.dup2(2, 1)
 
     def reply(self, **content: Any) -> NoReturn:
+        if os.getpid() != self.pid:
+            raise RuntimeError(content.get("error", "a worker process cannot start or stop the network"))
+        effects.flush_files()
         json.dump({**content, "files": sorted(self.files)}, self.output, default=_describe_value)
         self.output.flush()
         os._exit(0)
@@ -185,11 +190,19 @@ class _Reader:
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
         if event == "open" and isinstance(args[0], str) and is_user_file(args[0]):
             self.files.add(os.path.abspath(args[0]))
+        elif event in ("os.fork", "os.kill") and any(effects.is_pool(frame) for frame, _ in _list_stack()[-4:]):
+            self._note_workers()
         elif event in _PROCESS_EVENTS:
             files = [frame.f_code.co_filename for frame, _ in _list_stack()]
             if self.recorder or any("-packages" in file and not file.startswith((MININET, TESTBED)) for file in files):
                 raise PermissionError("commands are not run while a topology is read")  # libraries expect an OSError
             self.fail(f"this would run a command while the topology is read; {self.main_hint}.")
+
+    def _note_workers(self) -> None:
+        text = "commands in the script's worker processes were neither run nor read"
+        if all(note["text"] != text for note in self.notes):
+            may_shape = mentions_network_change(ast.unparse(self.tree)) or bool(list_calls(self.tree, "config"))
+            self.note(text, "shape links in the main process" if may_shape else "", is_warning=may_shape)
 
     def call(self, action: str, function: Callable[[], Any], source: tuple[str, int | None] | None = None) -> Any:
         """Call the user's code. `source` locates errors that occur outside it."""
@@ -247,8 +260,10 @@ class _Reader:
             self.note(f"the file does not appear to read its command line ({' '.join(sys.argv[1:])})", "remove it")
         random.seed(0)
         self._watch()
+        effects.fork_workers()
         if is_main:
             self._read_main(scratch)
+        effects.protect_files(scratch)
         self.patch()
         self._read_topo(name, args[len(words) :], {key: kwargs[key] for key in kwargs if key not in options})
 

@@ -9,8 +9,6 @@ import json
 import os
 import re
 import shlex
-import subprocess
-import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -18,7 +16,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from testbed.confinement.execution import call_outside, run_confined
 from testbed.network.script import ImportCaveat, ScriptNode, ScriptPort
+from testbed.spec.importers.mininet.effects import REDIRECTED_DIR
 from testbed.spec.importers.mininet.links import read_egress
 from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, Notes
 from testbed.spec.importers.mininet.queues import Egress
@@ -29,6 +29,8 @@ from testbed.usercode.file_references import get_file_stamp
 
 TIMEOUT = 60.0
 """Maximum time in seconds for executing a file."""
+MAX_WRITTEN_BYTES = 64 * 2**20
+"""Total size of the written files that are read back."""
 
 _REFERENCE = re.compile(r"(?P<file>.+?\.py)(?::(?P<name>[^,]*))?(?:,(?P<arguments>.*))?", re.IGNORECASE)
 _ROUTER_CLASS = re.compile(r"(?i:rout|gateway|forward)|NAT")
@@ -174,7 +176,7 @@ def load_topo(
         SpecError: If the file fails, would start Mininet or has an invalid link option.
     """
     request = {"path": str(path.resolve()), "name": name, "args": args, "kwargs": kwargs or {}}
-    reply = _query(path, json.dumps({**request, "version": version, "max_workers": max_workers}))
+    reply = call_outside(_query, path, json.dumps({**request, "version": version, "max_workers": max_workers}))
     if "error" in reply:
         raise file_error(_shorten(reply["file"], path), reply["line"], reply["error"])
     notes, nodes = Notes(), tuple(TopoNode(**node) for node in reply["nodes"])
@@ -240,21 +242,37 @@ def _query(path: Path, request: str) -> dict[str, Any]:
     return reply
 
 
+def _collect_written(discarded: Mapping[str, bytes], scratch: Path) -> dict[str, bytes]:
+    """Return the files that a script wrote, whether the confinement discarded them or `effects` redirected them."""
+    redirected = scratch / REDIRECTED_DIR
+    contents = {Path(name): content for name, content in discarded.items()}
+    for file in redirected.rglob("*"):
+        if file.is_file() and file.stat().st_size <= MAX_WRITTEN_BYTES:
+            contents[file] = file.read_bytes()
+    written = {}
+    for file, content in sorted(contents.items()):
+        if file.is_relative_to(redirected):
+            written[f"/{file.relative_to(redirected)}"] = content
+        elif not (file.is_relative_to(scratch) or file.is_relative_to("/dev")):
+            written[str(file)] = content
+    return written
+
+
 def _execute(path: Path, request: str) -> dict[str, Any]:
-    command = [sys.executable, "-B", "-P", "-m", "testbed.spec.importers.mininet.script"]
     search_path = os.pathsep.join([str(Path(__file__).parents[4]), *os.getenv("PYTHONPATH", "").split(os.pathsep)])
     env = os.environ | {"PYTHONHASHSEED": "0", "PYTHONPATH": search_path.rstrip(os.pathsep)}
-    try:
-        with tempfile.TemporaryDirectory(prefix="testbed-script-") as scratch:
-            result = subprocess.run(
-                [*command, scratch], input=request, capture_output=True, text=True, errors="replace", timeout=TIMEOUT,
-                check=False, cwd=path.resolve().parent, env=env,
-            )  # fmt: skip
-    except subprocess.TimeoutExpired:
+    with tempfile.TemporaryDirectory(prefix="testbed-script-") as name:
+        scratch = Path(name).resolve()
+        result = run_confined(
+            "testbed.spec.importers.mininet.script", [str(scratch)], input=request.encode(), timeout=TIMEOUT, env=env,
+            cwd=path.resolve().parent, offline=True, max_written_bytes=MAX_WRITTEN_BYTES,
+        )  # fmt: skip
+        written = _collect_written(result.written, scratch)
+    if result.timed_out:
         fix = """move slow code under 'if __name__ == "__main__":', after net.start()"""
-        raise file_error(path, None, f"the file is still running after {TIMEOUT:g} s; {fix}.") from None
+        raise file_error(path, None, f"the file is still running after {TIMEOUT:g} s; {fix}.")
     try:
-        return dict(json.loads(result.stdout))
+        return {**json.loads(result.stdout), "written": written}
     except ValueError:
         cause = (result.stderr.strip().splitlines() or [f"exit code {result.returncode}"])[-1]
         problem = f"Python ended while the topology was read ({cause})"
