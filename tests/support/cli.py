@@ -32,7 +32,7 @@ PRELOADED_MODULES = (
     "testbed.analysis.figures.comparison", "testbed.analysis.report.build", "testbed.cli",
     "testbed.node.algorithm_loader", "testbed.runner.experiment", "testbed.spec.sweep", "testbed.terminal.listener",
     "testbed.engines.inputs", "testbed.engines.programs.prepare", "testbed.engines.virtual.capacity",
-    "testbed.workload.checks",
+    "testbed.runner.settings_checks", "testbed.workload.objective",
     "fontTools.subset", "matplotlib.backends.backend_agg", "matplotlib.backends.backend_pdf", "plotly.basedatatypes",
     "plotly.io", "pyarrow.dataset", "pyarrow.pandas_compat", "rich._emoji_codes", "urllib.request",
 )  # fmt: skip
