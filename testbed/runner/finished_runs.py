@@ -93,11 +93,14 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
     requested = {run.algorithm.label: run for run in runs}
     run_dirs = {str(run.algorithm): RunDir(Path(str(run.path))) for run in records.done.itertuples()}
     lines: list[str] = []
-    for label, run_dir in run_dirs.items():  # runs with the same label have the same provenance
+    for label, run_dir in run_dirs.items():
         if run_dir.path.parent.name == label:  # skip runs already relabelled "(earlier)"
             run = requested.get(label) or next(spec for (name, _), spec in records.specs.items() if name == label)
-            current = collect_user_inputs(run) if label in requested else None
-            lines += filter(None, [describe_edited_code(run_dir, run, label, current)])
+            current = collect_user_inputs(run) if label in requested else hash_user_files(run)
+            for path in records.done.loc[records.done["algorithm"] == label, "path"]:  # each seed has its own files
+                if warning := describe_edited_code(RunDir(Path(str(path))), run, label, current):
+                    lines.append(warning)
+                    break
     lines += list_outdated_settings(records, runs)
     if run_dirs and not runs:
         root = next(iter(run_dirs.values())).path.parents[1]

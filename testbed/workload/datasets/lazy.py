@@ -18,6 +18,7 @@ from testbed.confinement.context import keep_new_files
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import call_user_function, import_file
 from testbed.usercode.observation import ignore_data_files
+from testbed.usercode.open_log import pause_recording
 from testbed.workload.datasets.base import Array, DataCaveat, DatasetError
 from testbed.workload.datasets.batches import split_batch
 from testbed.workload.datasets.containers import (
@@ -224,7 +225,7 @@ class LazyReader:
         Raises:
             UserCodeError: If the dataset or its collate function fails.
         """
-        with ignore_data_files(), chdir(self._cwd):  # a custom algorithm runs in another directory
+        with ignore_data_files(), pause_recording(), chdir(self._cwd):  # a custom algorithm runs in another directory
             return read_batch(self._name, self._source.evaluation if validation else self._source, indices)
 
 
