@@ -22,6 +22,7 @@ from testbed.analysis.checks.registry import find_caveats, format_cell
 from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.measures import confidence_intervals as stats
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, EnergyUsage, Estimate, compute_estimate
 from testbed.analysis.measures.contributions import list_counted_runs
 from testbed.analysis.measures.cost_ratios import TargetCosts, build_ratio_frame
 from testbed.analysis.measures.curves import (
@@ -63,17 +64,11 @@ from testbed.analysis.measures.run_times import (
     get_time_resolution,
 )
 from testbed.analysis.measures.sequential import SequentialTest
+from testbed.analysis.measures.significance import compute_speedup
 from testbed.analysis.measures.speedup import find_slowest
 from testbed.analysis.measures.stalls import truncate_at_stalls
 from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers
-from testbed.analysis.measures.summary import (
-    AlgorithmSummary,
-    EnergyUsage,
-    Estimate,
-    Summary,
-    compute_estimate,
-    compute_speedup,
-)
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.analysis.sweep import AxisValues, SweepSummary, build_sweep_summary
 from testbed.analysis.text.failures import format_stalls

@@ -10,8 +10,9 @@ from pathlib import Path
 import pandas as pd
 
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
-from testbed.analysis.measures.summary import RATIO_INTERVAL_NAME, describe_interval
+from testbed.analysis.measures.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table

@@ -12,12 +12,8 @@ from enum import Enum, auto
 from functools import cached_property, partial
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from testbed.analysis.measures.summary import (
-    AlgorithmSummary,
-    Estimate,
-    Summary,
-    describe_interval,
-)
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate, describe_interval
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import (
     MISSING,
     choose_byte_unit,
@@ -33,7 +29,7 @@ from testbed.analysis.quantities import (
 from testbed.analysis.sweep import AxisValues
 from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import describe_failure, format_outcome
+from testbed.analysis.text.outcomes import describe_failure, format_outcome
 from testbed.analysis.text.scores import HELD_NOTE, name_score
 from testbed.analysis.text.step_timing import format_timing_cells
 from testbed.spec.horizon import AVERAGE, WORKERS

@@ -6,17 +6,13 @@ from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
 
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, describe_interval
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary, describe_interval
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING, format_joules, format_megabytes, format_number, format_speedup_interval
 from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table, format_short_stalls
-from testbed.analysis.text.headline import (
-    format_headline,
-    format_outcome,
-    format_score_range,
-    format_short_speedup,
-    format_time_range,
-)
+from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.outcomes import format_outcome, format_score_range, format_short_speedup, format_time_range
 from testbed.analysis.text.scores import format_score_note, format_score_table
 from testbed.record.caveat import select_caveats
 from testbed.spec.metric import ACCURACY

@@ -11,7 +11,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.text.caption import choose_rate_unit, format_range
+from testbed.analysis.text.environment import choose_rate_unit, format_range
 from testbed.analysis.text.network import describe_channel, describe_topology, format_hosts, format_rate
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site

@@ -8,9 +8,7 @@ from collections.abc import Mapping
 import pandas as pd
 
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck, find_bottleneck, find_step_bottleneck
-from testbed.analysis.measures.summary import (
-    AlgorithmSummary,
-)
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.record.results import Results
 
 

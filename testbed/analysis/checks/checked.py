@@ -9,9 +9,9 @@ import pandas as pd
 
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
 from testbed.analysis.guard import ErrorGuard
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.replicas import ScoreOutcome
 from testbed.analysis.measures.resilience import Incidents
-from testbed.analysis.measures.summary import AlgorithmSummary
 from testbed.record.results import Results
 from testbed.record.scale_error import ScaleEstimate
 

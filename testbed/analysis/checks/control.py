@@ -9,7 +9,7 @@ from dataclasses import replace
 import pandas as pd
 
 from testbed.analysis.checks.checked import Ranked
-from testbed.analysis.measures.summary import AlgorithmSummary
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.formatting import join_truncated
 from testbed.record.caveat import Caveat

@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from testbed.analysis.checks.checked import Checked
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.resilience import Incidents
-from testbed.analysis.measures.summary import AlgorithmSummary
 from testbed.analysis.text.formatting import capitalise, format_signed_percent
 from testbed.network.plan import MAX_SITES
 from testbed.record.calibration import Calibration

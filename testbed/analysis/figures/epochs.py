@@ -12,7 +12,8 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.styles import BLACK, get_styles
-from testbed.analysis.measures.summary import Estimate, Summary, describe_interval
+from testbed.analysis.measures.algorithm_summary import Estimate, describe_interval
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_number
 from testbed.record.results import Results
 

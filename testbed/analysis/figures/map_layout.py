@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.analysis.figures.point_labels import Points
-from testbed.analysis.text.caption import choose_rate_unit, format_range
+from testbed.analysis.text.environment import choose_rate_unit, format_range
 from testbed.network.model import Link, Network, Site
 
 Array: TypeAlias = npt.NDArray[np.float64]

@@ -13,7 +13,7 @@ from testbed.analysis.figures import map_layout as layout
 from testbed.analysis.figures.fonts import elide, measure_text, sanitise_text
 from testbed.analysis.figures.point_labels import Points, place_labels
 from testbed.analysis.figures.styles import BLACK, GREY, RED
-from testbed.analysis.text.caption import list_link_ranges
+from testbed.analysis.text.environment import list_link_ranges
 from testbed.analysis.text.formatting import format_count
 from testbed.network.model import Link, Network, Site
 

@@ -15,12 +15,13 @@ from matplotlib.transforms import offset_copy
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.fonts import elide, measure_text
 from testbed.analysis.figures.styles import BLACK, RED, Style
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary
-from testbed.analysis.text.caption import format_time_label
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.summary import Summary
+from testbed.analysis.text.axis_labels import format_time_label
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import format_outcome
+from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.results import Results
 
 NAME_SIZE, NOTE_SIZE = 10.0, 9.0

@@ -13,10 +13,10 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.styles import BLACK, get_styles
+from testbed.analysis.measures.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.measures.summary import RATIO_INTERVAL_NAME
 from testbed.analysis.quantities import round_bound
-from testbed.analysis.text.headline import format_short_speedup
+from testbed.analysis.text.outcomes import format_short_speedup
 from testbed.record.results import Results
 
 

@@ -23,9 +23,10 @@ from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_
 from testbed.analysis.figures.screen_layout import MAX_TITLE_CHARS, create_screen_figure
 from testbed.analysis.figures.styles import GREY, Style, assign_styles
 from testbed.analysis.figures.winners import GRID_KEY, draw_winners, get_grid_height
-from testbed.analysis.measures.summary import describe_interval
+from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.caption import describe_setup, format_axis, format_axis_value, format_time_label
+from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_time_label
+from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.results import Results

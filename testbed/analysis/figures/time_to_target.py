@@ -13,9 +13,10 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, get_styles
-from testbed.analysis.measures.summary import AlgorithmSummary, describe_interval
-from testbed.analysis.text.caption import format_time_label
-from testbed.analysis.text.headline import format_headline, format_outcome
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, describe_interval
+from testbed.analysis.text.axis_labels import format_time_label
+from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.results import Results
 
 JITTER = 0.22

@@ -29,7 +29,7 @@ from testbed.analysis.figures.point_labels import Points
 from testbed.analysis.figures.run_selection import analyse_run, format_run, get_run_spec
 from testbed.analysis.figures.styles import BLACK, RED
 from testbed.analysis.figures.traffic import compute_utilisation
-from testbed.analysis.text.caption import format_range
+from testbed.analysis.text.environment import format_range
 from testbed.network.model import Link
 from testbed.record.results import Results
 

@@ -14,7 +14,7 @@ from testbed.analysis.figures.styles import BLACK, GREY
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_time
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.caption import format_axis
+from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.formatting import format_label
 from testbed.analysis.text.sweep import describe_lead, format_fastest
 

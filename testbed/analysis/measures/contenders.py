@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
-from testbed.analysis.measures.summary import AlgorithmSummary, is_practical_tie, is_significantly_faster
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.significance import is_practical_tie, is_significantly_faster
 
 
 def choose_seed_counts(

@@ -1,33 +1,29 @@
-"""Per-algorithm summary statistics of an experiment, aggregated over seeds.
-
-A run that misses the target is right-censored at the horizon and is treated as infinitely long in medians.
-"""
+"""The summary of an experiment: its ranking, its winners and the verdict on their lead."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
-from dataclasses import astuple, dataclass, field, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 
-import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures import confidence_intervals as stats
-from testbed.analysis.measures.job_cost import JobCost
-from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome
+from testbed.analysis.measures.algorithm_summary import (
+    AlgorithmSummary,
+)
 from testbed.analysis.measures.resilience import Incidents, OutageStats
-from testbed.analysis.measures.sequential import SequentialTest
-from testbed.analysis.measures.speedup import Speedup, compare_times, compute_ratio, round_time_bound
+from testbed.analysis.measures.significance import (
+    is_practical_tie,
+    is_significantly_faster,
+)
+from testbed.analysis.measures.speedup import round_time_bound
 from testbed.analysis.measures.stalls import Stall
 from testbed.record.caveat import Caveat
-from testbed.record.host_usage import StepTiming
 from testbed.record.scale_error import ScaleEstimate
-from testbed.spec.horizon import AVERAGE, CONSENSUS, TIME_RTOL
+from testbed.spec.horizon import AVERAGE, CONSENSUS
 from testbed.spec.metric import STEP_TIME, Metric
-
-RATIO_INTERVAL_NAME = "the 95% confidence interval"
 
 
 class Verdict(StrEnum):
@@ -38,109 +34,6 @@ class Verdict(StrEnum):
     TIE = "tie"
     MISSED = "target missed"
     UNOPPOSED = "no rival"
-
-
-@dataclass(frozen=True)
-class Estimate:
-    """Median or mean over seeds, with its range or confidence interval. Infinite if censored."""
-
-    value: float
-    low: float
-    high: float
-
-
-@dataclass(frozen=True)
-class EnergyUsage:
-    """Energy in joules, summed over all hosts with a power model."""
-
-    to_target: Estimate
-    """Median energy to target, with its interval."""
-    by_seed: dict[int, float]
-    """Energy to target of each seed."""
-    total: float
-    """Median energy of a complete run."""
-    resolution: float = 0.0
-    """Joules used in one evaluation interval."""
-
-
-@dataclass(frozen=True)
-class AlgorithmSummary:
-    """Statistics of an algorithm's finished runs. Optional fields are None if not recorded or not applicable."""
-
-    algorithm: str
-    num_seeds: int
-    """Number of finished runs."""
-    num_reached: int
-    """Number of finished runs that reached the target."""
-    time: Estimate
-    """Median time to target in seconds, with its interval."""
-    times: dict[int, float]
-    """Time to target of each seed."""
-    speedup: Speedup | None
-    """Speedup over the baseline. None if both missed the target, or if one ended too early to be compared."""
-    total_bytes: float | None
-    """Median number of bytes delivered in a complete run."""
-    bytes_to_target: float | None
-    """Median bytes to target. None if at least half of the runs missed the target."""
-    rounds: float | None
-    """Median rounds to target, as counted by the algorithm. None if at least half of the runs missed the target."""
-    samples: float | None
-    """Median samples to target, summed over workers."""
-    final: Estimate | None
-    """Mean final score, with its interval."""
-    replicas: ReplicaStats | None
-    """Final replica statistics of a decentralised algorithm."""
-    phase_fractions: dict[str, float] | None
-    """Mean fraction of worker time in each phase (see `testbed.analysis.measures.phases`). Sums to 1."""
-    energy: EnergyUsage | None = None
-    """Energy usage. None if no power model is configured."""
-    epoch: Estimate | None = None
-    """Median seconds per epoch, with its interval. None if the dataset size was not recorded."""
-    epoch_times: Mapping[int, float] = field(default_factory=dict)
-    """Seconds per epoch of each seed."""
-    limit: float = math.inf
-    """Time limit in seconds: the horizon, or the end of the last run if that is earlier."""
-    censored_at: float = 0.0
-    """Lower bound in seconds on the time to target of the censored runs."""
-    resolution: float = 0.0
-    """Seconds by which a time to target may have been rounded up to the next evaluation."""
-    is_control: bool = False
-    """Whether this is the no-communication baseline, which is never ranked."""
-    scores: Mapping[str, ScoreOutcome] = field(default_factory=dict)
-    """The outcomes of the average (`CONSENSUS`) and of the models that are held (`WORKERS`); empty if they are one."""
-    incidents: Incidents = field(default_factory=Incidents)
-    """Stalls, ignored workers and nodes that could not rejoin."""
-    outages: OutageStats | None = None
-    """Recovery times and lost work. None if no host failed."""
-    lacks_metrics: bool = False
-    """Whether these programs reported no metric although others did, so that they cannot be ranked."""
-    timing: StepTiming | None = None
-    """The step of timing-only programs, in the seed with the median step time."""
-    censored: Mapping[int, float] = field(default_factory=dict)
-    """Lower bound in seconds on the time to target of each seed that missed it. Older summaries have only `limit`."""
-    sequential: SequentialTest | None = None
-    """The test that applies under `seeds: auto`; None if the number of seeds was fixed in advance."""
-    cost: JobCost | None = field(default=None, metadata={"omit_default": True})
-    """Median cost to the target or of the total steps; None if the experiment has neither prices nor total steps."""
-
-    @property
-    def bounds(self) -> Estimate:
-        """`time` with a lower bound in place of each infinite value. The median may lie between two seeds."""
-        times = [min(self.censored.get(seed, time), self.limit) for seed, time in self.times.items()]
-        bounds = (self.limit,) * 3
-        if times:
-            bounds = (stats.sample_median(times), *stats.compute_interval(times))
-        values = []
-        for time, bound in zip(astuple(self.time), bounds, strict=True):
-            if math.isinf(time):
-                time = round_time_bound(bound)
-            values.append(time)
-        return Estimate(*values)
-
-    @property
-    def is_ranked(self) -> bool:
-        """Whether the algorithm competes for the shortest time."""
-        return not (self.is_control or self.lacks_metrics)
 
 
 @dataclass(frozen=True)
@@ -375,108 +268,6 @@ class Summary:
         return self.metric.format_value(self.target)
 
 
-def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
-    """Return the speedup of `result` over `base` in time to target, or None if it is undetermined.
-
-    Runs are paired if both algorithms have the same seeds.
-    """
-    speedup = compare_times(result.time.value, base.time.value, (result.bounds.value, base.bounds.value))
-    if speedup is None or speedup.bound:
-        return speedup
-    return replace(speedup, interval=compute_speedup_interval(result, base))
-
-
-def compute_speedup_interval(result: AlgorithmSummary, base: AlgorithmSummary) -> tuple[float, float] | None:
-    """Return the 95% confidence interval for the speedup of `result` over `base`, or None for a single seed."""
-    if result.sequential:
-        return _compute_sequential_interval(result.sequential, result, base)
-    censored_at = result.censored_at, base.censored_at
-    return compute_ratio_interval(result.times, base.times, censored_at, (result.resolution, base.resolution))
-
-
-def _compute_sequential_interval(
-    test: SequentialTest, result: AlgorithmSummary, base: AlgorithmSummary
-) -> tuple[float, float]:
-    """Return the confidence sequence for the speedup of `result` over `base`, widened to the ratio of their medians."""
-    if result.times is base.times:
-        return 1.0, 1.0
-    low = test.compute_lower_bound(result.times, base.times, base.censored_at, base.resolution)
-    inverse = test.compute_lower_bound(base.times, result.times, result.censored_at, result.resolution)
-    high = 1 / inverse if inverse else math.inf
-    factor = compute_ratio(result.time.value, base.time.value)
-    return min(low, factor), max(high, factor)
-
-
-def get_tie_margin(first: AlgorithmSummary, other: AlgorithmSummary) -> float:
-    """Return the relative margin of a tie under `seeds: auto`, which is at least one evaluation interval."""
-    assert first.sequential is not None
-    if not first.time.value:
-        return first.sequential.rule.margin
-    interval = max(first.resolution, other.resolution) / first.time.value
-    return max(first.sequential.rule.margin, interval)
-
-
-def is_practical_tie(first: AlgorithmSummary, other: AlgorithmSummary) -> bool:
-    """Return whether the sequential test shows that the measured times differ by no more than the margin."""
-    assert first.sequential is not None
-    if math.isinf(other.time.value):
-        return False
-    bounds = (
-        first.sequential.compute_lower_bound(first.times, other.times, other.censored_at),
-        first.sequential.compute_lower_bound(other.times, first.times, first.censored_at),
-    )
-    return min(bounds) * (1 + get_tie_margin(first, other)) >= 1 - TIME_RTOL
-
-
-def compute_energy_ratio(result: EnergyUsage, base: EnergyUsage) -> Speedup:
-    """Return the energy-to-target ratio `base` / `result`. Both medians must be finite."""
-    factor = compute_ratio(result.to_target.value, base.to_target.value)
-    resolution = result.resolution, base.resolution
-    return Speedup(factor, interval=compute_ratio_interval(result.by_seed, base.by_seed, resolution=resolution))
-
-
-def compute_epoch_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
-    """Return the speedup of `result` over `base` in time per epoch, or None if either time is unknown."""
-    if result.epoch is None or base.epoch is None:
-        return None
-    return Speedup(
-        base.epoch.value / result.epoch.value, interval=compute_ratio_interval(result.epoch_times, base.epoch_times)
-    )
-
-
-def compute_ratio_interval(
-    values: Mapping[int, float],
-    others: Mapping[int, float],
-    censored_at: tuple[float, float] = (0.0, 0.0),
-    resolution: tuple[float, float] = (0.0, 0.0),
-) -> tuple[float, float] | None:
-    """Return the confidence interval for the ratio of two samples keyed by seed, or None for a single seed."""
-    if min(len(values), len(others)) < 2:
-        return None
-    if values is others:
-        return 1.0, 1.0
-    sample = [values[seed] for seed in sorted(values)]
-    other_sample = [others[seed] for seed in sorted(others)]
-    paired = values.keys() == others.keys()
-    return stats.compute_ratio_interval(sample, other_sample, paired, censored_at=censored_at, resolution=resolution)
-
-
-def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
-    """Return whether the 95% confidence interval for the speedup of `result` over `other` is entirely above 1.
-
-    The medians must also differ by more than `resolution` seconds. With a single seed there is no interval, so the
-    observed times are compared and the caller must report that the variance is unknown.
-    """
-    if math.isinf(other.time.value) and other.bounds.value < result.time.value:
-        return False
-    interval = compute_speedup_interval(result, other)
-    if interval:
-        significant = interval[0] > 1
-    else:
-        significant = result.time.high < other.time.low
-    return significant and other.time.value - result.time.value > resolution
-
-
 def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
     """Return the fastest algorithm and any that are not significantly slower; empty if all miss the target."""
     if not summary.ranked:
@@ -485,19 +276,3 @@ def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
     if math.isinf(first.time.value):
         return []
     return [first, *(other for other in others if not is_significantly_faster(first, other, summary.resolution))]
-
-
-def describe_interval(num_seeds: int) -> str:
-    """Describe the interval that an `Estimate` has for up to `num_seeds` seeds."""
-    if num_seeds <= stats.MAX_RANGE_SEEDS:
-        return "the range over seeds"
-    return f"the 95% confidence interval (the range for up to {stats.MAX_RANGE_SEEDS} seeds)"
-
-
-def compute_estimate(values: Iterable[float], kind: str = "median") -> Estimate:
-    """Compute the median or mean of `values` and its interval."""
-    sample = list(values)
-    statistic = stats.mean if kind == "mean" else stats.median
-    value = statistic(np.array([sample], np.float64))[0]
-    low, high = stats.compute_interval(sample, statistic)
-    return Estimate(float(value), low, high)

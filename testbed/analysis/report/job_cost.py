@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from testbed.analysis.quantities import MISSING
 from testbed.analysis.tables import Cell, Table
-from testbed.analysis.text.caption import format_axis
+from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.job_cost import (
     Configs,
     describe_assumptions,

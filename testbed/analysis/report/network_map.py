@@ -15,7 +15,7 @@ import pandas as pd
 from matplotlib.ticker import MaxNLocator
 
 from testbed.analysis.figures import map_layout as layout
-from testbed.analysis.text.caption import format_range
+from testbed.analysis.text.environment import format_range
 from testbed.analysis.text.network import format_hosts
 from testbed.network import routes
 from testbed.network.model import Link, Network, Site

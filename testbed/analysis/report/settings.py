@@ -10,16 +10,9 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.program_usage import describe_usage
 from testbed.analysis.quantities import format_time
 from testbed.analysis.tables import Cell, Column, Table, build_table, format_score_cell, format_time_cell
-from testbed.analysis.text.caption import (
-    ENGINE_CAPTIONS,
-    describe_compute,
-    describe_network,
-    describe_replica_scores,
-    describe_seeds,
-    describe_tcp,
-    format_buffers,
-)
+from testbed.analysis.text.caption import ENGINE_CAPTIONS, describe_replica_scores, describe_seeds
 from testbed.analysis.text.costs import describe_zero_costs
+from testbed.analysis.text.environment import describe_compute, describe_network, describe_tcp, format_buffers
 from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.tuning import Trial, describe_tuning, read_trials

@@ -8,11 +8,11 @@ from dataclasses import astuple, dataclass
 import numpy as np
 import plotly.graph_objects as go
 
-from testbed.analysis.measures.summary import describe_interval
+from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.analysis.report.plotly_helpers import Chart, build_figure, build_log_axis, escape
 from testbed.analysis.sweep import MAX_ALGORITHMS_SHOWN, AxisValues, SweepSummary, group_by_leader
-from testbed.analysis.text.caption import format_axis, format_axis_value, format_time_label
+from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_time_label
 from testbed.analysis.text.link_speed import format_bandwidth
 
 MAX_PANELS = 12

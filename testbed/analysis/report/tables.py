@@ -22,7 +22,7 @@ from testbed.analysis.tables import (
     format_traffic,
     tabulate_results,
 )
-from testbed.analysis.text.caption import format_axis
+from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, list_bandwidth_notes
 from testbed.analysis.text.sweep import format_sweep_rows
 

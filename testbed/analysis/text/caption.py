@@ -1,4 +1,4 @@
-"""Captions, footnotes and axis labels of figures. A caption states the setup and the caveats, and gives no advice."""
+"""Captions and footnotes of figures. A caption states the setup and the caveats, and gives no advice."""
 
 from __future__ import annotations
 
@@ -6,43 +6,43 @@ import re
 import textwrap
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
-from itertools import combinations
 from pathlib import Path
 from typing import NamedTuple
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.costs import format_throughputs
-from testbed.analysis.text.events import LOSS, describe_events
+from testbed.analysis.text.axis_labels import (
+    describe_axis,
+)
+from testbed.analysis.text.environment import (
+    describe_compute,
+    describe_limits,
+    describe_tcp,
+    format_buffers,
+    list_link_ranges,
+    name_network,
+)
+from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.formatting import (
     add_remarks,
     capitalise,
     format_count,
-    format_label,
     join_names,
     join_truncated,
 )
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_model_size, describe_partition, describe_training, strip_directory
-from testbed.network.model import Channel, Network, Tcp
-from testbed.network.routes import compute_rtt
 from testbed.network.scaling import scale_event, scale_network
-from testbed.paths import NETWORKS
 from testbed.record.caveat import Caveat, is_repeated, select_caption_notes, select_caveats
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, SCORES
-from testbed.spec.network.presets import PRESETS
-from testbed.spec.parsing.units import DURATION, FLOP_RATE, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
-from testbed.spec.run import Compute, RunSpec, Workload
-from testbed.spec.sim_limits import BUFFER
+from testbed.spec.run import RunSpec, Workload
 
 ENGINE_CAPTIONS = {
     "virtual": "virtual time: emulated network, Linux TCP",
@@ -53,210 +53,8 @@ MAX_FOOTNOTE_CHARS = 400
 """Length of the longest warning that a footnote quotes."""
 MAX_WARNINGS = 12
 """Maximum number of errors and warnings in a figure, a caption or the dashboard."""
-MAX_PAIRED_SITES = 100
-"""Maximum number of sites between which all RTTs are computed."""
-AXIS_NAMES = {
-    "rate": "bandwidth", "rtt": "RTT", "delay": "one-way delay", "lr": "learning rate", "batch": "batch size",
-    "step": "time per step", "data": "dataset", "mtu": "MTU", "tcp": "TCP",
-    "congestion": "congestion control",
-}  # fmt: skip
-"""The quantity that a matrix axis varies, if its key does not name it."""
 _NUMBERS = re.compile(r"(?<![\w.-])(\d+(?:,\d{3})*(?:\.\d+)?(?:e-\d+)?(?:\N{EN DASH}\d+(?:\.\d+)?)?)")
 """A number or a range that is not part of a name."""
-RATE_UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
-
-
-def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
-    """Describe a network, such as "8 workers, star, 10-100 Mbit/s, RTT to the server 20-200 ms".
-
-    Bandwidths are per link. RTTs are between the server and the workers, or between workers if there is no server. A
-    LAN is included if it is slower than all links, or if a link is unshaped. Settings in `ignored` were not simulated
-    and are omitted.
-    """
-    parts = [name_network(network), *list_link_ranges(network, ignored=ignored), *describe_limits(network, ignored)]
-    return ", ".join(parts)
-
-
-def name_network(network: Network) -> str:
-    """Return the size and name of a network, such as "8 workers, star"."""
-    return f"{format_count(len(network.workers), 'worker')}, {_format_name(network)}"
-
-
-def _format_name(network: Network) -> str:
-    """Return the name of a built-in network as it is, and mark any other, which may be any word, as a name."""
-    builtin_names = {path.stem for path in NETWORKS.glob("*.yaml")}
-    if network.name in (*PRESETS, "custom", *builtin_names):
-        return network.name
-    return f'topology "{network.name}"'
-
-
-def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> list[str]:
-    """Describe the ranges of bandwidth, RTT and packet loss over one or more networks; see `describe_network`."""
-    channels: list[Channel] = []
-    access_links: list[Channel] = []
-    rtts: list[float] = []
-    rtt_name = "RTT to the server"
-    for network in networks:
-        lans = _list_limiting_lans(network)
-        channels += _list_wan_channels(network) + lans
-        for site in network.sites:
-            if site.hosts and site.up_rate:
-                access_links += [site.uplink, site.lan]
-        path_rtts = []
-        if network.links:
-            path_rtts = _compute_rtts(network)
-            rtts += path_rtts or [link.rtt for link in network.links]
-        else:
-            rtts += [2 * lan.delay for lan in lans]
-        if not path_rtts or network.server is None:
-            rtt_name = "RTT"
-
-    parts = _format_bandwidths(channel.rate for channel in channels + access_links)
-    if any(rtts):
-        parts.append(f"{rtt_name} {format_range(1e3 * rtt for rtt in rtts)} ms")
-    losses = [100 * channel.loss for channel in channels]
-    if any(losses) and LOSS not in ignored:
-        parts.append(f"loss {format_range(losses)}%")
-    return parts
-
-
-def _list_wan_channels(network: Network) -> list[Channel]:
-    channels = []
-    for link in network.links:
-        channels += [link.forward, link.backward]
-    return channels
-
-
-def _list_limiting_lans(network: Network) -> list[Channel]:
-    """Return the LANs that are slower than all links, or all LANs in use if a link is unshaped."""
-    if not network.links:
-        return [site.lan for site in network.sites]
-    lans = [site.lan for site in network.sites if site.hosts]
-    if any(link.is_unshaped for link in network.links):
-        return lans
-    slowest = min(channel.rate or 0.0 for channel in _list_wan_channels(network))
-    return [lan for lan in lans if lan.rate and lan.rate < slowest]
-
-
-def describe_limits(network: Network, ignored: Collection[str] = ()) -> list[str]:
-    """Describe the limits per connection and per host, the MTU, ECN and ECMP, if they are set and not `ignored`."""
-    parts = []
-    if network.has_connection_limits and "connection_bandwidth" not in ignored:
-        channels = _list_wan_channels(network) + [site.lan for site in network.sites]
-        limits = [channel.connection_bandwidth for channel in channels]
-        parts += [f"{text} per connection" for text in _format_bandwidths(limits)]
-    hosts = [site.processing for site in network.sites if site.hosts]
-    parts += [f"hosts process {text}" for text in _format_bandwidths(host.throughput for host in hosts)]
-    if costs := [1e3 * host.per_message for host in hosts if host.per_message]:
-        parts.append(f"{format_range(costs)} ms per message")
-    if network.framing != Channel() and "mtu" not in ignored:
-        parts.append(f"MTU {network.framing.mtu}")
-    if network.has_ecn and "ecn" not in ignored:
-        thresholds = [channel.ecn_threshold / 1e3 for channel in network.list_channels() if channel.ecn_threshold]
-        if thresholds:
-            parts.append(f"ECN from {format_range(thresholds)} kB")
-        else:
-            parts.append("ECN")
-    if network.ecmp and "ecmp" not in ignored:
-        parts.append("ECMP")
-    return parts
-
-
-def _compute_rtts(network: Network) -> list[float]:
-    """Return the inter-site RTTs in seconds: server to workers, or between all workers if there is no server."""
-    site_workers = {network.get_site(worker).name: worker for worker in network.workers}
-    if network.server is not None:
-        pairs = [(network.server, worker) for worker in site_workers.values()]
-    else:
-        workers = list(site_workers.values())
-        if len(workers) > MAX_PAIRED_SITES:  # in a star, these sites include the extremes
-            workers[1:] = sorted(workers[1:], key=lambda worker: compute_rtt(network, workers[0], worker))
-            del workers[MAX_PAIRED_SITES // 2 : -MAX_PAIRED_SITES // 2]
-        pairs = list(combinations(workers, 2))
-    return [compute_rtt(network, a, b) for a, b in pairs if network.get_site(a) != network.get_site(b)]
-
-
-def _format_bandwidths(values: Iterable[float | None]) -> list[str]:
-    """Format the range of the rates that are set, in the unit that suits the lowest."""
-    rates = [rate for rate in values if rate is not None]
-    if not rates:
-        return []
-    size, unit = choose_rate_unit(min(rates))
-    return [f"{format_range(rate / size for rate in rates)} {unit}"]
-
-
-def choose_rate_unit(rate: float) -> tuple[float, str]:
-    """Return the size in bit/s and the name of the largest unit in which `rate` is at least 1."""
-    return next((size, unit) for size, unit in RATE_UNITS if round(rate) >= size or size == 1.0)
-
-
-def format_range(values: Iterable[float]) -> str:
-    """Format the range of `values` to three significant digits: "10-100", or "10" if they are all equal."""
-    numbers = list(values)
-    low = _format_number(min(numbers))
-    high = _format_number(max(numbers))
-    if low == high:
-        return low
-    return f"{low}\N{EN DASH}{high}"
-
-
-def _format_number(value: float) -> str:
-    """Format a number to three significant digits, writing large numbers in full."""
-    if abs(value) >= 100:
-        return f"{value:.0f}"
-    return f"{value:.3g}"
-
-
-def describe_compute(compute: Compute) -> str:
-    """Describe a compute model, such as "modelled compute 40 ms/step, slowdown 1-3x, stragglers 5x"."""
-    if compute.measured:
-        text = "compute time measured during the run, so not reproducible"
-    elif compute.device:
-        text = f"modelled compute {compute.device.name} at {compute.device.utilisation:.0%} of peak"
-    elif compute.flops:
-        text = f"modelled compute {format_quantity(compute.flops, FLOP_RATE)}"
-    elif not compute.step:
-        text = "zero compute time"
-    else:
-        text = f"modelled compute {_format_number(1e3 * compute.step)} ms/step"
-    notes = []
-    if compute.profile:
-        notes.append(compute.profile)
-    if compute.base:
-        notes.append(f"{_format_number(1e3 * compute.base)} ms for any batch size")
-    text = add_remarks(text, notes)
-    if any(factor != 1 for factor in compute.slowdown):
-        text += f", slowdown {format_range(compute.slowdown)}x"
-    if compute.jitter.kind != "none":
-        text += f", {compute.jitter.kind.replace('trace', 'traced')} jitter"
-    if compute.stragglers:
-        text += f", stragglers {_format_number(compute.stragglers.slowdown)}x"
-    if num_varying := len({change.rank for change in compute.changes}):
-        text += f", {format_count(num_varying, 'worker')} changing speed"
-    return ", ".join([text, *format_throughputs(compute)])
-
-
-def describe_tcp(tcp: Tcp) -> str:
-    """Describe TCP settings, such as "cubic, slow start after idle, 4 streams"."""
-    parts = [tcp.congestion]
-    if tcp.slow_start_after_idle:
-        parts.append("slow start after idle")
-    else:
-        parts.append("no slow start after idle")
-    if tcp.streams > 1:
-        parts.append(f"{tcp.streams} streams")
-    return ", ".join(parts)
-
-
-def format_buffers(run: RunSpec, ignored: Collection[str] = (BUFFER,)) -> str:
-    """Describe a run's socket buffers, at full size if the run is scaled."""
-    if ENGINES[run.engine].simulated and (run.tcp.buffer is None or BUFFER in ignored):
-        return "unlimited buffers"
-    if run.tcp.buffer is None:
-        return "buffers sized for the path"
-    if run.tcp.send_buffer is not None:
-        return "stock Linux buffers"
-    return f"{_format_number(run.tcp.buffer / run.workload.scale / 1e6)} MB buffers"
 
 
 def format_seeds(seeds: Iterable[int]) -> str:
@@ -559,7 +357,7 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
     if isinstance(comparison, SweepSetup):
         configs = comparison.configs
         sweep = comparison.sweep
-        varied = [_describe_axis(axis, values) for axis, values in sweep.axes.items() if len(values) > 1]
+        varied = [describe_axis(axis, values) for axis, values in sweep.axes.items() if len(values) > 1]
         if varied:
             sentences.append(f"The configurations differ in {join_names(varied)}")
         if len(configs) < len(sweep.configs):
@@ -636,57 +434,3 @@ def _name_common_task(workloads: Sequence[Workload]) -> str:
         if len(texts) == 1:
             parts += texts
     return ", ".join(parts)
-
-
-def format_time_label(summary: Summary | SweepSummary) -> str:
-    """Return the label of an axis of time to target, such as "Time to 92% accuracy (s)"."""
-    goal = summary.goal
-    if isinstance(summary, SweepSummary):
-        _, summary = summary.configs[0]
-    if summary.metric.is_percentage:
-        goal = goal.replace("%", "% accuracy")
-    return f"Time to {goal} (s)"
-
-
-def format_axis(axis: str, values: Sequence[str]) -> tuple[str, list[str]]:
-    """Return the label and the ticks of a matrix axis, such as "Bandwidth (Mbit/s)" and ["2", "1000"]."""
-    name, unit, ticks = _split_axis(axis, values)
-    if unit:
-        name += f" ({unit})"
-    return capitalise(name), ticks
-
-
-def format_axis_value(axis: str, value: str) -> str:
-    """Describe one value of a matrix axis, such as "Bandwidth 2 Mbit/s"."""
-    name = _split_axis(axis, [value])[0]
-    label = format_label(value)
-    if label.endswith(f" {name}"):  # as in "stock TCP"
-        return capitalise(label)
-    return f"{capitalise(name)} {label}"
-
-
-def _split_axis(axis: str, values: Sequence[str]) -> tuple[str, str, list[str]]:
-    """Return the quantity that an axis varies, the unit of its smallest value if it has one, and the ticks."""
-    *path, key = axis.split(".")
-    name = " ".join([*path, AXIS_NAMES.get(key, key)]).replace("_", " ")
-    for kind in (RATE, DURATION, SIZE, PERCENTAGE, FLOP_RATE):
-        with suppress(ValueError):
-            numbers = [parse_quantity(value, kind) for value in values]
-            unit = format_quantity(min(filter(None, numbers)), kind).split()[-1]
-            ticks = [f"{number / parse_quantity(f'1 {unit}', kind):.6g}" for number in numbers]
-            if key == "loss" and kind == PERCENTAGE:
-                name = "packet loss"
-            return name, unit, ticks
-    return name, "", [format_label(value) for value in values]
-
-
-def _describe_axis(axis: str, values: Sequence[str]) -> str:
-    """Describe a matrix axis, such as "bandwidth (2 to 200 Mbit/s)" or "partition (iid, skewed)"."""
-    name, unit, ticks = _split_axis(axis, values)
-    try:
-        extent = f"{min(ticks, key=float)} to {max(ticks, key=float)}"
-    except ValueError:
-        return f"{name} ({', '.join(ticks)})"
-    if unit not in ("", "%"):
-        extent += " "
-    return f"{name} ({extent}{unit})"

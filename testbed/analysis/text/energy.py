@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from testbed.analysis.text.caption import format_range
+from testbed.analysis.text.environment import format_range
 from testbed.record.results import Results
 from testbed.spec.sections.power import Power
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.link_speed import UTILISATION_LEVELS, BandwidthCurve
-from testbed.analysis.measures.summary import describe_interval
-from testbed.analysis.text.caption import choose_rate_unit
+from testbed.analysis.text.environment import choose_rate_unit
 from testbed.analysis.text.formatting import format_text_table
 
 TABLE_FILE = "link_speed.md"

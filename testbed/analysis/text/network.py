@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from testbed.analysis.text.caption import choose_rate_unit, describe_limits, format_range
+from testbed.analysis.text.environment import choose_rate_unit, describe_limits, format_range
 from testbed.network.model import Channel, Site
 from testbed.spec.network.topology import Topology
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import list_names
-from testbed.analysis.text.headline import format_time_or_failure
+from testbed.analysis.text.outcomes import format_time_or_failure
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 
 NAMES = {CONSENSUS: "consensus model", WORKERS: "workers' models"}

@@ -14,7 +14,7 @@ from testbed.analysis.figures.styles import CONTROL_GREY, assign_styles
 from testbed.analysis.report.plotly_helpers import choose_log_ticks
 from testbed.analysis.report.sweep import MAX_PANELS, compute_time_limits, list_panels, list_utilisation_panels
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.caption import format_time_label
+from testbed.analysis.text.axis_labels import format_time_label
 from testbed.spec.metric import Metric
 from testbed.tools.dashboard.summary import Curve
 

@@ -10,12 +10,12 @@ from itertools import cycle
 from typing import TypeAlias
 
 from testbed.analysis.figures.styles import LOG_SCALE_RATIO
-from testbed.analysis.measures.summary import describe_interval
+from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.quantities import MISSING, format_number
 from testbed.analysis.report.curves import AXES, find_log_start
 from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import format_outcome, format_score_range, format_time_range
+from testbed.analysis.text.outcomes import format_outcome, format_score_range, format_time_range
 from testbed.analysis.text.workload import describe_model_size
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.provenance.collect import diff_provenance

@@ -13,7 +13,7 @@ from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.measures.link_speed import join_measurements
 from testbed.analysis.report.curves import find_log_start
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.caption import describe_network
+from testbed.analysis.text.environment import describe_network
 from testbed.analysis.text.formatting import capitalise, format_count
 from testbed.analysis.text.link_speed import TABLE_FILE
 from testbed.analysis.text.sweep import format_sweep_headline

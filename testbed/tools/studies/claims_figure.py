@@ -14,8 +14,9 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.speedups import draw_whisker, set_speedup_axis
 from testbed.analysis.figures.styles import BLACK, GREY
+from testbed.analysis.measures.significance import compute_speedup
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.measures.summary import Summary, compute_speedup
+from testbed.analysis.measures.summary import Summary
 from testbed.tools.studies.claim_schema import Claim
 
 COLUMNS = 3

@@ -9,7 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import format_short_speedup
+from testbed.analysis.text.outcomes import format_short_speedup
 from testbed.record.progress import Progress
 from testbed.runner.events import Batch, ProgressCallback
 from testbed.terminal.console import Block

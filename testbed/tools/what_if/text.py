@@ -6,7 +6,7 @@ import math
 
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import format_speedup
+from testbed.analysis.text.outcomes import format_speedup
 from testbed.tools.what_if.findings import MIN_SPEEDUP, AlgorithmGains, Findings, Gain
 
 THROUGHPUT = "samples per second"

@@ -11,7 +11,7 @@ from scipy.special import log_ndtr, ndtr
 import testbed
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures import privacy
-from testbed.analysis.text.headline import format_outcome
+from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.results import load
 from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import list_trials

@@ -14,7 +14,8 @@ from testbed.analysis.figures.comparison import plot_time_to_accuracy
 from testbed.analysis.measures.replicas import ScoreOutcome, compare_scores
 from testbed.analysis.quantities import format_factor
 from testbed.analysis.text.explanation import describe_bottleneck
-from testbed.analysis.text.headline import format_headline, format_outcome, format_time_to_target
+from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.outcomes import format_outcome, format_time_to_target
 from testbed.analysis.text.scores import describe_score_gap
 from testbed.record.evaluations import Evaluations
 from testbed.record.host_usage import USAGE_NOTES

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 
 from testbed.analysis.measures.summary import Verdict
 from testbed.analysis.text.formatting import capitalise, format_markdown_table
-from testbed.analysis.text.headline import format_time_to_target
+from testbed.analysis.text.outcomes import format_time_to_target
 from testbed.tools.studies.pages.rankings import format_profile_table, format_time_table
 from testbed.tools.studies.published import Publication
 

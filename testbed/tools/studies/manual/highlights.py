@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from testbed.analysis.measures.significance import compute_speedup
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.measures.summary import compute_speedup
 from testbed.analysis.text.formatting import join_names
 from testbed.tools.studies.manual.learning import MNIST_TARGETS, LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH

@@ -7,10 +7,11 @@ from math import isfinite
 from textwrap import fill
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.analysis.measures.summary import Summary, describe_interval
+from testbed.analysis.measures.algorithm_summary import describe_interval
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING
 from testbed.analysis.sweep import SweepSummary, group_by_leader
-from testbed.analysis.text.caption import describe_compute, describe_network
+from testbed.analysis.text.environment import describe_compute, describe_network
 from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.formatting import (
     capitalise,
@@ -22,7 +23,7 @@ from testbed.analysis.text.formatting import (
     format_text_table,
     join_names,
 )
-from testbed.analysis.text.headline import format_time_to_target, format_verdict
+from testbed.analysis.text.outcomes import format_time_to_target, format_verdict
 from testbed.analysis.text.sweep import MAX_TIED, format_time_ratio
 from testbed.analysis.text.workload import describe_task
 from testbed.record.caveat import select_caveats

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import Bold, escape_markdown, format_text_table
-from testbed.analysis.text.headline import format_speedup
+from testbed.analysis.text.outcomes import format_speedup
 from testbed.tools.studies.claim_schema import Claim
 from testbed.tools.studies.pages.claims import ClaimResult, evaluate_claim, format_claimed
 

@@ -7,14 +7,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from testbed.analysis.measures.algorithm_summary import Estimate
+from testbed.analysis.measures.significance import compute_epoch_speedup, compute_speedup, is_significantly_faster
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.measures.summary import (
-    Estimate,
-    Summary,
-    compute_epoch_speedup,
-    compute_speedup,
-    is_significantly_faster,
-)
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING, format_number
 from testbed.analysis.sweep import SweepSummary, find_winner
 from testbed.analysis.text.formatting import (
@@ -25,7 +21,7 @@ from testbed.analysis.text.formatting import (
     format_markdown_table,
     format_text_table,
 )
-from testbed.analysis.text.headline import format_outcome, format_score, format_short_speedup, format_speedup
+from testbed.analysis.text.outcomes import format_outcome, format_score, format_short_speedup, format_speedup
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import select_caveats
 from testbed.spec.sections.tuning import TuneSection

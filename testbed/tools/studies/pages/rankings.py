@@ -5,10 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from testbed.analysis.measures.summary import AlgorithmSummary, Summary
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary, group_by_leader
 from testbed.analysis.text.formatting import escape_markdown, format_markdown_table, format_text_table
-from testbed.analysis.text.headline import format_time_or_failure
+from testbed.analysis.text.outcomes import format_time_or_failure
 from testbed.tools.studies.performance_profile import MAX_RATIO, compute_profiles
 
 PROFILE_RATIOS = (1.25, 2.0, MAX_RATIO)

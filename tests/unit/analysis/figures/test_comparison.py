@@ -18,13 +18,8 @@ from testbed.analysis.exports import export
 from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comparison
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import RED
-from testbed.analysis.text.caption import (
-    describe_compute,
-    describe_network,
-    format_seeds,
-    format_subtitle,
-    list_warnings,
-)
+from testbed.analysis.text.caption import format_seeds, format_subtitle, list_warnings
+from testbed.analysis.text.environment import describe_compute, describe_network
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.workload import format_learning_rates
 from testbed.deprecated.figures import spread_labels

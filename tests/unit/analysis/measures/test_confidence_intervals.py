@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 from scipy import stats
 
+from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.confidence_intervals import compute_interval, compute_ratio_interval, mean
-from testbed.analysis.measures.summary import describe_interval
 
 TRIALS = 600
 MIN_COVERAGE = 0.95 - 3 * math.sqrt(0.95 * 0.05 / TRIALS)

@@ -10,8 +10,8 @@ import pandas as pd
 import pytest
 
 from testbed.analysis.comparison import summarise
+from testbed.analysis.measures.algorithm_summary import Estimate, compute_estimate
 from testbed.analysis.measures.speedup import Speedup, compare_times, find_slowest
-from testbed.analysis.measures.summary import Estimate, compute_estimate
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
 from testbed.terminal.comparison_table import build_comparison_table

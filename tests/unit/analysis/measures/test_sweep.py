@@ -16,7 +16,8 @@ import testbed
 from testbed.analysis.exports import escape_formulas
 from testbed.analysis.figures.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
 from testbed.analysis.figures.winners import draw_winners, get_grid_height
-from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.formatting import unescape_formula
 from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline

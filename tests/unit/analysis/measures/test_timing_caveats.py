@@ -12,7 +12,8 @@ from matplotlib.text import Text
 from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.exports import export
 from testbed.analysis.figures.sweep import plot_sweep_screen
-from testbed.analysis.text.caption import format_buffers, list_warnings
+from testbed.analysis.text.caption import list_warnings
+from testbed.analysis.text.environment import format_buffers
 from testbed.network.sysctl import build_sysctls
 from testbed.record.results import load_results
 from testbed.runner.loading import read_experiment

@@ -10,7 +10,8 @@ import pytest
 
 from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.figures.sweep import plot_sweep
-from testbed.analysis.text.caption import format_axis, format_paper_caption
+from testbed.analysis.text.axis_labels import format_axis
+from testbed.analysis.text.caption import format_paper_caption
 from testbed.record import load_results
 from tests.support.result_factory import FakeRun, build_star
 

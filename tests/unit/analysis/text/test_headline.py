@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.comparison import summarise
-from testbed.analysis.measures.summary import Estimate
+from testbed.analysis.measures.algorithm_summary import Estimate
 from testbed.analysis.quantities import format_seconds
 from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results

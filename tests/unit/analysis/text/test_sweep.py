@@ -7,7 +7,8 @@ from dataclasses import astuple, replace
 
 import pytest
 
-from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary, find_leaders
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
+from testbed.analysis.measures.summary import Summary, find_leaders
 from testbed.analysis.sweep import SweepSummary, find_winner
 from testbed.analysis.text.sweep import describe_lead, format_sweep_headline
 from testbed.spec.metric import ACCURACY

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from testbed.analysis.text.caption import describe_network
+from testbed.analysis.text.environment import describe_network
 from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
 from testbed.spec.importers.mininet import topo as mininet_topo

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from testbed.analysis.text.caption import describe_compute
+from testbed.analysis.text.environment import describe_compute
 from testbed.cli import app
 from testbed.spec.expand import expand
 from testbed.spec.sections.profiles import fit_step_model, load_builtin_profiles

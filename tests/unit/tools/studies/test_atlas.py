@@ -10,7 +10,8 @@ import pandas as pd
 import pytest
 
 import testbed
-from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment

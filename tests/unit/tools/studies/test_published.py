@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.replicas import ScoreOutcome
-from testbed.analysis.measures.summary import AlgorithmSummary, Estimate, Summary
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.engines.virtual.kernel import recipe
 from testbed.errors import UserError

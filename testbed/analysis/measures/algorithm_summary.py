@@ -1,0 +1,139 @@
+"""The statistics of one algorithm, aggregated over seeds.
+
+A run that misses the target is right-censored at the horizon and is treated as infinitely long in medians.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import astuple, dataclass, field
+
+import numpy as np
+
+from testbed.analysis.measures import confidence_intervals as stats
+from testbed.analysis.measures.job_cost import JobCost
+from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome
+from testbed.analysis.measures.resilience import Incidents, OutageStats
+from testbed.analysis.measures.sequential import SequentialTest
+from testbed.analysis.measures.speedup import Speedup, round_time_bound
+from testbed.record.host_usage import StepTiming
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """Median or mean over seeds, with its range or confidence interval. Infinite if censored."""
+
+    value: float
+    low: float
+    high: float
+
+
+@dataclass(frozen=True)
+class EnergyUsage:
+    """Energy in joules, summed over all hosts with a power model."""
+
+    to_target: Estimate
+    """Median energy to target, with its interval."""
+    by_seed: dict[int, float]
+    """Energy to target of each seed."""
+    total: float
+    """Median energy of a complete run."""
+    resolution: float = 0.0
+    """Joules used in one evaluation interval."""
+
+
+@dataclass(frozen=True)
+class AlgorithmSummary:
+    """Statistics of an algorithm's finished runs. Optional fields are None if not recorded or not applicable."""
+
+    algorithm: str
+    num_seeds: int
+    """Number of finished runs."""
+    num_reached: int
+    """Number of finished runs that reached the target."""
+    time: Estimate
+    """Median time to target in seconds, with its interval."""
+    times: dict[int, float]
+    """Time to target of each seed."""
+    speedup: Speedup | None
+    """Speedup over the baseline. None if both missed the target, or if one ended too early to be compared."""
+    total_bytes: float | None
+    """Median number of bytes delivered in a complete run."""
+    bytes_to_target: float | None
+    """Median bytes to target. None if at least half of the runs missed the target."""
+    rounds: float | None
+    """Median rounds to target, as counted by the algorithm. None if at least half of the runs missed the target."""
+    samples: float | None
+    """Median samples to target, summed over workers."""
+    final: Estimate | None
+    """Mean final score, with its interval."""
+    replicas: ReplicaStats | None
+    """Final replica statistics of a decentralised algorithm."""
+    phase_fractions: dict[str, float] | None
+    """Mean fraction of worker time in each phase (see `testbed.analysis.measures.phases`). Sums to 1."""
+    energy: EnergyUsage | None = None
+    """Energy usage. None if no power model is configured."""
+    epoch: Estimate | None = None
+    """Median seconds per epoch, with its interval. None if the dataset size was not recorded."""
+    epoch_times: Mapping[int, float] = field(default_factory=dict)
+    """Seconds per epoch of each seed."""
+    limit: float = math.inf
+    """Time limit in seconds: the horizon, or the end of the last run if that is earlier."""
+    censored_at: float = 0.0
+    """Lower bound in seconds on the time to target of the censored runs."""
+    resolution: float = 0.0
+    """Seconds by which a time to target may have been rounded up to the next evaluation."""
+    is_control: bool = False
+    """Whether this is the no-communication baseline, which is never ranked."""
+    scores: Mapping[str, ScoreOutcome] = field(default_factory=dict)
+    """The outcomes of the average (`CONSENSUS`) and of the models that are held (`WORKERS`); empty if they are one."""
+    incidents: Incidents = field(default_factory=Incidents)
+    """Stalls, ignored workers and nodes that could not rejoin."""
+    outages: OutageStats | None = None
+    """Recovery times and lost work. None if no host failed."""
+    lacks_metrics: bool = False
+    """Whether these programs reported no metric although others did, so that they cannot be ranked."""
+    timing: StepTiming | None = None
+    """The step of timing-only programs, in the seed with the median step time."""
+    censored: Mapping[int, float] = field(default_factory=dict)
+    """Lower bound in seconds on the time to target of each seed that missed it. Older summaries have only `limit`."""
+    sequential: SequentialTest | None = None
+    """The test that applies under `seeds: auto`; None if the number of seeds was fixed in advance."""
+    cost: JobCost | None = field(default=None, metadata={"omit_default": True})
+    """Median cost to the target or of the total steps; None if the experiment has neither prices nor total steps."""
+
+    @property
+    def bounds(self) -> Estimate:
+        """`time` with a lower bound in place of each infinite value. The median may lie between two seeds."""
+        times = [min(self.censored.get(seed, time), self.limit) for seed, time in self.times.items()]
+        bounds = (self.limit,) * 3
+        if times:
+            bounds = (stats.sample_median(times), *stats.compute_interval(times))
+        values = []
+        for time, bound in zip(astuple(self.time), bounds, strict=True):
+            if math.isinf(time):
+                time = round_time_bound(bound)
+            values.append(time)
+        return Estimate(*values)
+
+    @property
+    def is_ranked(self) -> bool:
+        """Whether the algorithm competes for the shortest time."""
+        return not (self.is_control or self.lacks_metrics)
+
+
+def describe_interval(num_seeds: int) -> str:
+    """Describe the interval that an `Estimate` has for up to `num_seeds` seeds."""
+    if num_seeds <= stats.MAX_RANGE_SEEDS:
+        return "the range over seeds"
+    return f"the 95% confidence interval (the range for up to {stats.MAX_RANGE_SEEDS} seeds)"
+
+
+def compute_estimate(values: Iterable[float], kind: str = "median") -> Estimate:
+    """Compute the median or mean of `values` and its interval."""
+    sample = list(values)
+    statistic = stats.mean if kind == "mean" else stats.median
+    value = statistic(np.array([sample], np.float64))[0]
+    low, high = stats.compute_interval(sample, statistic)
+    return Estimate(float(value), low, high)

@@ -1,0 +1,106 @@
+"""Short forms of a time to target, a score, a speedup and a verdict, for tables and labels."""
+
+from __future__ import annotations
+
+import math
+
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
+from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.summary import Summary, Verdict
+from testbed.analysis.quantities import (
+    MISSING,
+    format_speedup_interval,
+    format_time,
+)
+from testbed.analysis.text.formatting import add_remarks, join_truncated
+from testbed.spec.metric import Metric
+
+
+def format_outcome(result: AlgorithmSummary) -> str:
+    """Format the median time to target for a table cell, or else the reason why there is none."""
+    return format_time_or_failure(result, result.time.value, result.bounds.value)
+
+
+def format_time_or_failure(result: AlgorithmSummary, time: float, bound: float) -> str:
+    """Format a time of an algorithm as `format_outcome` does, such as that under another score."""
+    if math.isinf(time) and (failure := describe_failure(result)):
+        return failure
+    return format_time(time, bound)
+
+
+def describe_failure(result: AlgorithmSummary) -> str:
+    """Return the word that replaces an infinite time, or an empty string if the runs were merely too slow."""
+    if result.lacks_metrics:
+        return "no metrics"
+    if 2 * len(result.incidents.divergences) >= result.num_seeds:
+        return "diverged"
+    if 2 * len(result.incidents.stalls) >= result.num_seeds:
+        return "stalled"
+    return ""
+
+
+def format_verdict(summary: Summary, max_names: int = 0) -> str:
+    """Format the verdict for a table cell: "FedAvg", "FedAvg (uncertain)", "tie", or "-" if all miss the target.
+
+    A tie names up to `max_names` algorithms: "FedAvg, SSGD (tie)".
+    """
+    names = [summary.get_name(row.algorithm) for row in summary.winners]
+    if summary.verdict is Verdict.MISSED:
+        return MISSING
+    if summary.verdict is Verdict.TIE:
+        if max_names:
+            return f"{join_truncated(names, max_names)} (tie)"
+        return "tie"
+    if summary.verdict is Verdict.UNCERTAIN:
+        return f"{names[0]} (uncertain)"
+    return names[0]
+
+
+def format_time_to_target(result: AlgorithmSummary) -> str:
+    """Format the median time to target and its range: "23.4 s (22.9 to 24.1)", "> 120 s"."""
+    return add_remarks(format_outcome(result), format_time_range(result))
+
+
+def format_time_range(result: AlgorithmSummary) -> list[str]:
+    """Format the range over seeds and, if some seeds missed the target, the number that reached it."""
+    notes = []
+    if result.num_seeds > 1 and result.num_reached:
+        low = format_time(result.time.low, result.bounds.low).removesuffix(" s")
+        high = format_time(result.time.high, result.bounds.high).removesuffix(" s")
+        notes.append(f"{low} to {high}")
+    if 0 < result.num_reached < result.num_seeds:
+        notes.append(f"{result.num_reached} of {result.num_seeds} seeds")
+    return notes
+
+
+def format_score(metric: Metric, final: Estimate | None, num_seeds: int) -> str:
+    """Format the mean score and, for multiple seeds, its range: "81.2% (80.9 to 81.6)"."""
+    if final is None:
+        return MISSING
+    notes = format_score_range(metric, final, num_seeds)
+    return add_remarks(metric.format_value(final.value, 1), notes)
+
+
+def format_score_range(metric: Metric, final: Estimate, num_seeds: int) -> list[str]:
+    """Format the range of a score over seeds; empty for a single seed."""
+    if num_seeds < 2:
+        return []
+    low = metric.format_value(final.low, 1).rstrip(" %")
+    high = metric.format_value(final.high, 1).rstrip(" %")
+    return [f"{low} to {high}"]
+
+
+def format_speedup(ratio: Speedup | None) -> str:
+    """Format a speedup: "2.31x", "2.31x [2.10, 2.42]", "more than 5.13x", "less than 0.25x"."""
+    if ratio is None:
+        return "unknown"
+    if ratio.interval:
+        return f"{ratio.factor:.2f}x{format_speedup_interval(*ratio.interval)}"
+    return {">": "more than ", "<": "less than "}.get(ratio.bound, "") + f"{ratio.rounded:.2f}x"
+
+
+def format_short_speedup(ratio: Speedup | None) -> str:
+    """Format a speedup without its interval, for tables: "2.31x", "> 5.13x", "-"."""
+    if ratio is None:
+        return MISSING
+    return f"{ratio.bound} {ratio.rounded:.2f}x".strip()
