@@ -183,7 +183,7 @@ def plot_plain_curves(comparison: Comparison) -> Figure:
     for label, runs in comparison.steps.groupby("algorithm"):
         style = styles[str(label)]
         for _, run in runs.groupby("seed"):
-            (lines[style.name],) = axes.step(run["time"], run["score"], where="post", color=style.colour)
+            (lines[style.name],) = axes.step(run["time"], run["score"], ".-", where="post", color=style.colour)
     axes.axhline(summary.target, color=BLACK, linestyle="--", linewidth=0.9)
     axes.legend(lines.values(), lines.keys())
     return figure
