@@ -92,6 +92,7 @@ class GSSP(Algorithm[Hyper]):
             PLAIN_SGD,
             has_stale_updates=True,
             supplies_average=True,
+            uses_rings=self.hyper.groups is not None,
             groups_by_site=self.hyper.groups is None,
             ordered_structure="groups",
             needs_lr_agreement=False,

@@ -108,4 +108,9 @@ class StreamedAggregation(Algorithm[Hyper]):
             node.snapshot(self.model, step)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, groups_by_site=self.hyper.levels == 2, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            scored_model="workers",
+            groups_by_site=self.hyper.levels == 2,
+            needs_lr_agreement=False,
+        )

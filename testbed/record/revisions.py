@@ -80,6 +80,10 @@ REVISION_LOG: list[tuple[str, str]] = [
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
+_RING_USERS = (
+    "acco", "allreduce", "colearning", "dga", "diloco", "overlap_local_sgd", "pipeline", "powersgd", "prague",
+    "streaming_diloco",
+)  # fmt: skip
 _AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd", "ssgd")
 
 
@@ -135,8 +139,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
         run.tcp.send_buffer or any(get_queue_fraction(link) < 1 for link in run.network.links)
     ),
     "collectives.ring": lambda run: (
-        not run.algorithm.programs
-        and (run.algorithm.file or (run.algorithm.builtin and run.algorithm.traits.uses_rings))
+        not run.algorithm.programs and (run.algorithm.file or run.algorithm.name in _RING_USERS)
     ),
     "collectives.lr_schedule": lambda run: run.agrees_on_lr,
     "network.events": lambda run: run.events,
