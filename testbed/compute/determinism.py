@@ -61,7 +61,7 @@ def get_deterministic_env(arithmetic: str = NATIVE) -> dict[str, str]:
     if (name := get_instruction_set(arithmetic)).startswith("avx"):  # the libraries obey these without checking the CPU
         env |= {"ATEN_CPU_CAPABILITY": name, "ONEDNN_MAX_CPU_ISA": "ALL" if arithmetic == NATIVE else "AVX2"}
         env["OPENBLAS_CORETYPE"] = "Haswell"
-        env["NPY_DISABLE_CPU_FEATURES"] = "X86_V4 AVX512F AVX512_SKX AVX512_ICL AVX512_SPR"  # unknown names are ignored
+        env["NPY_DISABLE_CPU_FEATURES"] = "X86_V4,AVX512F,AVX512_SKX,AVX512_ICL,AVX512_SPR"  # unknown names are ignored
     return env
 
 

@@ -77,6 +77,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs.timing_only", "streams overlap, and the last step includes the exchange that follows it"),
     ("engine.programs.flops", "causal attention costs half, and float8 products are charged"),
     ("engine.sim.packets", "pacing, buffers, timers and loss recovery follow documented or simpler rules"),
+    ("engine.virtual.arithmetic", "an algorithm's own NumPy code uses AVX2 kernels on CPUs with AVX-512 too"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -84,6 +85,8 @@ _RING_USERS = (
     "acco", "allreduce", "colearning", "dga", "diloco", "overlap_local_sgd", "pipeline", "powersgd", "prague",
     "streaming_diloco",
 )  # fmt: skip
+_CPU_SENSITIVE = ("decoupled_diloco", "demo", "dgc", "powersgd", "slim_dp", "sparseloco")
+"""Algorithms whose updates pass through BLAS or a partial sort."""
 _AVERAGE_GRADIENTS = ("acco", "allreduce", "lb_bsp", "powersgd", "sharded_ssgd", "ssgd")
 
 
@@ -130,6 +133,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "engine.programs.failures": lambda run: run.algorithm.programs and run.failures,
     "engine.programs.flops": lambda run: run.algorithm.programs and run.compute.flops,
     "engine.programs.timing_only": lambda run: run.algorithm.is_timing_only,
+    "engine.virtual.arithmetic": lambda run: run.engine == "virtual" and run.algorithm.name in _CPU_SENSITIVE,
     "engine.virtual.large_payload": lambda run: (
         run.engine == "virtual" and len(run.network.workers) * (run.workload.payload or 0) * run.workload.scale > 128e6
     ),

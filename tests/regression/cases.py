@@ -230,6 +230,7 @@ CASES: dict[str, Case] = {
     "network.flow_model": {"sim": {"model": "flow"}},
     "network.no_slow_start": {"sim": {"slow_start": False}},
     "virtual.fedavg": VIRTUAL,
+    "virtual.arithmetic": VIRTUAL | use_algorithm("powersgd"),
     "virtual.large_payload": VIRTUAL | PAYLOAD | {"horizon": {"rounds": 1}},
     "virtual.lan": VIRTUAL | {"network": {"lan": {"rate": "8 Mbit/s", "delay": "1 ms"}}},
     "virtual.limits": VIRTUAL | {"network": LIMITS},

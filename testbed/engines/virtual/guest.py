@@ -16,6 +16,7 @@ from typing import Any
 
 import numpy as np
 
+from testbed.compute.determinism import PORTABLE, get_deterministic_env
 from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.participants import RunError
@@ -50,7 +51,8 @@ GUEST_ENV = {
     "MALLOC_MMAP_THRESHOLD_": "1073741824",
     "MALLOC_TRIM_THRESHOLD_": "8589934592",
     "MALLOC_TOP_PAD_": "67108864",
-    "OPENBLAS_NUM_THREADS": "1",
+    # An algorithm's own arithmetic runs in the guest, and must not depend on the type of CPU.
+    **get_deterministic_env(PORTABLE),
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 }
 """The complete guest environment. Changing it affects virtual times in the fourth significant digit."""
