@@ -6,6 +6,7 @@ relax: [{latency: 2}, {compute: 2, workers: [w3]}, {server: lima}]
 
 from __future__ import annotations
 
+import math
 from dataclasses import asdict, replace
 from typing import Annotated, Any, Self
 
@@ -18,10 +19,12 @@ from testbed.spec.network.links import MAX_CONNECTION_RATE
 from testbed.spec.network.topology import Topology
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, prefix_errors, quote
 from testbed.spec.parsing.section import Section, accepts
-from testbed.spec.sections.compute import ComputeSection
+from testbed.spec.sections.compute import MIN_STEP_TIME, ComputeSection
 from testbed.spec.throughput import Compression
 
 MAX_FACTOR = 1000
+MAX_TOTAL_FACTOR = MAX_FACTOR**3
+"""Largest product of the factors that apply to one setting."""
 MAX_BUFFER = 2**30
 """Largest relaxed socket buffer in bytes."""
 Factor = Annotated[float | None, Field(gt=1, le=MAX_FACTOR, examples=["2"])]
@@ -192,15 +195,51 @@ def _multiply_buffers(topology: Topology, factor: float) -> Topology:
 @accepts(Relaxation, list[Relaxation])
 def parse_relaxations(value: Any, info: ValidationInfo) -> tuple[Relaxation, ...]:
     """Parse one change or a list of changes, and check them against the experiment's other sections."""
-    if not isinstance(value, list):
-        return (_parse_relaxation(value, info),)
+    is_list = isinstance(value, list)
     relaxations = []
-    for index, item in enumerate(value):
+    factors: dict[str, dict[object, float]] = {}
+    compute = info.data.get("compute")
+    for index, item in enumerate(value if is_list else [value]):
         try:
-            relaxations.append(_parse_relaxation(item, info))
+            relaxation = _parse_relaxation(item, info)
+            if not relaxation.server:
+                _accumulate_factor(relaxation, factors.setdefault(relaxation.kind, {}))
+            if relaxation.compute and {"network", "workload"} <= info.data.keys():
+                network = info.data["network"].network
+                compute = relaxation.apply_to_compute(compute, network)
+                _check_step_time(compute, network, info.data["workload"].batch)
         except ValidationError as error:
+            if not is_list:
+                raise
             raise prefix_errors(error, index) from None
+        relaxations.append(relaxation)
     return tuple(relaxations)
+
+
+def _accumulate_factor(change: Relaxation, factors: dict[object, float]) -> None:
+    """Add a change to the `factors` of its kind, by link, LAN or worker, and check them. None stands for all."""
+    subjects: set[object] = {change.lan}
+    if change.between:
+        subjects = {frozenset(change.between)}
+    elif change.workers:
+        subjects = set(change.workers)
+    for subject in subjects:
+        factors[subject] = factors.get(subject, 1.0) * change.settings[change.kind]
+    selective = [factor for subject, factor in factors.items() if subject is not None]
+    total = factors.get(None, 1.0) * max(selective, default=1.0)
+    if total > MAX_TOTAL_FACTOR:
+        problem = f"the factors up to here multiply to {total:g}, but the maximum is {MAX_TOTAL_FACTOR:g}"
+        raise field_error(f"{problem}; use fewer or smaller ones.", change.kind)
+
+
+def _check_step_time(section: ComputeSection | None, network: Network, batch_size: int) -> None:
+    if section is None:
+        return
+    compute = section.to_compute(network.workers, batch_size)
+    step = compute.step * min(compute.slowdown)
+    if compute.step and step < MIN_STEP_TIME and not math.isclose(step, MIN_STEP_TIME):
+        problem = f"a step would take {step * 1e6:.3g} us, but the minimum is 1 us"
+        raise field_error(f"{problem}; use a smaller factor.", "compute")
 
 
 def _parse_relaxation(value: Any, info: ValidationInfo) -> Relaxation:

@@ -64,6 +64,12 @@ def test_relax_equals_an_edit(relax, tmp_path):
     assert read(tmp_path, f"{FILE}relax: {relax}") == read(tmp_path, edited)
 
 
+def test_factors_of_different_links_do_not_multiply(tmp_path):
+    changes = [{"bandwidth": 1000, "between": ["a", site]} for site in "bbcc"]
+    by_hand = FILE.replace("10 Mbit", "10 Tbit").replace("3 Mbit", "3 Tbit")
+    assert read(tmp_path, f"{FILE}relax: {changes}")[0] == read(tmp_path, by_hand)[0]
+
+
 def test_traces_are_relaxed(tmp_path):
     text = FILE.replace("at: 1 s, site: a, bandwidth: 7 Mbit/s", "trace: ./lte.csv, site: c")
     (tmp_path / "lte.csv").write_text("time_s,down_mbps,up_mbps,rtt_ms\n0,20,5,40\n30,10,1,80\n")
@@ -84,6 +90,11 @@ def test_traces_are_relaxed(tmp_path):
         ("{server: mars}", "not a site"),
         ("{bandwidth: 0.5}", "relax.bandwidth"),
         ("latency", "a mapping"),
+        pytest.param([{"compute": 1000}] * 200, r"relax\[1\].compute: a step would take 0.05 us", id="compute"),
+        *(
+            pytest.param([{kind: 1000}] * 200, rf"relax\[3\].{kind}: .* multiply to 1e\+12", id=kind)
+            for kind in ("bandwidth", "latency", "loss", "aggregation", "processing", "queues")
+        ),
     ],
 )
 def test_invalid_change_is_located(relax, message, tmp_path):
