@@ -1,9 +1,10 @@
-"""Guest script of `stock_mininet.py`, which measures one TCP flow, or rounds of transfers, on each network of a list."""
+"""Guest script of `stock_mininet.py`, which measures one TCP flow, or rounds of transfers, on each network."""
 
 from __future__ import annotations
 
 import json
 import os
+import resource
 import runpy
 import select
 import signal
@@ -87,6 +88,15 @@ def measure(net: Any, source: int, target: int, duration: int) -> dict[str, floa
     return {"goodput": goodput, "rtt": sum(rtts) / len(rtts)}
 
 
+def receive_message(receiver: socket.socket) -> None:
+    """Discard one message, in large pieces because every wake-up is slow in a guest."""
+    remaining = MESSAGE_SIZE
+    while remaining:
+        receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, min(remaining, 2**15))
+        select.select([receiver], [], [])
+        remaining -= len(receiver.recv(min(remaining, 2**16)))
+
+
 def measure_rounds(net: Any, server: int, workers: list[int]) -> dict[str, float]:
     """Return the goodput of rounds in which h1 sends a message to every worker, and then receives one from each."""
     uplinks = [connect(worker, server, (net["h1"].IP(), port), 60) for port, worker in enumerate(workers, 5001)]
@@ -97,7 +107,7 @@ def measure_rounds(net: Any, server: int, workers: list[int]) -> dict[str, float
     start = time.monotonic()
     with ThreadPoolExecutor(2 * len(workers)) as pool:
         for pairs in [downlinks, uplinks] * NUM_ROUNDS:
-            tasks = [pool.submit(receiver.recv, MESSAGE_SIZE, socket.MSG_WAITALL) for _, receiver in pairs]
+            tasks = [pool.submit(receive_message, receiver) for _, receiver in pairs]
             for sender, _ in pairs:
                 pool.submit(sender.sendall, message)
             for task in tasks:
@@ -131,6 +141,9 @@ def measure_plan(plan: Plan, duration: int) -> dict[str, float]:
 
 def main(path: str, duration: str) -> None:
     """Print the measurements of the scripts and plans in a JSON file."""
+    # mnexec closes every possible descriptor, which takes seconds with the limit that Mininet sets.
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))
+    vars(resource)["setrlimit"] = lambda *_: None
     for item in json.loads(Path(path).read_text()):
         if isinstance(item, str):
             result = measure_script(item, int(duration))

@@ -136,7 +136,10 @@ def _require_emulable(topology: Topology) -> None:
     sites = topology.network.sites
     if len(sites) > MAX_SITES:
         raise UserError(f"{name} has {len(sites)} sites, but only {MAX_SITES} can be emulated; use a smaller network")
-    for text in topology.format_imports():
+    texts = topology.format_imports()
+    if script := topology.network.script:  # "network show" lists its notes too
+        texts[:1] = [f"Mininet script: {caveat}" for caveat in script.caveats if caveat.is_warning]
+    for text in texts:
         log.warning(text)
     if topology.has_missing_rates:
         hint = f"limit them with e.g. --set '{topology.bandwidth_key}: 100 Mbit/s'"

@@ -56,6 +56,8 @@ class NetworkCLI(CLI):  # type: ignore[misc]
         except Exception as error:
             output(f"*** {error}\n")
             return False
+        if hasattr(self.mn.fabric, "print_warnings"):  # a user's controller
+            self.mn.fabric.print_warnings()
         return should_exit
 
     def default(self, line: str) -> None:

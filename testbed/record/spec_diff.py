@@ -16,7 +16,7 @@ from testbed.spec.hidden_values import mask_differences
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
-from testbed.spec.serialisation import serialise
+from testbed.spec.shown_settings import serialise_settings
 from testbed.spec.throughput import COMPRESSION_METHODS
 
 MAX_CHANGES = 3
@@ -78,7 +78,7 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
         new = replace(new, workload=replace(new.workload, metrics=old.workload.metrics))
     if not new.workload.save_model:
         new = replace(new, workload=replace(new.workload, save_model=old.workload.save_model))
-    before, after = (serialise(_normalise(run)) for run in (old, new))
+    before, after = (serialise_settings(_normalise(run)) for run in (old, new))
     for spec, run in ((before, old), (after, new)):
         spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
@@ -131,12 +131,15 @@ def _normalise(run: RunSpec) -> RunSpec:
     script = None
     if run.network.script and run.network.controller:
         script = replace(run.network.script, version=1, caveats=())
+    controller = run.network.controller
+    if controller is not None:  # like other files, a script's exports only make a run stale
+        controller = replace(controller, project=".", exports=None)
     horizon = run.horizon if run.horizon.until_target else replace(run.horizon, target=0.0, metric="", sustain=1)
     return replace(
         run,
         experiment="",
         algorithm=replace(run.algorithm, lr=None, sgd_momentum=None, copied_from="", stored_traits=None),
-        network=replace(run.network, name="", script=script),
+        network=replace(run.network, name="", script=script, controller=controller),
         compute=replace(run.compute, profile=""),
         horizon=replace(horizon, sampled_for=""),
         failures=run.failure_model.scheduled if run.failure_model else run.failures,

@@ -68,6 +68,14 @@ class StoredSpec:
             return []
         return [*map(str, filter(is_data_change, find_changes(stored, run))), *diff_site_names(stored, run)]
 
+    def has_other_exports(self, run: RunSpec) -> bool:
+        """Return whether an edit has changed the files that a Mininet script exports to its controller."""
+        current = run.network.controller
+        if current is None or current.exports is None:
+            return False
+        stored = self._load(run).network.controller
+        return bool(stored and stored.exports and stored.exports.differs_from(current.exports))
+
     def has_target(self, horizon: Horizon) -> bool:
         """Return whether `update_target` would leave the file unchanged."""
         return self._retarget(horizon) is None

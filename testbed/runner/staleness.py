@@ -230,6 +230,8 @@ class _StalenessChecker:
 
         if lr_changes := run_dir.spec.find_conflicts(run):
             return f"an earlier choice of learning rates ({summarise_changes(lr_changes)})"
+        if run_dir.spec.has_other_exports(run):
+            return "an earlier version of the files that the Mininet script exports"
         current = self._get(collect_user_inputs, _strip_settings(run))
         if edits := run_dir.find_edits(run, stored, current):
             return f"an earlier version of {summarise_changes(edits)}"

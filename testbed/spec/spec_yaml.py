@@ -24,6 +24,7 @@ from testbed.spec.parsing.diagnostics import Diagnostic, SpecError, raise_diagno
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.shown_settings import serialise_settings
 
 _HEADER = "# One run, frozen. Times are seconds, sizes bytes, rates bit/s; delays are one-way.\n"
 
@@ -65,9 +66,8 @@ def write_spec_yaml(run: RunSpec) -> str:
     yaml.allow_unicode = True
     yaml.width = 10_000
     text = StringIO()
-    plain = serialise(deserialise(RunSpec, serialise(run)))  # coerce ints in float fields, so that the text is stable
-    if run.workload.parameters:
-        plain["workload"] = {key: value for key, value in plain["workload"].items() if key not in STAND_IN}
+    run = deserialise(RunSpec, serialise(run))  # coerce ints in float fields, so that the text is stable
+    plain = serialise_settings(run)
     lines = []
     for path in _LISTS + _SCRIPT_LISTS if run.network.script else _LISTS:
         parent, key = _locate(plain, path)

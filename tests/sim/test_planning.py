@@ -14,11 +14,13 @@ from testbed.analysis.measures.job_cost import count_devices
 from testbed.analysis.quantities import format_amount, format_job_duration, format_volume
 from testbed.errors import UserError
 from testbed.record.pricing import read_pricing
+from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_document
 from testbed.spec.model_size import list_assumed_shapes
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.tools.dashboard.overview import ResultIndex
+from testbed.tools.trackers.tracked_run import flatten_spec
 from tests.regression.cases import merge
 from tests.support.cli import call_without_report
 
@@ -195,3 +197,15 @@ def test_short_run_of_irregular_rounds_warns(timed: tb.Results, tmp_path: Path) 
     sampled = run(tmp_path, {"algorithms": [{"fedavg": {"fraction": 0.5}}], "workload": {"parameters": "100k"}})
     assert "rounds of FedAvg may differ" in str(sampled)
     assert "may differ" not in str(timed)
+
+
+def test_no_output_names_the_stand_in_task(timed: tb.Results) -> None:
+    parameters = flatten_spec(read({}).runs[0])
+    assert parameters["workload.parameters"] == 10**9
+    assert not {"workload.data", "workload.model", "workload.lr"} & parameters.keys()
+    assert "workload.model: unset -> softmax" in diff_specs(read({}).runs[0], read(TRAINING).runs[0])
+    outputs = [path for path in timed.directory.rglob("*") if path.suffix in (".html", ".csv", ".yaml", ".md", ".tex")]
+    assert len(outputs) > 5
+    for path in outputs:
+        text = re.sub(r"(?s)<script.*?</script>|base64,[^\"]*", "", path.read_text())
+        assert not re.findall(r".{0,40}\b(?:digits|mlp|lr:? 0\.001)\b", text), path

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import runpy
+from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 import pytest
 
+from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.importers.mininet.tc import TcError, TcTree
 from testbed.spec.network.topology import load_topology
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
 from tests.support.orphans import ROOT
@@ -38,6 +43,35 @@ def test_rtt_and_goodput(run_in_guest: RunInGuest, tmp_path: Path) -> None:
         assert 1e3 * trip["measured"] == pytest.approx(RTT_MS[pair], abs=0.1)
     goodputs = {f"{flow['source']} {flow['target']}": flow["measured"] for flow in result["flows"]}
     assert goodputs == pytest.approx({pair: 1e6 * rate * 1448 / 1514 for pair, rate in MBIT_PER_S.items()}, rel=0.01)
+
+
+def test_tc_verbs_agree_with_the_kernel(run_in_guest: RunInGuest, tmp_path: Path) -> None:
+    netem = "netem delay 1ms"
+    tbf = "tbf rate 1mbit burst 9k limit 90k"
+    states = [
+        [],
+        [f"qdisc add dev lo root {netem}"],
+        [f"qdisc add dev lo root handle 5: {tbf}"],
+        [
+            "qdisc add dev lo root handle 5: htb default 1",
+            "class add dev lo parent 5: classid 5:1 htb rate 1mbit",
+            f"qdisc add dev lo parent 5:1 handle 10: {netem}",
+        ],
+    ]
+    words = (("add", "change", "replace"), ("root", "parent 5:1"), ("", "handle 5:", "handle 7:"), (netem, tbf))
+    sequences = [[*state, "qdisc {} dev lo {} {} {}".format(*last)] for state, *last in product(states, *words)]
+    (tmp_path / "commands.json").write_text(json.dumps(sequences))
+    observed = run_in_guest(SCRIPTS / "apply_tc.py", str(tmp_path / "commands.json"))
+    mismatches = []
+    for commands, kinds in zip(sequences, observed, strict=True):
+        tree = TcTree(Egress(), print)
+        for command in commands:
+            with suppress(TcError):
+                tree.apply(command.split())
+        expected = [kind for kind in kinds if kind != "noqueue"]
+        if sorted(node.kind for handle, node in tree.nodes.items() if handle.endswith(":0")) != expected:
+            mismatches.append(f"{commands} gives {expected}")
+    assert not mismatches, "\n".join(mismatches)
 
 
 @pytest.mark.exhaustive

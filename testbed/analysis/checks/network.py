@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -29,7 +30,14 @@ def find_controller_caveats(results: Results) -> Iterator[Caveat]:
     run = next(iter(results.specs.values()), None)
     if run is None or run.network.controller is None:
         return
-    errors = [read_json(Path(path) / ERRORS_FILE).get("errors") for path in results.done["path"]]
+    reports = [read_json(Path(path) / ERRORS_FILE) for path in results.done["path"]]
+    actions: dict[str, str] = {}
+    for report in reports:
+        with suppress(TypeError, ValueError):  # a damaged file
+            actions.update(report.get("warnings", ()))
+    for text, action in actions.items():
+        yield Caveat("controller", "warning", str(text), action=str(action))
+    errors = [report.get("errors") for report in reports]
     if affected := [items for items in errors if items and isinstance(items, list)]:
         text = f"The controller continued after errors in {len(affected)} of {len(errors)} runs ({affected[0][0]})"
         yield Caveat("controller", "warning", text, action=f"read {LOG_FILE} in the run's directory")

@@ -21,6 +21,7 @@ from testbed.network.scaling import scale_event, scale_network
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.search_space import format_values
+from testbed.spec.shown_settings import get_shown_lr
 
 
 def list_settings(comparison: Comparison) -> dict[str, list[str]]:
@@ -66,9 +67,8 @@ def describe_run(
 
 def _format_hyperparameters(run: RunSpec) -> str:
     momentum = {"sgd_momentum": run.workload.momentum} if run.workload.momentum else {}
-    values = {"lr": run.workload.lr, **momentum, **run.algorithm.hyper}
-    if run.workload.parameters:
-        values = run.algorithm.hyper
+    lr = get_shown_lr(run)
+    values = run.algorithm.hyper if lr is None else {"lr": lr, **momentum, **run.algorithm.hyper}
     return ", ".join(f"{key} {format_values([value])}" for key, value in values.items()) or "defaults"
 
 

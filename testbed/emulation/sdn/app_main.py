@@ -1,12 +1,12 @@
 """Entry point of the process that runs a user's applications, in place of `ryu-manager`.
 
-The process reads {"controller": CONTROLLER, "switches": COUNT, "seed": SEED} from stdin. On stdout, it prints `READY`
-once all switches have connected, and the cause of a crash as its last line. All other output goes to stderr.
+The process reads a JSON object from stdin, with the "controller", the number of "switches", the "seed" and the
+"directory" for its reports. On stdout, it prints `READY` once all switches have connected, and the cause of a crash as
+its last line. All other output goes to stderr.
 """
 
 from __future__ import annotations
 
-import builtins
 import inspect
 import json
 import logging
@@ -31,6 +31,14 @@ from testbed.spec.serialisation import deserialise
 READY = "ready"
 MAX_ERRORS = 5
 """Maximum number of different errors in `ERRORS_FILE`. The log has all of them."""
+REST_WARNING = (
+    "The controller's REST interface is not served",
+    "if a client would install flows, install them from an event handler",
+)
+QUEUE_WARNING = (
+    "The controller's set_queue and enqueue actions have no effect, because every port has one queue",
+    'separate the traffic by its path, or use "qdisc: fq_codel"',
+)
 
 
 class ApplicationError(Exception):
@@ -40,11 +48,13 @@ class ApplicationError(Exception):
 class _Reporter(logging.Handler):
     """Reporter of the controller's state. As a log handler, it records the exceptions of event handlers."""
 
-    def __init__(self, controller: Controller) -> None:
+    def __init__(self, controller: Controller, directory: Path) -> None:
         super().__init__(logging.ERROR)
         self._folders = [Path(file).parent for file in controller.files]
         self._errors: list[str] = []
-        self._errors_path = Path(ERRORS_FILE).absolute()
+        self._warnings: list[tuple[str, str]] = []
+        self._errors_path = directory / ERRORS_FILE
+        self._file_lock = threading.Lock()
         self._pipe = os.dup(1)
         os.dup2(2, 1)
 
@@ -63,7 +73,19 @@ class _Reporter(logging.Handler):
         """Record an error after which the controller continues."""
         if text not in self._errors and len(self._errors) < MAX_ERRORS:
             self._errors.append(text)
-            write_atomically(self._errors_path, json.dumps({"errors": self._errors}, indent=1) + "\n")
+            self._save()
+
+    def warn(self, text: str, action: str) -> None:
+        """Record that something which the controller asks for has no effect."""
+        if (text, action) not in self._warnings:
+            self._warnings.append((text, action))
+            logging.warning("testbed: %s; %s", text, action)
+            self._save()
+
+    def _save(self) -> None:
+        with self._file_lock:
+            content = {"errors": self._errors, "warnings": self._warnings}
+            write_atomically(self._errors_path, json.dumps(content, indent=1) + "\n")
 
     def crash(self, error: Any) -> NoReturn:
         """Report an uncaught exception and exit."""
@@ -96,16 +118,22 @@ def _set_up_framework(controller: Controller) -> str:
     return "os_ken"
 
 
-def _read_inputs_from(folder: Path) -> None:
-    """Make `open` read a relative path from `folder` if it is not in the working directory, which receives outputs."""
-    original = builtins.open
+def _observe_queue_actions(package: str, reporter: _Reporter) -> None:
+    """Warn when an action that selects a queue is sent. A switch accepts it even if it has no such queue."""
 
-    def open_file(file: Any, mode: str = "r", *args: Any, **kwargs: Any) -> Any:
-        if isinstance(file, str | Path) and set(mode) <= set("rbt") and not os.path.exists(file):
-            file = folder / file
-        return original(file, mode, *args, **kwargs)
+    def observe(action: Any) -> None:
+        encode = action.serialize
 
-    builtins.open = open_file
+        def serialize(*args: Any) -> Any:
+            reporter.warn(*QUEUE_WARNING)
+            return encode(*args)
+
+        action.serialize = serialize
+
+    for minor in (0, 2, 3, 4, 5):
+        parser = import_module(f"{package}.ofproto.ofproto_v1_{minor}_parser")
+        for name in vars(parser).keys() & {"OFPActionSetQueue", "OFPActionEnqueue", "NXActionSetQueue"}:
+            observe(getattr(parser, name))
 
 
 def _import_file(path: Path) -> ModuleType:
@@ -195,17 +223,18 @@ def main() -> None:
     """Run the applications until the process is killed."""
     config = json.load(sys.stdin)
     controller = deserialise(Controller, config["controller"])
-    reporter = _Reporter(controller)
+    reporter = _Reporter(controller, Path(config["directory"]))
     sys.excepthook = lambda kind, error, trace: reporter.crash(error)
     threading.excepthook = lambda arguments: reporter.crash(arguments.exc_value)
     console = logging.StreamHandler()
     console.addFilter(_add_timestamp)
     logging.basicConfig(level=logging.INFO, format="%(monotonic).3f %(message)s", handlers=[console, reporter])
     package = _set_up_framework(controller)
-    if controller.files:
-        _read_inputs_from(Path(controller.files[0]).parent)
+    _observe_queue_actions(package, reporter)
     random.seed(config["seed"])
     manager = _load_applications(controller, package)
+    if any(cls.__name__ == "WSGIApplication" for cls in manager.contexts_cls.values()):
+        reporter.warn(*REST_WARNING)
     _configure(controller, package)
     # Start at a whole second, so that the applications' timers do not depend on the duration of the imports.
     time.sleep(1 - time.monotonic() % 1)

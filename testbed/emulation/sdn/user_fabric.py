@@ -21,14 +21,18 @@ from typing import Any
 
 from testbed.emulation.namespaces import use_netns
 from testbed.emulation.sdn import reachability
-from testbed.emulation.sdn.app_main import READY
+from testbed.emulation.sdn.app_main import READY, REST_WARNING
 from testbed.emulation.sdn.fabric import Switches
 from testbed.emulation.sdn.storms import StormDetector
+from testbed.emulation.sdn.workspace import Workspace
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import serialise
 
 _START_TIMEOUT = 60.0
+_STOP_TIMEOUT = 60.0
+_REFRESH_INTERVAL = 1.0
+"""Seconds after which the controller sees the files that other processes have created."""
 _WATCHDOG_PRIORITY = 50
 _MAX_LISTED_PAIRS = 4
 
@@ -47,19 +51,22 @@ class UserFabric(Switches):
         self._controller = plan.controller
         self._directory = self._ovs.rundir
         self._watchdog_pid: int | None = None
+        self._workspace: Workspace | None = None
+        """The controller's files, in the watchdog process."""
+        self._reported: set[str] = set()
 
     def start_controller(self, directory: Path, seed: int, on_failure: Callable[[str], None]) -> None:
         """Start the controller, and wait until all switches have connected and the warm-up has passed.
 
         Args:
-            directory: Working directory of the controller, which also receives its log.
+            directory: Directory that receives the controller's log and the files that it writes.
             seed: Seed of its `random` module.
             on_failure: Called in another process with the cause of a later crash or storm.
 
         Raises:
             ControllerError: If the controller does not start.
         """
-        self._directory = directory
+        self._directory = directory.absolute()
         _enlarge_arp_cache(len(self._plan.hosts) ** 2)
         read_fd, write_fd = os.pipe()
         self._watchdog_pid = os.fork()
@@ -92,6 +99,27 @@ class UserFabric(Switches):
             self.start_controller(self._directory, 1, report)
         except ControllerError as error:
             report(error)
+        self.print_warnings()
+
+    def print_warnings(self) -> None:
+        """Print the new warnings for the Mininet CLI."""
+        for text in self.take_warnings():
+            print("*** Warning:", text, flush=True)
+
+    def take_warnings(self) -> list[str]:
+        """Return the controller's warnings and the errors that it survived, except those that were returned before."""
+        report = self._read_report()
+        texts = ["; ".join(warning) for warning in report["warnings"]]
+        texts += [f"The controller continued after an error: {error}" for error in report["errors"]]
+        new = [text for text in texts if text not in self._reported]
+        self._reported.update(new)
+        return new
+
+    def _read_report(self) -> Any:
+        try:
+            return json.loads((self._directory / ERRORS_FILE).read_text())
+        except FileNotFoundError:
+            return {"errors": [], "warnings": []}
 
     def require_reachable(self, net: Any, pairs: Sequence[tuple[str, str]], on_progress: Callable[[], None]) -> None:
         """Wait until the controller connects all pairs of hosts, or raise `ControllerError`."""
@@ -99,14 +127,18 @@ class UserFabric(Switches):
         unreachable = reachability.find_unreachable(net, pairs, 1.5 + 4 * max_rtt, on_progress)
         if not unreachable:
             return
+        self.finish()
         examples = ", ".join(f"{source} to {target}" for source, target in unreachable[:_MAX_LISTED_PAIRS])
         problem = f"the controller leaves {len(unreachable)} of {len(pairs)} pairs of hosts unreachable ({examples})"
         raise ControllerError(f"{problem}; {self._diagnose(net, *unreachable[0])}; see {LOG_FILE}")
 
     def _diagnose(self, net: Any, source: str, target: str) -> str:
         """Return the most likely reason why `source` cannot reach `target`."""
-        with suppress(FileNotFoundError):
-            return f"its first error was {json.loads((self._directory / ERRORS_FILE).read_text())['errors'][0]}"
+        report = self._read_report()
+        if report["errors"]:
+            return f"its first error was {report['errors'][0]}"
+        if list(REST_WARNING) in report["warnings"]:
+            return f"its REST interface is not served, so {REST_WARNING[1]}"
         with use_netns(net[source].namespace):
             neighbours = Path("/proc/thread-self/net/arp").read_text()
         if net[target].MAC() in neighbours:
@@ -118,16 +150,16 @@ class UserFabric(Switches):
 
     def schedule_sampling(self, records_dir: Path, start: float, times: Sequence[float]) -> None:
         """Log the start of training. No counters are sampled, because the applications would receive the replies."""
-        with (self._directory / LOG_FILE).open("a") as log:
-            log.write(f"{time.monotonic():.3f} testbed: training starts at {start:.3f}\n")
+        self._log(f"training starts at {start:.3f}")
 
     def end_sampling(self, time: float) -> None:
         """Do nothing: no counters are sampled."""
 
     def finish(self) -> None:
-        """Stop the controller and its watchdog."""
+        """Stop the controller and its watchdog, which first saves the controller's files."""
         if self._watchdog_pid is not None:
             with suppress(ProcessLookupError, ChildProcessError):
+                _terminate(self._watchdog_pid)
                 os.killpg(self._watchdog_pid, signal.SIGKILL)
                 os.waitpid(self._watchdog_pid, 0)
             self._watchdog_pid = None
@@ -140,7 +172,14 @@ class UserFabric(Switches):
     def _run_watchdog(self, seed: int, parent_fd: int, on_failure: Callable[[str], None]) -> None:
         """Start the controller, write the outcome to `parent_fd`, and wait for its first failure."""
         os.setsid()  # shields both processes from Ctrl-C in the Mininet CLI
-        process = self._spawn_controller(seed)
+        process = self._spawn_controller(seed, self._enter_workspace())
+
+        def stop(*_: object) -> None:
+            process.kill()
+            self._save_outputs()
+            os._exit(0)
+
+        signal.signal(signal.SIGTERM, stop)
         assert process.stdout is not None
         if os.sched_getscheduler(0) == os.SCHED_FIFO:
             os.sched_setparam(0, os.sched_param(_WATCHDOG_PRIORITY))
@@ -150,19 +189,52 @@ class UserFabric(Switches):
         storms = StormDetector(self._plan, self.namespace) if self._network.has_unknown_routes else None
         if storms is not None:
             poll.register(storms, select.POLLIN)
+        if failure:
+            self._save_outputs()
         os.write(parent_fd, (failure or READY).encode())
         if failure:
             return
         while not failure:
-            fd, _ = poll.poll()[0]
+            fd = self._wait(poll)
             if storms is None or fd != storms.fileno():
                 failure = _read_failure(process)
             elif storm := storms.inspect_frame():
+                self._save_outputs()
                 on_failure(storm)
                 process.kill()
                 self._cut_links()
                 return
+        self._save_outputs()
         on_failure(failure)
+
+    def _wait(self, poll: select.poll) -> int:
+        """Keep the controller's files up to date until a descriptor is ready, and return it."""
+        while True:
+            if self._workspace is not None:
+                self._workspace.refresh()
+            if events := poll.poll(1000 * _REFRESH_INTERVAL):
+                return events[0][0]
+
+    def _enter_workspace(self) -> Path:
+        """Prepare the controller's files, and return its working directory."""
+        if not self._controller.files:
+            return self._directory
+        self._workspace = Workspace(self._controller, self._directory, self._ovs.rundir)
+        for text in self._workspace.enter():
+            self._log(text)
+        return self._workspace.cwd
+
+    def _save_outputs(self) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        try:
+            if self._workspace is not None:
+                self._workspace.save_outputs()
+        except OSError as error:
+            self._log(f"the controller's files were not saved: {error}")
+
+    def _log(self, text: str) -> None:
+        with (self._directory / LOG_FILE).open("a") as log:
+            log.write(f"{time.monotonic():.3f} testbed: {text}\n")
 
     def _cut_links(self) -> None:
         """Take down the links between the switches, which ends a storm."""
@@ -170,20 +242,34 @@ class UserFabric(Switches):
             if port.wan:
                 self.set_port_state(port, up=False)
 
-    def _spawn_controller(self, seed: int) -> subprocess.Popen[bytes]:
+    def _spawn_controller(self, seed: int, cwd: Path) -> subprocess.Popen[bytes]:
         options = ["-S"] if sys.flags.no_site else []
-        # -P: the working directory holds stored copies of user code, which must not shadow the originals.
+        # -P: the files in the working directory must not shadow the testbed's own imports.
         command = [sys.executable, *options, "-BPu", "-m", "testbed.emulation.sdn.app_main"]
         with (self._directory / LOG_FILE).open("ab") as log, use_netns(self.namespace):
             process = subprocess.Popen(
-                command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, cwd=self._directory
+                command, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, cwd=cwd
             )
         num_switches = sum(router.dpid is not None for router in self._plan.routers)
-        config = {"controller": serialise(self._controller), "switches": num_switches, "seed": seed}
+        config = {
+            "controller": serialise(self._controller),
+            "switches": num_switches,
+            "seed": seed,
+            "directory": str(self._directory),
+        }
         assert process.stdin is not None
         with process.stdin:
             process.stdin.write(json.dumps(config).encode())
         return process
+
+
+def _terminate(pid: int) -> None:
+    """Ask a process to exit, and wait for it for a limited time."""
+    with open(os.pidfd_open(pid), "rb", buffering=0) as process:
+        os.kill(pid, signal.SIGTERM)
+        poll = select.poll()
+        poll.register(process, select.POLLIN)
+        poll.poll(1000 * _STOP_TIMEOUT)
 
 
 def _read_failure(process: subprocess.Popen[bytes]) -> str | None:

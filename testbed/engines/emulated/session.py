@@ -102,6 +102,8 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
                 net.fabric.finish()
         finally:  # a capture may explain a failure
             packets.save(run_dir, float(start))
+            if plan.controller is not None:  # and so may the controller's files
+                net.fabric.finish()
         if extra := platform.assess_fidelity(context.slots):
             _write_fidelity(run_dir, {**fidelity, **extra, "degraded": [*fidelity["degraded"], *extra["degraded"]]})
     report_stage("done", time=schedule.now(), sent_bytes=schedule.sent_bytes)

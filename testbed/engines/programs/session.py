@@ -133,6 +133,11 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         if host in session.used_hosts or totals.steps or totals.seconds or (sent_bytes or 0) > IDLE_BYTES:
             usage[host] = serialise(totals)
     _warn_about_discarded_files(programs, end)
+    if plan.controller is not None:
+        net.fabric.finish()
+        if not config["record"]:  # results have their own caveats
+            for text in net.fabric.take_warnings():
+                report_status("output", time=end, name="controller", stderr=True, text=f"warning: {text}")
     if run.algorithm.is_timing_only:
         logs = read_logs(CHARGING_DIR / TIMING_DIR)
         has_arrays = any(event[0] == "array" for _, events in logs for event in events)

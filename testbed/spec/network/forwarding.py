@@ -36,19 +36,14 @@ _MODULE = re.compile(r"(ryu|os_ken)(\.\w+)+")
 
 
 def _check_source(path: Path) -> str:
-    """Return the absolute path of an application, or raise `ValueError` if its source shows that it cannot run."""
+    """Return the absolute path of an application, or raise `ValueError` if it is not valid Python."""
     try:
         with warnings.catch_warnings(action="ignore"):
-            tree = ast.parse(path.read_bytes())
+            ast.parse(path.read_bytes())
     except OSError as error:
         raise ValueError(f"cannot read {path.name}: {error.strerror}.") from None
     except SyntaxError as error:
         raise ValueError(f"{path.name}:{error.lineno or 1}: {error.msg}; the file must be valid Python 3.") from None
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == "_CONTEXTS":
-            contexts = ast.unparse(node.value)
-            if "WSGIApplication" in contexts:
-                raise ValueError(f"{path.name}:{node.lineno}: {REST_REFUSAL}.")
     return os.path.abspath(path)
 
 
@@ -91,14 +86,25 @@ def _parse_controller(value: Any, info: ValidationInfo) -> Controller | None:
     if value is None or value == "none":
         return None
     if not isinstance(value, dict):
-        return Controller(_parse_applications(value, info))
+        return with_project(Controller(_parse_applications(value, info)), info.context)
     if value.get("use") == "none":
         return None
     section = ControllerSection.model_validate(value, context=info.context)
     if section.warmup > MAX_WARMUP:
         raise field_error(f"expected at most {MAX_WARMUP} s, got {section.warmup:g} s.", "warmup")
     is_arp_explicit = "static_arp" in section.model_fields_set
-    return Controller(section.use, section.warmup, section.static_arp, section.observe_links, is_arp_explicit)
+    controller = Controller(section.use, section.warmup, section.static_arp, section.observe_links, is_arp_explicit)
+    return with_project(controller, info.context)
+
+
+def with_project(controller: Controller, base_dir: Path | None) -> Controller:
+    """Return the controller with `base_dir` as its project's directory, if its first application is in there."""
+    if not controller.files or base_dir is None:
+        return controller
+    home = Path(controller.files[0]).parent.resolve()
+    if not home.is_relative_to(base_dir.resolve()):
+        return controller
+    return replace(controller, project=os.path.relpath(base_dir.resolve(), home))
 
 
 ControllerKey: TypeAlias = Annotated[Controller | None, PlainValidator(_parse_controller), Field(examples=["./app.py"])]

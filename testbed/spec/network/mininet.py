@@ -25,6 +25,7 @@ from pydantic import Field, PlainValidator, ValidationInfo, model_validator
 from testbed.network.model import TX_QUEUE_SIZE, Channel, Link, Network, Site
 from testbed.network.script import ImportCaveat, Script
 from testbed.spec.importers.columns import format_names, pluralise
+from testbed.spec.importers.mininet.exports import MAX_EXPORT_SIZE, pack_exports
 from testbed.spec.importers.mininet.notes import Notes
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.topo import Topo, is_topo_reference, load_topo, split_reference
@@ -172,6 +173,7 @@ class MininetSection(Preset):
             return network
         if self._applies_static_arp:
             controller = replace(controller, static_arp=True)
+        controller = replace(controller, exports=pack_exports(self.mininet, controller))
         return replace(network, controller=controller)
 
     @property
@@ -317,6 +319,10 @@ class MininetSection(Preset):
         elif self.mininet.static_arp == "some" and not self.controller.is_arp_explicit:
             text = "ignored the static ARP entries, which do not cover all pairs of hosts"
             notes.add(text, action='set "static_arp" in "controller"')
+        for path, content in self.mininet.written.items():
+            if self.controller and len(content) > MAX_EXPORT_SIZE:
+                text = f"the controller does not get exported files above {MAX_EXPORT_SIZE / 1e6:g} MB"
+                notes.add(text, Path(path).name, "put a copy next to the application")
         if self.importer < LATEST_VERSION:
             text = f"read by version {self.importer} of the importer, {_EARLIER_IMPORTERS[self.importer]}"
             notes.add(text, action=f'for new results, set "importer: {LATEST_VERSION}" next to "use"')
@@ -441,11 +447,15 @@ class MininetSection(Preset):
                 channels.append(egress.size_queue(base, is_lan, notes, label))
             else:
                 channels.append(egress.match_queue(base, is_lan, notes, label))
-                for difference in egress.list_differences(base, is_lan):
+                for difference in egress.list_differences(base, is_lan, self._max_delay):
                     notes.add(difference, label)
             if base.rate is None and not self._is_changed(*ends):
                 notes.inform('unlimited bandwidth, unless "default_bandwidth" is set', label)
         return Link(*ends, *channels)
+
+    @cached_property
+    def _max_delay(self) -> float:
+        return max(egress.channel.delay for link in self.mininet.links for egress in (link.forward, link.backward))
 
     def _is_changed(self, a: str, b: str) -> bool:
         """Return whether an event applies to a link of the topology."""

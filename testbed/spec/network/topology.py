@@ -19,7 +19,7 @@ from testbed.spec.importers.mininet.topo import is_topo_reference
 from testbed.spec.importers.topohub import looks_like_topohub
 from testbed.spec.network.backbone import BackboneSection, GraphSection, MatrixSection, TopohubSection
 from testbed.spec.network.events import Trace
-from testbed.spec.network.forwarding import resolve_controller_paths
+from testbed.spec.network.forwarding import resolve_controller_paths, with_project
 from testbed.spec.network.mininet import MininetSection
 from testbed.spec.network.presets import PRESETS, Preset, check_worker_count
 from testbed.spec.network.sites import SitesSection
@@ -148,7 +148,11 @@ def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Pa
         raise prefix_errors(wrap_spec_error(error), *loc) from None
     if "controller" in overrides:
         overrides["controller"] = resolve_controller_paths(overrides["controller"], base_dir)
-    return _load_with_overrides(path, overrides) if overrides else original
+    topology = _load_with_overrides(path, overrides) if overrides else original
+    if controller := topology.network.controller:
+        network = replace(topology.network, controller=with_project(controller, base_dir))
+        return replace(topology, network=network)
+    return topology
 
 
 def load_topology(path: Path, overrides: Mapping[str, Any] | None = None) -> Topology:

@@ -35,6 +35,7 @@ from testbed.record.results import load_results
 from testbed.record.seed_plan import FILE as SEED_PLAN
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
+from testbed.spec.shown_settings import get_shown_lr
 from testbed.tools.dashboard.runs import Run, Stage
 from testbed.version import version
 
@@ -166,7 +167,7 @@ def _list_outcomes(comparison: Comparison) -> Iterator[tuple[str, Outcome]]:
     results, finals = comparison.results, comparison.steps.groupby(["algorithm", "seed"])["score"].last().to_dict()
     for label, seed, path in results.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None):
         row, run = comparison.ranking[label], results.specs[label, seed]
-        lr = None if run.algorithm.programs or run.workload.parameters else run.workload.lr
+        lr = get_shown_lr(run)
         limit = round_time_bound(row.censored.get(seed, row.limit))
         incidents = comparison.incidents.get(label, row.incidents)
         failure = "diverged" if seed in incidents.divergences else "stalled" if seed in incidents.stalls else ""

@@ -20,7 +20,7 @@ from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
-from testbed.spec.serialisation import serialise
+from testbed.spec.shown_settings import serialise_settings
 
 CURVES = ("accuracy", "loss")
 AXES = ("time", "samples", "rounds", "sent")
@@ -116,7 +116,7 @@ def _build_curves(records: Results) -> pd.DataFrame:
 
 def flatten_spec(run: RunSpec) -> dict[str, Value]:
     """Flatten a run spec into dotted keys, omitting sites, links and events."""
-    spec = {**serialise(run), "workers": len(run.network.workers)}
+    spec = {**serialise_settings(run), "workers": len(run.network.workers)}
     del spec["experiment"]
     spec["algorithm"].pop("traits", None)  # they are not settings
     if run.algorithm.programs:  # programs supply their own model and data

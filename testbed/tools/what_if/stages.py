@@ -11,6 +11,7 @@ from pathlib import Path
 
 from testbed.analysis.text.formatting import format_count
 from testbed.record.results import Results, load_results
+from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.finished_runs import list_expected_runs
@@ -43,7 +44,21 @@ class StageRunner:
         if change:
             experiment = experiment.apply_relaxation(change)
         kind = change.kind if change else "unchanged"
-        return experiment.model_copy(update={"name": f"{self.name}/{length}-{kind}-{_hash_settings(experiment)}"})
+        prefix = f"{length}-{kind}-"
+        directory = self._find_stored(experiment, prefix) or prefix + _hash_settings(experiment)
+        return experiment.model_copy(update={"name": f"{self.name}/{directory}"})
+
+    def _find_stored(self, experiment: Experiment, prefix: str) -> str:
+        """Return the directory of runs whose digest differs only by a script's caveats or a controller's files."""
+        network = experiment.network.network
+        if not (network.script or network.controller):
+            return ""
+        run = expand(experiment)[0]
+        for directory in sorted((self.results / self.name).glob(f"{prefix}*")):
+            run_dir = RunDir.for_run(self.results, replace(run, experiment=f"{self.name}/{directory.name}"))
+            if run_dir.done and not run_dir.spec.find_conflicts(run):
+                return directory.name
+        return ""
 
     def run(self, title: str, variants: Sequence[Experiment]) -> None:
         """Execute the missing and stale runs of the variants."""

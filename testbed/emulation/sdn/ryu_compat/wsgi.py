@@ -1,18 +1,42 @@
-"""The names in `ryu.app.wsgi`. Many applications import them without serving anything, so only their use fails."""
+"""The names in `ryu.app.wsgi`. Applications can register their request handlers, but no request ever arrives."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
 
-from testbed.network.controller import REST_REFUSAL
+
+class _Unused:
+    """An object that only a request would use."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        pass
+
+
+class _Sink:
+    """A route table or a set of clients. It accepts any call, and can be used as a context manager."""
+
+    def __getattr__(self, name: str) -> Callable[..., _Sink]:
+        return lambda *args, **kwargs: self
+
+    def __enter__(self) -> _Sink:
+        return self
+
+    def __exit__(self, *args: object) -> None:
+        pass
 
 
 class WSGIApplication:
-    """A placeholder that cannot be instantiated."""
+    """A context that serves nothing."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        raise NotImplementedError(REST_REFUSAL)
+        self.mapper = _Sink()
+        self.websocketmanager = _Sink()
+        self.registory: dict[str, Any] = {}  # Ryu's spelling
+
+    def register(self, controller: type, data: Any = None) -> None:
+        """Accept a class of request handlers."""
+        self.registory[controller.__name__] = data
 
 
 def route(*args: Any, **kwargs: Any) -> Callable[[Any], Any]:
@@ -20,5 +44,10 @@ def route(*args: Any, **kwargs: Any) -> Callable[[Any], Any]:
     return lambda handler: handler
 
 
-ControllerBase = Request = Response = WebSocketRPCClient = WebSocketRPCServer = WSGIApplication
+def rpc_public(method: Any) -> Any:
+    """Leave a remote procedure unchanged."""
+    return method
+
+
+ControllerBase = Request = Response = WebSocketRPCClient = WebSocketRPCServer = _Unused
 websocket = route

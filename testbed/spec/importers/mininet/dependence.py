@@ -11,7 +11,7 @@ import ast
 import re
 from collections.abc import Callable, Iterator, Mapping
 
-from testbed.spec.importers.mininet.shell import SHAPING_TEXT
+from testbed.spec.importers.mininet.shell import mentions_network_change
 from testbed.spec.importers.mininet.source import get_callee
 
 _COMMAND = re.compile(
@@ -20,7 +20,7 @@ _COMMAND = re.compile(
     r"|.*\.(iperf|ping(All|Pair)?(Full)?)"
 )
 """Functions that return the output or status of a command."""
-_LINK_CALLS = ("addLink", "delLink", "delLinkBetween", "configLinkStatus", "TCLink")
+_LINK_CALLS = ("addLink", "delLink", "delLinkBetween", "configLinkStatus", "TCLink", "staticArp")
 _LINK_OPTIONS = ("bw", "delay", "jitter", "loss", "max_queue_size")
 _MUTATORS = ("append", "extend", "add", "update", "insert")
 _LOOPS = (ast.For, ast.While)
@@ -67,8 +67,16 @@ class ShapingCode:
     def shapes_after(self, file: str, line: int) -> bool:
         """Return whether the function or module that has reached a line may still shape a link."""
         for node in self._files:
-            is_here = isinstance(node, ast.Call) and (self._files[node], node.lineno) == (file, line)
-            if is_here and self._shaping.intersection(self._list_following(node, (ast.FunctionDef,))):
+            if not isinstance(node, ast.expr | ast.stmt) or (self._files[node], node.lineno) != (file, line):
+                continue
+            following = self._list_following(node, (ast.FunctionDef,))
+            for ancestor in self._iter_ancestors(node):
+                conditions = _list_conditions(ancestor)
+                if node in conditions:
+                    following += [child for child in ast.iter_child_nodes(ancestor) if child not in conditions]
+            if isinstance(node, ast.Call) and get_callee(node) not in self._shaping_functions:
+                following.append(node)  # its arguments may have failed
+            if self._shaping.intersection(following):
                 return True
         return False
 
@@ -77,7 +85,7 @@ class ShapingCode:
         for call in self._calls:
             if get_callee(call) in self._shaping_functions or (self._files[call], call.lineno) in executed:
                 continue
-            if ast.unparse(call.func) != "self.addLink":
+            if ast.unparse(call.func) != "self.addLink" and get_callee(call) != "staticArp":
                 return True
         return False
 
@@ -213,8 +221,8 @@ class ShapingCode:
 def _is_shaping_text(node: ast.AST) -> bool:
     """Return whether a string, or a list of words or arguments, is part of a command that shapes."""
     if isinstance(node, ast.Constant):
-        return node.value == "netem" or bool(SHAPING_TEXT.search(str(node.value)))
-    return isinstance(node, ast.JoinedStr | ast.List | ast.Tuple) and bool(SHAPING_TEXT.search(ast.unparse(node)))
+        return node.value == "netem" or mentions_network_change(str(node.value))
+    return isinstance(node, ast.JoinedStr | ast.List | ast.Tuple) and mentions_network_change(ast.unparse(node))
 
 
 def _list_arguments(call: ast.Call) -> list[ast.AST]:

@@ -21,6 +21,7 @@ from decimal import Decimal
 from typing import Any
 
 from testbed.network.model import Channel
+from testbed.network.script import ImportCaveat
 from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, Notes
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.tc import TcError, TcTree
@@ -66,7 +67,9 @@ def read_egress(interface: Mapping[str, Any], notes: Notes, link: str, version: 
             notes.add(f"kept the initial state of links that change later ({line})", link, _USE_EVENTS)
             break
         if index and (step["num_workloads"] or step["time"] >= SETUP_TIME):
-            notes.add("applied from the start the shaping that follows a wait or a program", line, _USE_EVENTS)
+            text = "applied from the start the shaping that follows a wait or a program"
+            has_waited = step["time"] >= 1
+            notes.add(ImportCaveat(text, _USE_EVENTS, is_warning=has_waited), line)
         if replaces_qdisc:
             notes.inform(f'"add" on {line} replaces the earlier shaping, as in Mininet', interface["name"])
         previous = {**step, "is_creation": index == 0}
@@ -153,9 +156,8 @@ def _read_interface(interface: Mapping[str, Any], notes: Notes, link: str, versi
     channel = Channel(rate, delay, None, float(Decimal(str(loss)).scaleb(-2)), jitter)
     egress = Egress(channel, "delay" in options, None if limit is None else int(limit))
     if options.get("enable_ecn") and version > 1:
-        notes.inform(
-            "enable_ecn makes hosts use ECN, so the loaded RTT can be lower than in Mininet without tcp_ecn=1", link
-        )
+        text = "enable_ecn makes hosts use ECN, so the loaded RTT can be lower than in Mininet without tcp_ecn=1"
+        notes.add(text, link, "remove it if the hosts should not use ECN")
         return replace(egress, channel=replace(channel, ecn=True, ecn_threshold=ECN_THRESHOLD))
     if options.get("enable_red") or options.get("enable_ecn"):
         notes.inform(

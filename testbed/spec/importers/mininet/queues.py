@@ -9,6 +9,7 @@ The constants come from `benchmarks/stock_mininet.py`, which compares one TCP fl
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
@@ -29,6 +30,8 @@ UNDELAYED_BACKLOG = 190_000
 """Queue size in bytes that gives the RTT of a flow in Mininet that meets no delay, and so still feels backpressure."""
 MIN_PACKET_FRAMES = 2
 """Frames in a GSO packet of a slow flow (`tcp_min_tso_segs`)."""
+HEAVY_LOSS = 0.05
+"""Loss from which timeouts limit TCP at any RTT."""
 RED_QUEUE_SIZE = 70_000
 """Queue size in bytes at which the upper threshold of `qdisc: red` equals Mininet's 35 kB."""
 
@@ -58,7 +61,7 @@ class Egress:
         """Return the final `channel` of this direction as version 1 of the importer does, counting frames."""
         if channel.rate is None:
             if self.limit is not None or channel.qdisc != "fifo" or channel.ecn:
-                notes.add("not honoured: the queue options of links without a bandwidth, which have no queue", link)
+                notes.inform("not honoured: the queue options of links without a bandwidth, which have no queue", link)
             return replace(channel, discipline="fifo", ecn=None, ecn_threshold=None)
         if is_lan and self.limit is None and channel.qdisc != "red":
             return channel  # a LAN has the same default
@@ -97,19 +100,19 @@ class Egress:
         frames = min(max(MIN_PACKET_FRAMES, frames), LINUX_SEGMENTS)
         return round((self.limit or DEFAULT_LIMIT) * frames * channel.frame_size - byte_rate * channel.delay)
 
-    def list_differences(self, channel: Channel, is_lan: bool) -> Iterator[ImportCaveat]:
+    def list_differences(self, channel: Channel, is_lan: bool, max_delay: float = 0.0) -> Iterator[ImportCaveat]:
         """Yield the reasons why one endless flow's goodput or loaded RTT may differ from Mininet's by more than 10%.
 
-        They are warnings only if the duration of a round of transfers differs too.
+        They are warnings only if the duration of a round of transfers differs too. `max_delay` is the longest delay of
+        any link of the network.
         """
         if caveat := self._check_limit(channel):
             yield caveat  # it outweighs all other differences
             return
         if 0 < channel.loss < 1:
             text = "goodput and loaded RTT are lower than in Mininet, which loses whole GSO packets less often"
-            yield ImportCaveat(
-                text, "lower the loss to match Mininet", is_warning=False, effects=(_LOWER_GOODPUT, _LOWER_RTT)
-            )
+            is_warning = _is_limited_by_loss(channel, 2 * max(channel.delay, max_delay))
+            yield ImportCaveat(text, "lower the loss to match Mininet", is_warning, (_LOWER_GOODPUT, _LOWER_RTT))
         if channel.jitter:
             text = "goodput and loaded RTT can be lower than in Mininet, as jitter reorders packets differently"
             yield ImportCaveat(text, is_warning=False, effects=(_LOWER_GOODPUT, _LOWER_RTT))
@@ -119,8 +122,10 @@ class Egress:
         if channel.rate is None:
             return
         if channel.qdisc == "red":
-            text = "goodput and loaded RTT can be lower than with Mininet's RED"
-            yield ImportCaveat(text, is_warning=False, effects=(_LOWER_GOODPUT, _LOWER_RTT))
+            text = "goodput differs from that with Mininet's RED, and the loaded RTT can be lower"
+            yield ImportCaveat(
+                text, "remove enable_red to match", effects=(_LOWER_GOODPUT, _HIGHER_GOODPUT, _LOWER_RTT)
+            )
         if channel.delay:
             yield from self._compare_delayed(channel, channel.rate, is_lan)
         else:
@@ -130,14 +135,17 @@ class Egress:
         """Return a warning if the packets in flight leave little room in Mininet's queue."""
         if not channel.delay:
             return None
+        limit = self.limit or DEFAULT_LIMIT
         if channel.rate is None:
-            is_full = self.limit is not None
+            is_full = limit < DEFAULT_LIMIT
         else:
             in_flight = channel.rate * channel.delay / 8
-            is_full = replace(self, byte_limit=None)._get_room(channel) < 1.5 * in_flight
+            room = float(replace(self, byte_limit=None)._get_room(channel))
+            if limit < DEFAULT_LIMIT:  # flows that start or share the link send the smallest packets
+                room = limit * MIN_PACKET_FRAMES * channel.frame_size - in_flight
+            is_full = room < 1.5 * in_flight
         if not is_full:
             return None
-        limit = self.limit or DEFAULT_LIMIT
         text = f"goodput and loaded RTT can be higher than in Mininet, whose {limit:,} packets include those in flight"
         ceiling = float(f"{8 * limit * channel.mss / channel.delay:.2g}")
         if channel.rate and ceiling < channel.rate:
@@ -171,3 +179,11 @@ class Egress:
             text = "the loaded RTT, and rarely goodput, can be higher than in Mininet, whose limit counts GSO packets"
             text += " (the RTT is occasionally lower instead)"
             yield ImportCaveat(text, _RAISE_LIMIT, is_warning=False, effects=(_HIGHER_RTT, _HIGHER_GOODPUT))
+
+
+def _is_limited_by_loss(channel: Channel, rtt: float) -> bool:
+    """Return whether loss keeps a flow below the bandwidth, given a mean window of sqrt(3 / (2 loss)) segments."""
+    if channel.rate is None or channel.loss >= HEAVY_LOSS:
+        return True
+    window = channel.mss * math.sqrt(1.5 / channel.loss)
+    return window < channel.rate / 8 * rtt

@@ -237,7 +237,7 @@ class _Reader:
             if list_calls(self.tree, "Mininet"):
                 fix += f". Alternatively, {self.main_hint}"
             return f"{problem}; {fix}."
-        if self.recorder and self.recorder.skipped.get("harmless") and isinstance(error, AssertionError):
+        if self.recorder and self.recorder.num_repeats and isinstance(error, AssertionError):
             return f"{problem}; commands are not run here and have no output, so remove any check of it."
         if isinstance(error, EOFError):
             return f"{problem}; there is no input, so make the value an argument."
@@ -301,8 +301,11 @@ class _Reader:
         code = self._parse_shaping()
         if reason:
             text = f"read only up to line {location[1]}, where {reason}"
-            is_incomplete = any(code.shapes_after(frame.f_code.co_filename, line) for frame, line in _list_stack())
-            if error or is_incomplete or not self.recorder.is_started:
+            frames = _list_stack()
+            if error:
+                frames += traceback.walk_tb(error.__traceback__)
+            is_incomplete = any(code.shapes_after(frame.f_code.co_filename, line) for frame, line in frames)
+            if is_incomplete or not self.recorder.is_started:
                 self.note(text, "shape all links before that line")
             else:
                 self.note(text, is_warning=False)

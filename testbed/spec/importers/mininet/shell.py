@@ -24,9 +24,9 @@ _HOUSEKEEPING = re.compile(
 _CONFIGURATION = re.compile(r"ethtool|iptables|brctl|ovs-\w+|tc")
 _AFFECTS_TRAFFIC = re.compile(r"\b(down|mtu|txqueuelen|initcwnd|nexthop|netns exec|tcp_\w+|mptcp\w*|[rw]mem_\w+)\b")
 _CHANGES_NETWORK = re.compile(
-    r"(ip|ifconfig) .*\b(down|mtu|txqueuelen|initcwnd|nexthop)\b"
+    r"\b(ip|ifconfig) .*\b(down|mtu|txqueuelen|initcwnd|nexthop)\b"
     r"|(sysctl|echo|tee) (?=.*[=>/]).*\b(tcp_|mptcp|[rw]mem_)|sysctl (-p|--system)|ip mptcp"
-    r"|ovs-vsctl .*(?i:qos|queue|policing|del-port|del-br|add-bond|type=patch)"
+    r"|ovs-vsctl (?!.*\b(list|show|destroy|clear)\b).*(?i:qos|queue|policing|del-port|del-br|add-bond|type=patch)"
     r"|ovs-ofctl .*\b(add|mod|replace)-(?!flow.*actions?=(?i:normal|flood)$)"
     r"|(iptables|ebtables) .*\b(DROP|REJECT|TCPMSS)\b|ethtool -[KGs]|(nft|wondershaper|tcset|mm-\w+) "
 )

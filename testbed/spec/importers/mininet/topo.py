@@ -128,6 +128,8 @@ class Topo:
     """Content of the files that the script wrote, by absolute path."""
     inputs: tuple[str, ...] = ()
     """Paths of the other files that it opened, including its source."""
+    arguments: str = ""
+    """The arguments that it was given, as text."""
 
 
 def is_topo_reference(value: Any) -> bool:
@@ -216,6 +218,7 @@ def load_topo(
         order=tuple(reply["order"]),
         static_arp=reply["static_arp"],
         written=written,
+        arguments=repr((name, args, kwargs)),
         inputs=tuple(file for file in reply["files"] if file not in written),
     )
 

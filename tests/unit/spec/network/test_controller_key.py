@@ -51,7 +51,6 @@ def test_path_is_relative_to_the_experiment_and_not_imported(tmp_path: Path) -> 
         ("", {"controller": {"use": SWITCH, "warmup": "1 h"}}, "at most 300 s"),
         ("", {"forwarding": "routed"}, "needs switches"),
         ("\nprint 'x'", {}, "app.py:2: .*Python 3"),
-        ("class A:\n    _CONTEXTS = {'wsgi': wsgi.WSGIApplication}", {}, "app.py:2: REST applications"),
     ],
 )
 def test_invalid_controllers(tmp_path: Path, source: str, keys: dict[str, Any], message: str) -> None:
@@ -92,6 +91,31 @@ def test_unusable_identifiers_are_replaced(tmp_path: Path) -> None:
         "h1 has address 10.0.0.2",
         "h2 has MAC address 00:00:00:00:00:02",
     )
+
+
+@pytest.mark.parametrize(
+    ("line", "suffix", "options", "expected"),
+    [
+        ("Mininet(T())", ":__main__", {}, False),
+        ("Mininet(T(), autoStaticArp=True)", ":__main__", {}, True),
+        ("Mininet(T(), autoStaticArp=True)", "", {}, True),
+        ("Mininet(T()).staticArp()", ":__main__", {"static_arp": False}, False),
+        (
+            "a, b = Mininet(T()).hosts; a.setARP(b.IP(), b.MAC()); b.cmd('arp -s', a.IP(), a.MAC())",
+            ":__main__",
+            {},
+            True,
+        ),
+        ("a, b = Mininet(T()).hosts; a.setARP(b.IP(), b.MAC())", ":__main__", {}, False),
+    ],
+)
+def test_static_arp_follows_the_script(tmp_path: Path, line: str, suffix: str, options: Any, expected: bool) -> None:
+    (tmp_path / "topo.py").write_text(
+        "from mininet.net import Mininet\nfrom mininet.topo import SingleSwitchTopo\n"
+        f"class T(SingleSwitchTopo): pass\nif __name__ == '__main__':\n    {line}\n"
+    )
+    network = parse(tmp_path, use=f"./topo.py{suffix}", controller={"use": SWITCH, **options})
+    assert network.controller.static_arp == expected
 
 
 def test_only_switches_may_forward(tmp_path: Path) -> None:

@@ -159,7 +159,10 @@ def test_commands_and_changes_to_files_have_no_effect() -> None:
         ("net['s1'].dpctl('add-flow', 'actions=drop')", "not run: ovs-ofctl"),
         ("threading.Thread(target=h1.intf().config, args=[1]).start()", "not started"),
         ("while True: time.sleep(1)\nh2.intf().config(bw=1)", "loops without end"),
-        ("try: float(h1.cmd('cat rtt'))\nfinally: net.stop()", "line 10, where it raises ValueError"),
+        (
+            "try: float(h1.cmd('cat rtt')); h2.intf().config(bw=1)\nfinally: net.stop()",
+            "line 10, where it raises ValueError",
+        ),
         ("for _ in range(2): net.stop()", "only the first network"),
     ],
 )
@@ -190,6 +193,7 @@ SHAPE = "tc qdisc add dev h2-eth0 root netem delay 9ms"
     [
         "while True: time.sleep(1)",
         "input()",
+        "try: float(h1.cmd('cat rtt'))\nfinally: net.stop()",
         "h1.cmd('(lsof -i :80 | tail -1); python3 server.py &'); h2.cmd('iperf -c 10.0.0.1'); h1.cmd('tc -s qdisc')",
         "os.system('ovs-vsctl set bridge s1 protocols=OpenFlow13'); net['s1'].dpctl('add-flow', 'actions=normal')",
         "h1.cmd('sysctl net.ipv4.tcp_congestion_control')",
@@ -260,6 +264,13 @@ def test_server_is_the_first_host_that_is_added(link: str, matters: bool) -> Non
     topology = load(define_star(link))
     assert (topology.network.server, topology.network.workers) == ("h1", ("c1", "c2"))
     assert ("guessed that h1" in get_warnings(topology)) == matters
+
+
+@pytest.mark.parametrize(("delay", "is_limited"), [("5ms", False), ("20ms", True)])
+def test_loss_warns_if_it_limits_tcp(delay: str, is_limited: bool) -> None:
+    # At 1% loss, the window is 12 segments, or 18 kB. The paths hold 12.5 kB and 50 kB.
+    topology = load(define_star(f"bw=10, delay='{delay}', loss=1"), server="h1")
+    assert ("loses whole GSO packets" in get_warnings(topology)) == is_limited
 
 
 def test_queue_that_packets_in_flight_fill_has_one_warning() -> None:
