@@ -44,6 +44,7 @@ def doctor(
 
     Also measures the capacity of this machine. Exits with 0 if the given engine (default: virtual) is available.
     """
+    from testbed.confinement.execution import find_refusal
     from testbed.spec.parsing.diagnostics import format_unknown
 
     if engine is not None and engine not in ENGINES:
@@ -55,6 +56,8 @@ def doctor(
         print(json.dumps(_to_json(by_engine, host), indent=2))
     else:
         print_diagnosis(by_engine, host, Console(highlight=False))
+        if refusal := find_refusal():
+            print(f"Checks cannot confine your code ({refusal}), so it can change your files; see docs/own-code.md.")
     if get_failed_checks(by_engine[engine or DEFAULT_ENGINE]):
         raise typer.Exit(1)
 

@@ -68,9 +68,10 @@ def enter_view(view: View, scratch: Path, shared: Collection[Path]) -> int:
     """
     cwd = Path.cwd()
     linux.mount("/", Path("/"), flags=linux.MS_REC | linux.MS_SLAVE)  # no mount may propagate to the machine
+    builder = _Builder(view)  # lists the mounts before the storage adds any
     _enter_storage(scratch)
     storage = os.open(".", os.O_RDONLY)
-    _Builder(view, scratch).build()
+    builder.build()
     for path in shared:
         with suppress(OSError):  # missing or inaccessible outside too
             _share(Path(os.path.realpath(path)))
@@ -139,9 +140,8 @@ def _copy(source: Path, copy: Path) -> None:
 class _Builder:
     """Builder of the mounts below `_ROOT`."""
 
-    def __init__(self, view: View, scratch: Path) -> None:
+    def __init__(self, view: View) -> None:
         self._view = view
-        self._scratch = scratch
         self._mounts = linux.list_mounts()
         self._mount_parents = {parent for path in self._mounts for parent in path.parents}
         self._prepared = sorted(view.prepared)
@@ -155,7 +155,7 @@ class _Builder:
             self._bind_read_only(_SYS)
 
     def _add_directory(self, path: Path) -> None:
-        if path in (_DEV, _PROC, _SYS, self._scratch):
+        if path in (_DEV, _PROC, _SYS, Path.cwd()):  # the last is the storage
             return
         if self._mounts.get(path) == "autofs":  # its entries appear on demand
             linux.bind(path, _locate(path))

@@ -96,6 +96,12 @@ def _describe_file(name: str, available: Sequence[str]) -> AlgorithmDescription:
         raise
 
 
+@confine_user_code
+def summarise_algorithm(name: str) -> str:
+    """Return the summary of an algorithm in `algorithms/`."""
+    return read_summary(find_algorithm(AlgorithmConfig(name, name)))
+
+
 def read_summary(cls: type) -> str:
     """Return the first line of an algorithm's docstring, or else of its module's."""
     doc = cls.__doc__ or sys.modules[cls.__module__].__doc__ or ""

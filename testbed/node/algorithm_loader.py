@@ -15,9 +15,10 @@ from types import ModuleType
 from typing import Any
 
 from testbed.api import Algorithm
+from testbed.confinement.context import announce_user_code
 from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
-from testbed.spec.builtin_algorithms import HELPER_MODULES, import_builtin
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, HELPER_MODULES, import_builtin
 from testbed.spec.catalogue import AlgorithmSchema, Catalogue
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.serialisation import deserialise
@@ -106,6 +107,8 @@ def _load_builtin(name: str) -> type[Algorithm[Any]]:
     location = f"algorithms/{name}.py"
     if name not in list_algorithm_names():
         raise AlgorithmLoadError(f"{location} does not exist")
+    if name not in BUILTIN_ALGORITHMS:  # a file that the user added to a checkout
+        announce_user_code(ALGORITHMS / f"{name}.py")
     try:
         module = import_builtin(name)
     except (Exception, SystemExit) as error:

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.confinement.execution import confine_user_code
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
 from testbed.paths import EXPERIMENTS, NETWORKS
@@ -162,6 +163,7 @@ def _select_algorithms(configs: Sequence[SweepConfig], names: Sequence[str]) -> 
     return [config for config in selected if config.experiment.algorithms]
 
 
+@confine_user_code
 def read_document(document: Document, file: Path, engine: str | None = None, results: Path | None = None) -> Sweep:
     """Build a sweep from a parsed YAML document; see `read_experiment`."""
     from testbed.node.algorithm_loader import build_catalogue

@@ -116,9 +116,8 @@ def _write_cost(sweep: SweepSummary, results: Sequence[Results], out_dir: Path) 
 
 def _collect_descriptions(records: Results) -> dict[str, str]:
     """Return descriptions of built-in algorithms and programs by label, without importing user code."""
-    from testbed.node.algorithm_info import read_summary
-    from testbed.node.algorithm_loader import AlgorithmLoadError, find_algorithm, list_algorithm_names
-    from testbed.spec.run import AlgorithmConfig
+    from testbed.node.algorithm_info import summarise_algorithm
+    from testbed.node.algorithm_loader import AlgorithmLoadError, list_algorithm_names
 
     descriptions = {}
     for choice in {run.algorithm.label: run.algorithm for run in records.specs.values()}.values():
@@ -126,5 +125,5 @@ def _collect_descriptions(records: Results) -> dict[str, str]:
             if choice.programs:
                 descriptions[choice.label] = "; ".join(mask_assignments(program.run) for program in choice.programs)
             elif not choice.file and choice.name in list_algorithm_names():
-                descriptions[choice.label] = read_summary(find_algorithm(AlgorithmConfig(choice.name, choice.name)))
+                descriptions[choice.label] = summarise_algorithm(choice.name)
     return descriptions

@@ -12,6 +12,7 @@ from typing import TypeAlias
 from testbed.analysis.checks.summaries import merge_similar
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.preview import PlannedComparison
+from testbed.confinement.execution import confine_user_code
 from testbed.errors import skip_if_read_only
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.node.lifecycle import check_restarts
@@ -91,6 +92,7 @@ SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (
 )
 
 
+@confine_user_code
 def find_settings_caveats(sweep: Sweep) -> Findings:
     """Run `SETTINGS_CHECKS` on a sweep that is not yet tuned.
 

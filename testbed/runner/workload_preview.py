@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import redirect_stdout
 
 from testbed.analysis.preview import WorkloadPreview
+from testbed.confinement.execution import confine_user_code
 from testbed.engines.inputs import describe_data
 from testbed.errors import UserError
 from testbed.spec.metric import METRICS
@@ -74,6 +75,7 @@ def _count_samples(runs: Sequence[RunSpec]) -> list[tuple[str, int, str, int]]:
     return rows
 
 
+@confine_user_code
 def _score_initial_model(run: RunSpec) -> list[float]:
     """Return the score of a run's initial model, or no score if it is undefined or takes too long."""
     from testbed.compute.snapshot import Snapshot, evaluate

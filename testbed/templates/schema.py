@@ -16,6 +16,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 from pydantic import BeforeValidator, PlainValidator
 from pydantic.fields import FieldInfo
 
+from testbed.confinement.execution import confine_user_code
 from testbed.node.algorithm_info import describe_algorithms, read_field_docs
 from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
@@ -54,6 +55,7 @@ _ENTRY_KEYS: Schema = {
 """Keys that every entry of `algorithms` has in addition to its hyperparameters."""
 
 
+@confine_user_code
 def build_schema() -> Schema:
     """Return the schema of an experiment file. `#/definitions/network` is that of a network file."""
     builder, catalogue = _Builder(), build_catalogue()
