@@ -83,6 +83,8 @@ class ExecutionOptions:
     """Whether an exception in a run opens the debugger."""
     quiet: bool = False
     """Whether to omit remarks on the settings and on finished runs, for a sweep that the user did not write."""
+    previews_comparison: bool = True
+    """Whether to warn of an unfair comparison before training; False if the user did not choose the algorithms."""
     sections: Sequence[SectionBuilder] = ()
     """Further sections of the report."""
 
@@ -136,9 +138,6 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
     """
     sweep = open_results(sweep, results)
     plan, kernel = _prepare(sweep, results, options)
-    findings = {}
-    if not options.quiet:
-        findings = _warn_about_settings(plan)
 
     possible_runs = plan.specs
     if possible_runs and sweep.has_auto_seeds:
@@ -148,6 +147,8 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
         open_executor(possible_runs, kernel, options.cluster, options.jobs, options.timeout, options.pdb) as executor,
     ):
         with ExitStack() as locks:
+            plan = plan.lock(locks)  # the last possible refusal, which no warning should precede
+            findings = _warn_about_settings(plan, options)
             plan = _tune(plan, locks, executor, options, listener)
             _record_plan(plan, findings, options)
             num_failed = _execute_runs(plan, plan.runs, executor, options, listener)
@@ -217,16 +218,18 @@ def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[Ex
     return plan, kernel
 
 
-def _warn_about_settings(plan: ExperimentPlan) -> Findings:
+def _warn_about_settings(plan: ExperimentPlan, options: ExecutionOptions) -> Findings:
     """Log every caveat that is known before training, and return those that must be stored with the results."""
     from testbed.runner.scale_check import preview_scale_warning
     from testbed.runner.settings_checks import find_settings_caveats, log_caveats, preview_caveats
 
+    if options.quiet:
+        return {}
     sweep = plan.untuned
     findings = find_settings_caveats(sweep)
     if not plan.specs:  # the result follows at once, with all its caveats
         return findings
-    log_caveats(sweep, findings, preview_caveats(sweep))
+    log_caveats(sweep, findings, preview_caveats(sweep, compares=options.previews_comparison))
     if warning := preview_scale_warning(sweep, plan.results):
         log.warning("%s.", warning)
     return findings

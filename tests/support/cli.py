@@ -28,6 +28,8 @@ VENV_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 TIMEOUT = 240
 """Timeout per command, in seconds."""
 SKIP_REPORT = "TESTS_SKIP_REPORT"
+UNTUNED = "Hyperparameters are untuned; add tune: {trials: 12} before quoting speedups\n"
+"""What `check` and `run` print to stderr before they compare untuned algorithms."""
 PRELOADED_MODULES = (
     "testbed.analysis.figures.comparison", "testbed.analysis.report.build", "testbed.cli",
     "testbed.node.algorithm_loader", "testbed.runner.experiment", "testbed.spec.sweep", "testbed.terminal.listener",

@@ -56,10 +56,10 @@ def check_learning(comparison: Ranked) -> Iterator[Caveat]:
         if cause:
             text += f". {capitalise(cause)}"
         yield Caveat("learning", "error", text, action=action)
-        return
-    has_missed = any(row.num_reached < row.num_seeds for row in comparison.ranking.values() if row.is_ranked)
-    run = next(iter(results.specs.values()))
-    yield from describe_unscaled(run.workload, stored, "warning" if has_missed else "note")
+    elif stored.get("unscaled"):
+        has_missed = any(row.num_reached < row.num_seeds for row in comparison.ranking.values() if row.is_ranked)
+        run = next(iter(results.specs.values()))
+        yield from describe_unscaled(run.workload, stored, "warning" if has_missed else "note")
 
 
 def describe_unscaled(workload: Workload, facts: Mapping[str, Any], severity: Severity) -> Iterator[Caveat]:

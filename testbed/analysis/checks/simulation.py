@@ -208,6 +208,8 @@ def _find_simulated_run(results: Results) -> RunSpec | None:
 
 def _list_contenders(comparison: Checked) -> list[AlgorithmSummary]:
     """Return the ranked algorithms, fastest first, except those that diverged or stalled before the target."""
+    if len(comparison.results.algorithms) < 2:  # the figure of a single run needs no ranking
+        return []
     contenders = []
     for label, row in comparison.ranking.items():
         incidents = comparison.incidents.get(label, Incidents())

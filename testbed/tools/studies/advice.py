@@ -284,7 +284,7 @@ def advise(
         sweep = replace(sweep, tuning_dir=f"{name}-steps")  # the last stage reuses the trials
         sweep = sweep if fraction is None else _shorten_horizon(sweep, fraction)
         sweep = replace(sweep, estimate_scaling=ENGINES[sweep.first.engine].emulated)
-        result = run_experiment(sweep, results, options, progress).comparison
+        result = run_experiment(sweep, results, replace(options, previews_comparison=False), progress).comparison
         if not isinstance(result, ExperimentComparison):
             raise UserError(f"no run of {sweep.name} finished; see {results / sweep.name}")
         entries = {choice.label: _build_entry(choice) for choice in sweep.first.algorithms}

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import run_cli
+from tests.support.cli import UNTUNED, run_cli
 
 EXPERIMENT = """
 network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -109,7 +109,7 @@ def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
 def test_slow_and_blocking_algorithms_pass(tmp_path: Path) -> None:
     write_experiment(tmp_path, busy=BUSY_LOOP, waits=BLOCKING, long_running=LONG_RUNNING)
     result = run_cli(tmp_path, "check", "x.yaml")
-    assert (result.returncode, result.stderr) == (0, "")
+    assert (result.returncode, result.stderr) == (0, UNTUNED)
 
 
 @pytest.mark.exhaustive

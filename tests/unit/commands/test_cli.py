@@ -20,7 +20,7 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.expand import expand, with_engine
 from testbed.spec.experiment import Experiment, load_experiment
 from testbed.spec.run import RunSpec
-from tests.support.cli import run_cli
+from tests.support.cli import UNTUNED, run_cli
 from tests.support.cli_cases import EXPERIMENT
 from tests.support.result_factory import write_demo_results
 
@@ -28,7 +28,7 @@ from tests.support.result_factory import write_demo_results
 def test_check_summarises_valid_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     result = run_cli(tmp_path, "check", "x.yaml")
-    assert (result.returncode, result.stderr) == (0, "")
+    assert (result.returncode, result.stderr) == (0, UNTUNED)
     assert "6 runs of ssgd, fedavg over 3 seeds, 2 workers" in " ".join(result.stdout.split())
     assert "on the virtual engine" in " ".join(result.stdout.split())
 

@@ -10,7 +10,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.errors import UserError
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.paths import EXPERIMENTS
-from testbed.record import load
+from testbed.record import load_results
 from testbed.record.caveat import FILE, read_caveats, select_caveats
 from testbed.runner.experiment import read_with_results
 from testbed.runner.loading import read_experiment
@@ -38,8 +38,8 @@ def run(file):
     call_without_report(tb.run, file, results=file.parent, jobs=1, progress=False)
 
 
-def list_problems(directory):
-    return select_caveats(Comparison(load(directory / "x")).caveats)
+def list_problems(directory, expected=()):
+    return select_caveats(Comparison(load_results(directory, "x", expected)).caveats)
 
 
 def predict(file):
@@ -69,8 +69,9 @@ def test_warnings_before_training_are_those_of_the_results(tmp_path, sections, k
     predicted = predict(file)
     assert {caveat.kind for caveat in predicted} == kinds
     run(file)
+    order = [(spec.algorithm.label, spec.seed) for spec in read_experiment(file).runs]  # in which texts list them
     file.unlink()
-    assert sorted(map(str, list_problems(tmp_path))) == sorted(map(str, predicted))
+    assert sorted(map(str, list_problems(tmp_path, order))) == sorted(map(str, predicted))
 
 
 def test_correcting_a_setting_removes_its_warning(tmp_path):
