@@ -62,7 +62,6 @@ class ACCO(Algorithm[NoHyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
             uses_rings=True,
             ordered_structure="ring",
             needs_lr_agreement=False,

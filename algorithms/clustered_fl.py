@@ -116,6 +116,6 @@ class ClusteredFL(Algorithm[Hyper]):
             PLAIN_SGD,
             weighting="samples",
             follows_weighting=True,
-            scored_model="workers",
+            scored_model="replicas",
             needs_lr_agreement=False,
         )

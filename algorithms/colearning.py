@@ -62,7 +62,6 @@ class CoLearning(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
             uses_rings=True,
             ordered_structure="ring",
             rounds="data_dependent",

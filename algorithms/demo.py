@@ -123,7 +123,6 @@ class DeMo(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
             compression=("dct",),
             shape_dependence="dimensions",
             needs_lr_agreement=False,

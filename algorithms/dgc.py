@@ -97,7 +97,6 @@ class DGC(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
             compression=("top_k",),
             warm_up="warm_up" if self.hyper.warm_up else "",
             needs_lr_agreement=False,

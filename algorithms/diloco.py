@@ -155,7 +155,7 @@ class DiLoCo(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
+            scored_model="replicas" if self.hyper.eager else "global",
             uses_rings=True,
             ordered_structure="ring",
             compression=("quantisation",) if self.hyper.bits else (),

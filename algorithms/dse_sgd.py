@@ -97,7 +97,7 @@ class DSESGD(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
+            scored_model="replicas",
             graph=self.hyper.graph_name,
             rounds="data_dependent",
             needs_lr_agreement=False,

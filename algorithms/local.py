@@ -28,4 +28,4 @@ class Local(Algorithm[NoHyper]):
             node.snapshot(model, step)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, scored_model="workers", needs_lr_agreement=False, is_control=True)
+        return replace(PLAIN_SGD, scored_model="replicas", needs_lr_agreement=False, is_control=True)

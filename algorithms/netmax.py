@@ -368,7 +368,7 @@ class NetMax(Algorithm[Hyper]):
         return replace(
             PLAIN_SGD,
             follows_weighting=True,
-            scored_model="workers",
+            scored_model="replicas",
             graph=self.hyper.graph_name,
             needs_lr_agreement=False,
         )

@@ -71,4 +71,4 @@ class NoLoCo(Algorithm[Hyper]):
         return node.workers[order[index]] if index < len(order) else node.name
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, scored_model="workers", needs_lr_agreement=False)
+        return replace(PLAIN_SGD, scored_model="replicas", needs_lr_agreement=False)

@@ -58,7 +58,7 @@ class OverlapLocalSGD(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
+            scored_model="replicas",
             uses_rings=True,
             ordered_structure="ring",
             rounds="periodic",

@@ -69,7 +69,7 @@ class SGP(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
+            scored_model="replicas",
             graph=self.fixed_graph,
             ordered_structure="graph",
             needs_lr_agreement=False,

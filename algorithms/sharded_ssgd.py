@@ -89,4 +89,4 @@ class ShardedSSGD(Algorithm[Hyper]):
         return balanced if new < 0.9 * old else sizes
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, scored_model="workers", needs_lr_agreement=False)
+        return replace(PLAIN_SGD, needs_lr_agreement=False)

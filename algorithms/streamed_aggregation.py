@@ -110,7 +110,6 @@ class StreamedAggregation(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
             groups_by_site=self.hyper.levels == 2,
             needs_lr_agreement=False,
         )

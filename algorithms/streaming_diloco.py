@@ -98,7 +98,6 @@ class StreamingDiLoCo(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
-            scored_model="workers",
             uses_rings=True,
             ordered_structure="ring",
             compression=("quantisation",) if self.hyper.bits else (),

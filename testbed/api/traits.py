@@ -18,8 +18,8 @@ class Traits:
     """Weight of each worker's loss in the objective, unless `workload.weighting` changes it."""
     follows_weighting: bool | None = None
     """Whether it applies `workload.weighting`, through `Node.get_weight` or `FederatedServer`."""
-    scored_model: Literal["server", "workers"] | None = None
-    """Who calls `Node.snapshot`. The workers' models are averaged before they are scored."""
+    scored_model: Literal["global", "replicas"] | None = None
+    """Whether one node passes a global model to `Node.snapshot`, or each worker its replica, for their average."""
     has_stale_updates: bool | None = None
     """Whether its server applies updates that were computed from an earlier model."""
     supplies_average: bool | None = None
@@ -49,7 +49,7 @@ class Traits:
 PLAIN_SGD = Traits(
     weighting="equal",
     follows_weighting=False,
-    scored_model="server",
+    scored_model="global",
     has_stale_updates=False,
     supplies_average=False,
     graph="",

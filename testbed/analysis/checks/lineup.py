@@ -112,13 +112,15 @@ def compare_score_kinds(lineup: Lineup) -> Iterator[Caveat]:
     """Find servers with stale updates that are scored by their own model, while rivals are scored by an average."""
     if not lineup.ranked or lineup.first.is_timed or lineup.first.horizon.score == WORKERS:
         return
+    if len(lineup.first.network.workers) == 1:  # there is nothing to average
+        return
     score = lineup.first.horizon.score
     averaged = []
     held = []
     possibly_averaged = []
     possibly_held = []
     for label, traits in lineup.ranked.items():
-        if traits.scored_model == "workers" or (score == AVERAGE and traits.supplies_average):
+        if traits.scored_model == "replicas" or (score == AVERAGE and traits.supplies_average):
             averaged.append(label)
         elif traits.has_stale_updates and (score == CONSENSUS or traits.supplies_average is False):
             held.append(label)
@@ -157,7 +159,7 @@ def compare_graphs(lineup: Lineup) -> Iterator[Caveat]:
     if groups:
         unknown = []
         for label, traits in lineup.ranked.items():
-            if traits.graph is None and traits.scored_model != "server":
+            if traits.graph is None and traits.scored_model != "global":
                 unknown.append(label)
         yield from describe_unknown_trait(unknown, lineup.names, "graph", "gossip on a different graph")
 

@@ -17,7 +17,7 @@ def observe_traits(results: Results) -> dict[str, ResolvedTraits]:
     weighted = set(notes["algorithm"][notes["name"] == WEIGHTED])
     stale = set(notes["algorithm"][(notes["name"] == "staleness") & (notes["value"] > 0)])
     metrics = results.metrics
-    trained = set(metrics["algorithm"][metrics["time"] > 0])
+    trained = set(metrics["algorithm"][metrics["version"] > 0])
     means = metrics[metrics["node"] == MEAN]
     averaged = set(means["algorithm"])
     replicated = set(means["algorithm"][means["distance"].notna()])  # a server's average has no consensus distance
@@ -29,7 +29,7 @@ def observe_traits(results: Results) -> dict[str, ResolvedTraits]:
         traits = replace(
             observed[label],
             follows_weighting=label in weighted and not _discards_weights(run.algorithm),
-            scored_model="workers" if label in replicated else "server",
+            scored_model="replicas" if label in replicated else "global",
             supplies_average=label in averaged - replicated,
         )
         if label in stale and label not in replicated:

@@ -14,6 +14,7 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.measures.observed_traits import observe_traits
 from testbed.analysis.preview import PlannedComparison, WorkloadPreview
 from testbed.api import Traits
 from testbed.errors import UserError
@@ -97,6 +98,7 @@ def run(results: Path, algorithms, **sections) -> None:
 def list_caveats(sweep):
     """Return the caveats that follow from the settings, using only what the runs would store."""
     runs = [deserialise(RunSpec, serialise(spec)) for spec in sweep.runs]
+    runs[0] = replace(runs[0], algorithm=replace(runs[0].algorithm, display_name="Mine"))  # stored with the experiment
     return [*check_keys(sweep), *PlannedComparison(runs, UNEQUAL).check_comparison(searched=())]
 
 
@@ -134,8 +136,10 @@ def test_stored_results_need_none_of_the_users_files(name, tmp_path):
     forms = write_forms(tmp_path / "code", name)
     entries = [make_entry(use, name) | {"label": f"m{i}", "display_name": f"M{i}"} for i, use in enumerate(forms)]
     run(tmp_path, [*entries, "adpsgd"])
+    predicted = read([entries[0]]).runs[0].algorithm.traits.scored_model
     shutil.rmtree(tmp_path / "code")
     results = load(tmp_path / "x")
+    assert observe_traits(results)["m0"].scored_model == predicted
     found = []
     for entry in entries:
         caveats = Comparison(results.only([(entry["label"], 1), ("adpsgd", 1)])).caveats
@@ -153,8 +157,8 @@ def test_builtins_do_what_they_declare(name):
     traits = AlgorithmConfig(name, name, heterogeneous.SETTINGS.get(name, {})).traits
     scored = {snapshot.node for snapshot in result.snapshots if snapshot.version}
     assert scored
-    assert (traits.scored_model == "workers") == bool(scored & {"w1", "w2", "w3", "w4"})
-    assert traits.supplies_average == (MEAN in scored and traits.scored_model == "server")
+    assert (traits.scored_model == "replicas") == (len(scored - {MEAN}) > 1)
+    assert traits.supplies_average == (MEAN in scored and traits.scored_model == "global")
     assert traits.follows_weighting == any(note["name"] == WEIGHTED for note in result.notes)
     if name != "pipeline":  # only several pipelines form rings
         assert traits.uses_rings == any(message["tag"].endswith(RING_TAGS) for message in result.messages)
@@ -163,7 +167,7 @@ def test_builtins_do_what_they_declare(name):
 EFFECTS = {
     "weighting": ("weighting='samples'", "", "ssgd", {}, "weighting"),
     "follows_weighting": ("", "follows_weighting=True", "ssgd", ALIGNED, "weighting"),
-    "scored_model": ("scored_model='workers'", "", "asgd", {}, "score"),
+    "scored_model": ("scored_model='replicas'", "", "asgd", {}, "score"),
     "has_stale_updates": ("has_stale_updates=True", "", "adpsgd", {}, "score"),
     "supplies_average": (
         "has_stale_updates=True", "has_stale_updates=True, supplies_average=True", "adpsgd", ALIGNED, "score",
