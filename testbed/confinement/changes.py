@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from testbed.atomic_write import replace_atomically
-from testbed.errors import convert_write_errors
+from testbed.errors import skip_if_read_only
 
 log = logging.getLogger(__name__)
 
@@ -71,9 +71,10 @@ def apply_new_files(changes: Iterable[Change]) -> None:
             new.append(change)
         elif _has_other_content(change):
             discarded.append(change.path)
-    with convert_write_errors():
-        for change in new:
-            if change.path.parent.is_dir() and not os.path.lexists(change.path):
+    for change in new:
+        is_shared_memory = change.path.parent == Path("/dev/shm")  # of a pool that was killed
+        if change.path.parent.is_dir() and not os.path.lexists(change.path) and not is_shared_memory:
+            with skip_if_read_only():
                 _move_out(change)
     if discarded:
         others = f" and {len(discarded) - 1} more" if discarded[1:] else ""

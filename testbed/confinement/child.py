@@ -28,6 +28,8 @@ from testbed.confinement.messages import Setup, ask
 from testbed.confinement.ownership import find_foreign_paths
 
 _SIGNALS = {signal.SIGTERM, signal.SIGCHLD}
+_UNSUPPORTED = (errno.EPERM, errno.EACCES, errno.EINVAL, errno.ENODEV, errno.ENOSYS)
+"""Errors with which a kernel or its security policy refuses a mount."""
 _WRITTEN_ARGUMENTS = {
     "open": (0,), "sqlite3.connect": (0,), "shutil.rmtree": (0,), "os.mkdir": (0,), "os.remove": (0,), "os.rmdir": (0,),
     "os.truncate": (0,), "os.chmod": (0,), "os.utime": (0,), "os.rename": (0, 1), "os.link": (0, 1), "os.symlink": (1,),
@@ -59,6 +61,7 @@ def _confine(ask_parent: Callable[..., Any]) -> None:
     """Return in a confined descendant of this process."""
     linux.die_with_parent()
     setup: Setup = ask_parent("get_setup")
+    view = None
     try:
         view = _enter_namespaces(setup)
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
@@ -68,7 +71,7 @@ def _confine(ask_parent: Callable[..., Any]) -> None:
         storage = enter_view(view, setup.scratch, [*setup.shared, *linux.list_sockets()])
         linux.drop_privileges()
     except OSError as error:
-        ask_parent("refuse", error.strerror or str(error))
+        ask_parent("refuse", error.strerror or str(error), view is None or error.errno in _UNSUPPORTED)
         raise SystemExit(1) from None
     ask_parent("start", view, fds=[storage])
     os.close(storage)
@@ -152,4 +155,4 @@ def _announce_writes(announce: Callable[[Path], None], setup: Setup) -> None:
 
 
 if __name__ == "__main__":
-    serve(int(sys.argv[1]))
+    serve(int(sys.argv[-1]))  # earlier arguments only name the task in a list of processes

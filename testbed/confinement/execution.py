@@ -34,6 +34,7 @@ T = TypeVar("T")
 
 CALL_TIMEOUT = 24 * 3600.0
 """Timeout in seconds for a function, which may download a large dataset."""
+_GPU_DEVICES = ("/dev/nvidiactl", "/dev/kfd", "/dev/dxg")
 _SWITCH = "TESTBED_CONFINE"
 _CHILD = "testbed.confinement.child"
 
@@ -71,7 +72,8 @@ def _try_job(job: Job) -> Ending | None:
     try:
         return supervise(job)
     except ConfinementUnavailableError as error:
-        log.debug("user code is not confined: %s", error)
+        level = logging.DEBUG if error.is_unsupported else logging.WARNING
+        log.log(level, "checks cannot confine your code (%s); check the space in TMPDIR and your mounts", error)
         PROCESS.refusal = str(error)
         return None
 
@@ -132,8 +134,9 @@ def call_confined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
 
 
 def _can_fork() -> bool:
-    cuda = sys.modules.get("torch.cuda")
-    return PROCESS.can_fork and not (cuda and cuda.is_initialized())
+    """Return whether a fork is safe. A child cannot use a GPU after PyTorch has looked for one in its parent."""
+    may_use_gpu = "torch" in sys.modules and any(map(os.path.exists, _GPU_DEVICES))
+    return PROCESS.can_fork and not may_use_gpu
 
 
 def _make_writer(stream: TextIO) -> Callable[[bytes], None]:
@@ -188,8 +191,8 @@ def run_confined(
     stderr = bytearray()
     python = [sys.executable, "-B", "-P", "-m"] if cwd else [sys.executable, "-m"]
     job = Job(
-        partial(_run_module, module, arguments), (stdout.extend, stderr.extend), timeout, [*python, _CHILD], input, env,
-        cwd, offline, max_written_bytes, on_restart=stdout.clear,
+        partial(_run_module, module, arguments), (stdout.extend, stderr.extend), timeout, [*python, _CHILD, module],
+        input, env, cwd, offline, max_written_bytes, on_restart=stdout.clear,
     )  # fmt: skip
     ending = _try_job(job)
     if ending is None:

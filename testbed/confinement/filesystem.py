@@ -212,7 +212,7 @@ class _Builder:
                 mode = path.lstat().st_mode
             except OSError:  # deleted, or inaccessible outside too
                 continue
-            with suppress(FileNotFoundError):  # deleted in the meantime
+            with suppress(FileNotFoundError, FileExistsError):  # deleted in the meantime, or a hidden mount point
                 if stat.S_ISLNK(mode):
                     _locate(path).symlink_to(path.readlink())
                 elif stat.S_ISDIR(mode):
@@ -223,8 +223,9 @@ class _Builder:
 
     def _add_file(self, path: Path, is_copied: bool) -> None:
         if is_copied:
-            _copy(path, _locate(path))
-            return
+            with suppress(OSError):  # not every file of the kernel can be read
+                _copy(path, _locate(path))
+                return
         if not _locate(path).exists():
             _locate(path).touch()
         self._bind_read_only(path)

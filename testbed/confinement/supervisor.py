@@ -38,6 +38,11 @@ _writable: set[Path] = set()
 class ConfinementUnavailableError(Exception):
     """The machine cannot confine a process. The task was not started."""
 
+    def __init__(self, reason: str, is_unsupported: bool = False) -> None:
+        super().__init__(reason)
+        self.is_unsupported = is_unsupported
+        """Whether the machine lacks the ability, rather than having a fault such as a full disk."""
+
 
 class _Restart(BaseException):
     """The task needs another view."""
@@ -113,7 +118,7 @@ class Supervisor:
         self._ending = Ending()
         self._cleanup = ExitStack()
         self._deadline = time.monotonic() + SETUP_TIMEOUT
-        self._refusal = "the confined process did not start"
+        self._refusal = ConfinementUnavailableError("the confined process did not start")
         self._view: View | None = None
         self._storage = -1
         self._snapshots: list[set[Change]] = []
@@ -125,7 +130,7 @@ class Supervisor:
         with self._cleanup:
             self._run_child()
             if self._view is None:
-                raise ConfinementUnavailableError(self._refusal)
+                raise self._refusal
             if self._kept:
                 apply_new_files(change for change in self._list_changes() if change.path in self._kept)
             if self._job.max_written_bytes:
@@ -233,9 +238,9 @@ class Supervisor:
         """Return the task for a new interpreter."""
         return pickle.dumps(self._job.task)
 
-    def refuse(self, reason: str) -> None:
+    def refuse(self, reason: str, is_unsupported: bool) -> None:
         """Note why the child cannot confine itself."""
-        self._refusal = reason
+        self._refusal = ConfinementUnavailableError(reason, is_unsupported)
 
     def start(self, view: View, storage: int) -> None:
         """Note that the child is confined."""
