@@ -204,7 +204,7 @@ def test_no_output_names_the_stand_in_task(timed: tb.Results) -> None:
     assert parameters["workload.parameters"] == 10**9
     assert not {"workload.data", "workload.model", "workload.lr"} & parameters.keys()
     assert "workload.model: unset -> softmax" in diff_specs(read({}).runs[0], read(TRAINING).runs[0])
-    outputs = [path for path in timed.directory.rglob("*") if path.suffix in (".html", ".csv", ".yaml", ".md", ".tex")]
+    outputs = [path for path in timed.folder.rglob("*") if path.suffix in (".html", ".csv", ".yaml", ".md", ".tex")]
     assert len(outputs) > 5
     for path in outputs:
         text = re.sub(r"(?s)<script.*?</script>|base64,[^\"]*", "", path.read_text())
