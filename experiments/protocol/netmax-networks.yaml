@@ -1,0 +1,38 @@
+# Is NetMax 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD on networks with fast and slow links?
+#
+#   testbed run experiments/protocol/netmax-networks.yaml
+#
+# The claim is from the abstract of Zhou et al., ICDE 2021, arXiv 2009.05766. The networks are ours.
+
+network: three-servers
+
+workload:
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
+   scale: 1/200}
+
+compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
+
+matrix:
+  network:
+    three servers: {network: three-servers}
+    three regions:
+      network: {use: aws10, workers: {virginia: 3, ireland: 3, tokyo: 2}, tcp: {slow_start_after_idle: false}}
+    moving slow link:
+      network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
+
+# The gossip methods share the complete graph.
+algorithms:
+  - netmax
+  - {use: netmax, label: no-monitor, display_name: NetMax without monitor, period: 0}
+  - {use: adpsgd, display_name: Non-blocking AD-PSGD, graph: complete}
+  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all}
+  - prague
+  - allreduce: {chunks: 1}
+  - local: {lr: 0.1, sgd_momentum: 0.5}
+
+seeds: 101..106
+
+horizon:
+  {time: 400 s, evaluate_every: 2 s, evaluation: adaptive, target: 82.5%, sustain: 3, score: average, until_target: true}
+
+engine: sim
