@@ -1,7 +1,8 @@
 """NetMax: decentralised SGD with an adaptive communication policy that favours fast links.
 
 Zhou, Lin, Loghin, Ooi, Wu, Yu: "Communication-efficient Decentralized Machine Learning over Heterogeneous Networks",
-ICDE 2021 (arXiv:2009.05766). With d_im = d_mi = 1 if workers i and m are neighbours:
+ICDE 2021 (arXiv:2009.05766). We had only its abstract, so the equations are our reconstruction. With d_im = d_mi = 1 if
+workers i and m are neighbours in `graph`:
 
     minimise  sum_i [ f_i(x_i) + rho/4 sum_m d_im |x_i - x_m|^2 ]
 
@@ -10,38 +11,43 @@ ICDE 2021 (arXiv:2009.05766). With d_im = d_mi = 1 if workers i and m are neighb
                x_i = x_half - lr * rho / p_im * (x_half - x_m)
                T_i[m] <- beta * T_i[m] + (1 - beta) * iteration time
 
-    monitor:   periodically collect all T_i;  find the policy (P, rho) that minimises the convergence time
+    monitor:   periodically collect all T_i;  find the policy (P, rho) that minimises the total convergence time
                send (p_i, rho) to each worker i
 
-The policy gives all workers equal iteration rates; `_netmax_policy.py` states and solves that problem. If no P is
-feasible, the previous policy stays in effect, or else uniform selection, and the results carry a warning. `graph`
-sets d.
+The total convergence time counts the iterations of both optimisation and consensus. `_netmax_policy.py` derives it:
 
-Equal iteration rates suit equal workers. A fast worker can match a slow one only by pulling over slow links, and no
-policy exists if a worker's step outlasts another's slowest pull. The extension `unequal_rates: true` drops the
-constraint, and selects uniformly among the fast links. A worker then keeps computing during a pull, for n <= MAX_AHEAD
-steps. Mixing in the older x_m would undo part of them, so it mixes in x_m + n v_i, where v_i is a moving average of the
-change of x_i per step.
+    cost = mean iteration time * (0.9 + 0.1 * spectral gap of uniform selection / spectral gap of the policy)
 
-Other differences from the paper:
+Workers first try their neighbours in random order. The monitor plans as soon as every link is measured, and then at
+growing intervals of at most `period`. If it finds no policy, the previous one stays in effect, or else uniform
+selection, and the results carry a warning.
 
-* An iteration without a pull costs its compute time.
-* Mean iteration times may differ by 10%, to tolerate measurement noise.
-* The grid for rho ends at the largest feasible value.
-* A link that has been idle for `probe` periods is measured with an extra pull.
+`solver: grid` minimises only the time to consensus, first plans after a whole period, and gives all workers equal
+iteration rates. It finds no policy if a worker's step outlasts another's slowest pull. Its extension `unequal_rates`
+drops that constraint, and selects uniformly among the fast links. A worker then keeps computing during a pull, for
+n <= MAX_AHEAD steps. Mixing in the older x_m would undo part of them, so it mixes in x_m + n v_i, where v_i is a moving
+average of the change of x_i per step.
+
+Other details:
+
+* Contention delays pulls on equal links too. A worker reports a link as slower than its fastest only if, for some
+  k <= WINDOW, each of the last k pulls took over 1 + NOISE / k times as long. `solver: grid` omits this test.
+* A link that the policy leaves out is measured with an extra pull after `probe` idle intervals. With `solver: grid`,
+  so is any idle link.
 * A learning rate change triggers an early policy update; lr * rho is held constant until then.
-* `steps` adds optimisation progress to the cost of a policy, which in the paper is only the time to consensus.
-* `prune: true` removes the slowest links if this lowers the cost and the graph remains connected.
 * Workers replace lost neighbours with theirs, policies cover the live workers, and a restarted worker begins with a
   peer's model.
 """
 
 import math
+from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from itertools import count
-from typing import Annotated, Literal
+from dataclasses import dataclass, field, fields, replace
+from functools import cached_property
+from itertools import accumulate, count
+from statistics import fmean
+from typing import Annotated, Literal, Self
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
@@ -58,6 +64,7 @@ from testbed.api import (
     Range,
     RoundOptions,
     Rounds,
+    Task,
     Traits,
     Vector,
     find_live_neighbours,
@@ -68,14 +75,22 @@ from ._netmax_policy import (
     MIXING_RATE,
     Matrix,
     Policy,
+    estimate_unmeasured,
     explain_infeasibility,
     fill_unmeasured,
     find_best_policy,
+    uses_grid,
 )
 
 VELOCITY_DECAY = 0.8  # of the moving average v_i, with `unequal_rates`
 MAX_AHEAD = 4  # steps during one pull, with `unequal_rates`
 PATIENCE = 3  # consecutive periods without a policy that cause a warning
+MIN_INTERVAL = 0.1  # seconds between the monitor's first requests
+INTERVAL_GROWTH = 0.15  # the monitor's interval as a fraction of the elapsed time, until it reaches `period`
+NOISE = 4.0  # relative delay of a single pull that contention or a new connection can explain
+WINDOW = 8  # latest samples of a link that decide whether it is slow
+FLOAT_WIDTH = 24  # characters in the longest representation of a float
+GRID_OPTIONS = ("grid", "accuracy", "steps", "prune", "unequal_rates")  # setting any of them selects `solver: grid`
 
 
 @dataclass(frozen=True)
@@ -95,15 +110,33 @@ class Hyper(GraphOptions):
     probe: Annotated[int, Ge(0), Le(1_000_000)] = 1
     """Number of idle periods after which a link is probed; 0 disables probing."""
     steps: Annotated[float, Ge(0), Le(1_000_000)] = 0.0
-    """s: steps per worker that are added to the cost of a policy; 0 gives the paper's cost."""
+    """s: steps per worker that are added to the cost of a policy; 0 counts only consensus."""
     prune: bool = False
-    """Whether a policy may exclude slow links."""
+    """Whether the grid solver may exclude slow links."""
     graph: GraphChoice = field(default="complete", kw_only=True)
     """Communication graph: a topology, a ring ordered by `measured` link times, or edges such as [[w1, w2]]."""
     unequal_rates: bool = field(default=False, kw_only=True)
-    """Whether workers may iterate at different rates, on a subgraph of fast links; for heterogeneous workers."""
+    """Whether workers keep computing during a pull, and select uniformly on a subgraph of fast links."""
     initial_weight: Annotated[float, Gt(0), Le(0.5)] = field(default=0.5, kw_only=True)
     """Mixing weight until the first policy arrives."""
+    solver: Literal["auto", "grid"] = field(default="auto", kw_only=True)
+    """`grid` counts only consensus time; setting grid, accuracy, steps, prune or unequal_rates also selects it."""
+
+    def __new__(cls, *_: object, **settings: object) -> Self:
+        """Record which options are given, since even `steps: 0`, the default, selects the grid solver."""
+        hyper = super().__new__(cls)
+        is_copy = all(item.name in settings for item in fields(cls) if item.init)  # as by `dataclasses.replace`
+        if not is_copy:
+            vars(hyper)["_given"] = tuple(settings)
+        return hyper
+
+    def __post_init__(self) -> None:
+        given = vars(self).pop("_given", ())
+        for name in GRID_OPTIONS:
+            is_set = name in given or getattr(self, name) != getattr(Hyper, name)
+            if is_set and self.solver == "auto":
+                object.__setattr__(self, "solver", "grid")
+        super().__post_init__()
 
     def _iter_requirements(self) -> Iterator[tuple[object, str, Sequence[str]]]:
         yield from super()._iter_requirements()
@@ -120,10 +153,12 @@ class NetMax(Algorithm[Hyper]):
     reference = "Zhou et al., NetMax, ICDE 2021, arXiv:2009.05766"
     family = "gossip"
     status = "reconstructed"
-    published = ("period", "beta", "grid", "accuracy", "probe", "graph")
+    published = ("period", "beta", "grid", "accuracy", "probe", "graph", "solver")
     search_space = {"period": Range(5.0, 240.0)}
     fault_tolerance = "full"
     _graph: Graph = {}  # set when the worker starts
+    _planned_probs: Sequence[float] = ()  # the worker's p_i, once it has a policy
+    _probes: Task[None] | None = None  # the worker's measurement of the links that its policy leaves out
     _has_policy = False  # whether the monitor has ever found a policy
     _num_failures = 0  # consecutive periods in which it has found none
 
@@ -145,7 +180,7 @@ class NetMax(Algorithm[Hyper]):
 
         for step in count(1):
             probs, lr_rho = self._update_policy(node, probs, lr_rho)
-            self.peer = self.choose_peer(node, probs)  # m ~ p_i
+            self.peer = self.choose_peer(node, self._prefer_unmeasured(node, probs))  # m ~ p_i
             self.start_time = node.now()
 
             # Pull x_m while computing g. A worker that draws itself only computes.
@@ -176,13 +211,16 @@ class NetMax(Algorithm[Hyper]):
         if len(node.workers) == 1 or not self.hyper.period:
             return
 
+        start_time = node.now()
         for version in count(1):
-            lr = await self._wait_for_period(node, lr)
+            lr = await self._wait_for_interval(node, lr, node.now() - start_time)
             await rounds.broadcast(node.workers, "report", None, version=version)
             reports = await rounds.gather("seconds", node.workers, version=version, record=False)  # all T_i
+            if self._is_too_early(node, reports, node.now() - start_time):
+                continue
             policy = self._find_policy(node, reports)  # (P, rho)
             if policy is not None:
-                _send_policy(node, policy, reports)  # (p_i, rho) to each worker i
+                _send_policy(node, policy, reports, pad=not uses_grid(self.hyper))  # (p_i, rho) to each worker i
 
     async def _start_worker(self, node: Node) -> list[float]:
         """Find the graph, start reporting to the monitor, and return a p_i that is uniform over the neighbours."""
@@ -192,6 +230,8 @@ class NetMax(Algorithm[Hyper]):
         self.peer = node.rank  # m of the current iteration
         self.start_time = node.now()  # of the current iteration
         node.spawn(self.report(node))
+        if self.hyper.period and node.peers:
+            node.log("awaits_policy", 1)  # the results carry a warning if none arrives
 
         neighbours = set(self._graph[node.name] or [node.name])  # a single worker draws itself
         probs = [0.0] * len(node.workers)
@@ -206,9 +246,23 @@ class NetMax(Algorithm[Hyper]):
             lr_rho = policy.meta["lr_rho"]
             if self.hyper.peers == "planned":
                 probs = policy.meta["chances"]
+            self._planned_probs = probs
             for worker, prob in zip(node.workers, probs, strict=True):
                 node.log("chance", prob, worker)
         return probs, lr_rho
+
+    def _prefer_unmeasured(self, node: Node, probs: list[float]) -> list[float]:
+        """Restrict p_i to the unmeasured neighbours, if there are any and no policy has arrived."""
+        if self._planned_probs or uses_grid(self.hyper) or not self.hyper.period:
+            return probs
+        unmeasured = [0.0] * len(probs)
+        for rank, worker in enumerate(node.workers):
+            if not self.iter_times[rank] and node.is_alive(worker):
+                unmeasured[rank] = probs[rank]
+        total = sum(unmeasured)
+        if not total:
+            return probs
+        return [prob / total for prob in unmeasured]
 
     def choose_peer(self, node: Node, probs: list[float]) -> int:
         """Draw m from p_i, restricted to the live workers. Replacements share the probability of lost neighbours."""
@@ -242,9 +296,15 @@ class NetMax(Algorithm[Hyper]):
     def _is_sparse(self) -> bool:
         return any(len(peers) < len(self._graph) - 1 for peers in self._graph.values())
 
+    @cached_property
+    def _samples(self) -> dict[int, deque[float]]:
+        """The latest iteration times with each peer, newest first."""
+        return defaultdict(lambda: deque(maxlen=WINDOW))
+
     def learn(self, node: Node, peer: int, seconds: float) -> None:
         """Update T_i[m] <- beta T_i[m] + (1 - beta) t, initialising it with the first sample."""
         beta = self.hyper.beta
+        self._samples[peer].appendleft(seconds)
         if self.iter_times[peer]:
             self.iter_times[peer] = beta * self.iter_times[peer] + (1 - beta) * seconds
         else:
@@ -255,12 +315,8 @@ class NetMax(Algorithm[Hyper]):
         """Report iteration times to the monitor on request, including any pull in flight, and probe idle links."""
         while True:
             request = await node.recv("report")
-            times = list(self.iter_times)
-            elapsed = node.now() - self.start_time  # reveals a slow link before its pull completes
-            times[self.peer] = max(times[self.peer], times[node.rank], elapsed)
-
             neighbours = self._find_neighbours(node)
-            meta: dict[str, object] = {"seconds": times}
+            meta: dict[str, object] = {"seconds": self._estimate_times(node)}
             if self._is_sparse:
                 meta["neighbours"] = neighbours
             with suppress(PeerLostError):
@@ -268,12 +324,42 @@ class NetMax(Algorithm[Hyper]):
             if self.hyper.probe:
                 self._probe_idle_links(node, neighbours)
 
+    def _estimate_times(self, node: Node) -> list[float]:
+        """Return T_i, taking into account the pull in flight, which reveals a slow link before it completes."""
+        times = list(self.iter_times)
+        elapsed = node.now() - self.start_time
+        if uses_grid(self.hyper):
+            times[self.peer] = max(times[self.peer], times[node.rank], elapsed)
+            return times
+
+        peers = [rank for rank, worker in enumerate(node.workers) if rank != node.rank and node.is_alive(worker)]
+        measured = [peer for peer in peers if self._samples[peer]]
+        fastest = min((fmean(self._samples[peer]) for peer in measured), default=times[node.rank])
+        for peer in measured:
+            if not _is_slow(self._samples[peer], fastest):
+                times[peer] = fastest
+        if _is_slow([elapsed], fastest):
+            times[self.peer] = max(times[self.peer], elapsed)
+        return times
+
     def _probe_idle_links(self, node: Node, neighbours: Sequence[str]) -> None:
         """Measure the links that the policy avoids, whose recovery would otherwise go unnoticed."""
+        idle_peers = []
         for peer, last_measured in enumerate(self.measured_at):
-            is_idle = node.now() - last_measured > self.hyper.probe * self.hyper.period
+            is_idle = node.now() - last_measured > self.hyper.probe * self._compute_interval(node.now())
             if is_idle and peer != self.peer and node.workers[peer] in neighbours:
+                idle_peers.append(peer)
+        if uses_grid(self.hyper):
+            for peer in idle_peers:
                 node.spawn(self.measure(node, peer))
+        elif self._probes is None or self._probes.done:
+            self._probes = node.spawn(self._measure_excluded(node, idle_peers))
+
+    async def _measure_excluded(self, node: Node, peers: list[int]) -> None:
+        """Probe those of the peers that the policy leaves out, one at a time, as they may share a link."""
+        for peer in peers:
+            if self._planned_probs and not self._planned_probs[peer]:
+                await self.measure(node, peer)
 
     async def measure(self, node: Node, peer: int) -> None:
         """Probe the link to a peer with an extra pull."""
@@ -327,19 +413,36 @@ class NetMax(Algorithm[Hyper]):
             velocity += np.float32(1 - VELOCITY_DECAY) * (change_per_step - velocity)
             node.snapshot(model, step)
 
-    async def _wait_for_period(self, node: Node, lr: float) -> float:
-        """Sleep for T_s, or until the learning rate differs from `lr` by over 10%, and return the current rate."""
+    def _compute_interval(self, elapsed: float) -> float:
+        """Return the time between policies. Early ones rest on few samples, so they are replaced sooner."""
+        if uses_grid(self.hyper):
+            return self.hyper.period
+        return min(self.hyper.period, max(MIN_INTERVAL, INTERVAL_GROWTH * elapsed))
+
+    async def _wait_for_interval(self, node: Node, lr: float, elapsed: float) -> float:
+        """Sleep for up to T_s, or until the learning rate differs from `lr` by over 10%; return the current rate."""
+        interval = self._compute_interval(elapsed)
         for _ in range(10):  # nothing signals a change of the rate, so poll it
             if abs(node.lr - lr) <= 0.1 * lr:
-                await node.sleep(self.hyper.period / 10)
+                await node.sleep(interval / 10)
         return node.lr
+
+    def _is_too_early(self, node: Node, reports: list[Message], elapsed: float) -> bool:
+        """Return whether to wait for a measurement of every step and link. A link may get a period to yield one."""
+        if uses_grid(self.hyper) or len(reports) < 2:
+            return False
+        times, adj = _read_reports(node, reports)
+        if not np.diag(times).all():
+            return True
+        is_measured = times + times.T > 0  # in either direction
+        return elapsed < self.hyper.period and not is_measured[adj > 0].all()
 
     def _find_policy(self, node: Node, reports: list[Message]) -> Policy | None:
         """Return the best policy for the workers that reported, in their order, or None if none is feasible."""
         if len(reports) < 2:
             return None
         measured, adj = _read_reports(node, reports)  # T and d
-        times = fill_unmeasured(measured)
+        times = fill_unmeasured(measured) if uses_grid(self.hyper) else estimate_unmeasured(measured, adj)
         policy = None
         if np.diag(times).all():  # the solver needs every compute time
             policy = find_best_policy(times, self.hyper, adj)
@@ -374,6 +477,14 @@ class NetMax(Algorithm[Hyper]):
         )
 
 
+def _is_slow(samples: Sequence[float], fastest: float) -> bool:
+    """Return whether a link's samples, newest first, exceed the time of the fastest link by more than noise."""
+    for num_samples, shortest in enumerate(accumulate(samples, min), start=1):
+        if shortest > (1 + NOISE / num_samples) * fastest:
+            return True
+    return False
+
+
 def _read_reports(node: Node, reports: list[Message]) -> tuple[Matrix, Matrix]:
     """Return the iteration times T and the adjacency matrix d of the workers that reported, in their order."""
     time_rows = []
@@ -390,13 +501,20 @@ def _read_reports(node: Node, reports: list[Message]) -> tuple[Matrix, Matrix]:
     return times, np.where(is_linked, complete_graph, 0.0)
 
 
-def _send_policy(node: Node, policy: Policy, reports: list[Message]) -> None:
-    """Send p_i and lr * rho to each worker that reported. The other workers get probability 0."""
+def _send_policy(node: Node, policy: Policy, reports: list[Message], pad: bool = False) -> None:
+    """Send p_i and lr * rho to each worker that reported. The other workers get probability 0.
+
+    With `pad`, the size of a message, and hence its timing, does not depend on the digits of its numbers.
+    """
     ranks = _list_ranks(node, reports)
     for row, report in enumerate(reports):
         probs = np.zeros(len(node.workers))
         probs[ranks] = policy.probs[row]
-        node.post(report.sender, "policy", meta={"chances": probs.tolist(), "lr_rho": policy.lr_rho})
+        meta = {"chances": probs.tolist(), "lr_rho": policy.lr_rho}
+        if pad:
+            numbers = [*probs.tolist(), policy.lr_rho]
+            meta["padding"] = " " * sum(FLOAT_WIDTH - len(str(number)) for number in numbers)
+        node.post(report.sender, "policy", meta=meta)
 
 
 def _list_ranks(node: Node, reports: list[Message]) -> list[int]:

@@ -7,8 +7,8 @@
 network: three-servers
 
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
-   scale: 1/200}
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
+   payload: resnet18, scale: 1/200}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
@@ -28,11 +28,20 @@ algorithms:
   - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all}
   - prague
   - allreduce: {chunks: 1}
-  - local: {lr: 0.1, sgd_momentum: 0.5}
+  - local: {lr: 0.1, sgd_momentum: 0.5, max_seeds: 1}
+
+tune:
+  trials: 8
+  effective_lr: {min: 0.2, max: 2.5}
+  momentum: [0.9]
+  validation: 20%
+  target: 84%
+  space:
+    no-monitor: {initial_weight: {min: 0.05, max: 0.5}}
 
 seeds: 101..106
 
 horizon:
-  {time: 400 s, evaluate_every: 2 s, evaluation: adaptive, target: 82.5%, sustain: 3, score: average, until_target: true}
+  {time: 300 s, evaluate_every: 2 s, evaluation: adaptive, target: 82.5%, sustain: 3, score: average, until_target: true}
 
 engine: sim

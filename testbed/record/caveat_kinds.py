@@ -53,6 +53,7 @@ KINDS = {
     "snapshot": CaveatKind(Consequence.VERDICT),
     "version": CaveatKind(Consequence.VERDICT, affects_training=True),
     "replicas": CaveatKind(Consequence.VERDICT),
+    "policy": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "degraded": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
     "subsample": CaveatKind(Consequence.TIMES),
     "analysis": CaveatKind(Consequence.TIMES, affects_training=True),  # a failed check could have found anything

@@ -78,6 +78,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs.flops", "causal attention costs half, and float8 products are charged"),
     ("engine.sim.packets", "pacing, buffers, timers and loss recovery follow documented or simpler rules"),
     ("engine.virtual.arithmetic", "an algorithm's own NumPy code uses AVX2 kernels on CPUs with AVX-512 too"),
+    ("algorithm.netmax", "the policy minimises the total convergence time, and starts once the links are measured"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

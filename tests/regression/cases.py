@@ -125,6 +125,10 @@ VIRTUAL = {"engine": "virtual"}
 CASES: dict[str, Case] = {
     **{f"algorithm.{name}": use_algorithm(name) for name in BUILTIN_ALGORITHMS},
     **{f"algorithm.{name}.{key}={value}": use_algorithm(name, **{key: value}) for name, key, value in VARIANTS},
+    "algorithm.netmax.total_time": {
+        "algorithms": ["netmax"],
+        "network": {"events": [{"at": "0 s", "site": "site4", "slow": 10}]},
+    },
     **{f"algorithm.fedavg.{name}": use_algorithm("fedavg", local_steps=3, **hyper) for name, hyper in OPTIONS.items()},
     **{
         f"model.{name}": use_model(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
@@ -12,7 +12,8 @@ from pathlib import Path
 from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.measures.ordering import MAX_INSPECTED
 from testbed.analysis.measures.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
-from testbed.analysis.text.formatting import format_count
+from testbed.analysis.measures.slowed_links import carries_models, find_slowed_links
+from testbed.analysis.text.formatting import format_count, list_names
 from testbed.api.datatypes import Severity
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
 from testbed.network.model import Network
@@ -114,22 +115,49 @@ def find_hashed_routes(runs: Collection[RunSpec]) -> Iterator[Caveat]:
 
 
 def check_network(comparison: Checked) -> Iterator[Caveat]:
-    """Find packet loss at which times are inaccurate, and algorithms that a recurring slowdown never affected."""
+    """Find packet loss at which times are inaccurate, and algorithms that no slowdown affected."""
     results = comparison.results
     if (run := next(iter(results.specs.values()), None)) is None:
         return
     if has_lossy_path(run.network) or has_lossy_changes(results):
         text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 60% below the one real measurement available"
         yield Caveat("loss", "warning", text, action="treat the times as upper bounds")
-    if results.changes.empty or not any(event.kind == "wandering" for event in run.events):
+    if results.changes.empty:
         return
-    counters = results.links.groupby(["algorithm", "seed", "port"], observed=True)["bytes"]
-    sent = (counters.max() - counters.min()).reset_index()
-    used = sent[sent["bytes"] > 0]
-    spared = set(used["algorithm"]) - set(used.merge(results.changes)["algorithm"]) - set(results.controls)
-    if labels := tuple(sorted(spared)):
-        text = f"The recurring slowdown hit no link that carried the traffic of {name_algorithms(comparison, *labels)}"
-        yield Caveat("events", "warning", text, labels, "select the event's links, or run for longer")
+    is_recurring = any(event.kind == "wandering" for event in run.events)
+    slowdown = "The recurring slowdown" if is_recurring else "The slowdown"
+    action = "select the event's links, or run for longer" if is_recurring else "slow another link to test its effect"
+    labels_by_finding: dict[tuple[Severity, str, str], list[str]] = {}
+    for label, row in comparison.ranking.items():
+        if row.is_control or not (unused := _find_unused_slowdowns(results, label, row.times)):
+            continue
+        links = sorted({f"{a}\N{EN DASH}{b}" for seed_links in unused for a, b in seed_links})
+        seeds = f" in {len(unused)} of {len(row.times)} seeds" if len(unused) < len(row.times) else ""
+        affects_median = 2 * len(unused) >= len(row.times)
+        severity: Severity = "warning" if affects_median else "note"
+        labels_by_finding.setdefault((severity, list_names(links), seeds), []).append(label)
+    for (severity, names, seeds), labels in labels_by_finding.items():
+        labels.sort()
+        text = f"{slowdown}{seeds} hit only {names}, which no model of {name_algorithms(comparison, *labels)} crossed"
+        yield Caveat("events", severity, text, tuple(labels), action)
+
+
+def _find_unused_slowdowns(results: Results, label: str, times: Mapping[int, float]) -> list[set[tuple[str, str]]]:
+    """Return the links that were slowed before the target, for each seed in which no model crossed any of them."""
+    unused = []
+    for seed, time_to_target in times.items():
+        changes, counters, messages = (
+            table[(table["algorithm"] == label) & (table["seed"] == seed)]
+            for table in (results.changes, results.links, results.messages)
+        )
+        if counters.empty:
+            continue
+        end = min(time_to_target, counters["time"].max())
+        slowed = find_slowed_links(results.specs[label, seed].network, changes, end)
+        model_bytes = 0 if messages.empty else messages["bytes"].max()
+        if slowed and not any(carries_models(counters, link, model_bytes) for link in slowed):
+            unused.append(slowed)
+    return unused
 
 
 def check_script(comparison: Checked) -> Iterator[Caveat]:

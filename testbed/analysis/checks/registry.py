@@ -28,6 +28,7 @@ from testbed.analysis.checks.runs import (
     check_algorithms,
     check_delivery,
     check_incidents,
+    check_policies,
     check_replicas,
     check_runs,
     check_saved_models,
@@ -49,6 +50,7 @@ CHECKS = (
     check_replicas,
     check_subsamples,
     check_algorithms,
+    check_policies,
     check_saved_models,
     # Learning
     check_task,

@@ -12,6 +12,7 @@ from testbed.analysis.measures.delivery import (
     find_unevaluated,
     get_model_size,
 )
+from testbed.analysis.measures.peer_selection import PLAN_METRIC, POLICY_METRIC, WAIT_METRIC
 from testbed.analysis.measures.retarget import find_subsampled
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, get_display_status
 from testbed.analysis.quantities import format_duration
@@ -163,6 +164,25 @@ def check_replicas(comparison: Checked) -> Iterator[Caveat]:
         if not all(traits[label].needs_lr_agreement for label in labels):
             action = f"remove copied_from and needs_lr_agreement=False from the class, and {action}"
         yield Caveat("replicas", "error", text, labels, action)
+
+
+def check_policies(comparison: Checked) -> Iterator[Caveat]:
+    """Find runs that ended before any worker received the policy that it expected."""
+    notes = comparison.results.notes
+    monitors = notes["node"][notes["name"] == PLAN_METRIC].unique()
+    from_monitors = notes[notes["node"].isin(monitors)]
+    has_warned = from_monitors["algorithm"][from_monitors["name"].str.startswith(NOTE_PREFIX)]  # with the reason
+    notes = notes[notes["name"].isin([WAIT_METRIC, POLICY_METRIC]) & ~notes["algorithm"].isin(has_warned)]
+    for label, rows in notes.groupby("algorithm", sort=False):
+        seeds = set(rows["seed"])
+        unplanned = seeds - set(rows["seed"][rows["name"] == POLICY_METRIC])
+        if not unplanned:
+            continue
+        text = f"{name_algorithms(comparison, str(label))} never had a policy"
+        if unplanned != seeds:
+            text += f" in {len(unplanned)} of {len(seeds)} seeds"
+        text += ", so it selected peers uniformly"
+        yield Caveat("policy", "warning", text, (str(label),), "shorten its period, or run for longer")
 
 
 def check_algorithms(comparison: Checked) -> Iterator[Caveat]:

@@ -18,6 +18,8 @@ PULL_METRIC, POLICY_METRIC = "weight", "chance"
 """Names of the scalars that NetMax logs for each pull and policy update. The `peer` column is the pull source."""
 PLAN_METRIC = "planned"
 """Name of the scalar that NetMax's monitor logs for each search, whether or not it finds a policy."""
+WAIT_METRIC = "awaits_policy"
+"""Name of the scalar that a worker logs when it starts, if it expects a policy."""
 SELECTIONS = ("uniform", "planned", "observed")
 
 
@@ -31,6 +33,20 @@ def select_pulls(notes: pd.DataFrame) -> pd.DataFrame:
     """Select the logged pulls between workers, excluding update weights that a server logs under the same name."""
     pulls = notes[(notes["name"] == PULL_METRIC) & (notes["peer"] != "")]
     return pulls[pulls["node"].isin(pulls["peer"].unique())]
+
+
+def compute_long_pull_fraction(results: Results, label: str) -> float:
+    """Return the fraction of an algorithm's pulls that outlasted the step which they overlapped; 0 without pulls."""
+    pulls = select_pulls(results.notes[results.notes["algorithm"] == label])
+    spans = results.spans
+    steps = spans[(spans["algorithm"] == label) & (spans["phase"] == "compute")]
+    if pulls.empty or steps.empty:
+        return 0.0
+    # A pull is logged when both it and the step have ended.
+    steps = steps[["seed", "node", "start", "end"]].astype({"node": str}).sort_values("end")
+    pulls = pulls[["seed", "node", "time"]].astype({"node": str}).sort_values("time")
+    pairs = pd.merge_asof(pulls, steps, left_on="time", right_on="end", by=["seed", "node"])
+    return float((pairs["time"] - pairs["end"] > 0.01 * (pairs["end"] - pairs["start"])).mean())
 
 
 def compute_pull_fractions(run: Results, workers: list[str], start: float, end: float) -> FloatArray:

@@ -10,6 +10,7 @@ from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck
 from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.outages import has_failures
+from testbed.analysis.measures.peer_selection import compute_long_pull_fraction
 from testbed.analysis.measures.stragglers import StragglerStats
 from testbed.analysis.quantities import format_factor, format_number
 from testbed.analysis.text.network import format_rate
@@ -58,6 +59,11 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str
     phrase, cause = _name_cause(results, item)
     if brief:
         return phrase
+    if item.cause == "bandwidth" and not item.is_dominant:
+        long_pulls = compute_long_pull_fraction(results, label)
+        if long_pulls > 0.5:  # naming one link would suggest that the policy failed to avoid it
+            pulls = "every pull outlasts" if long_pulls > 0.995 else f"{long_pulls:.0%} of its pulls outlast"
+            return f"{waits} for bandwidth on several links: {pulls} a step."
     is_program = any(run.algorithm.programs for key, run in results.specs.items() if key[0] == label)
     if item.cause in UNKNOWN_CAUSES:
         doubt = "such as a sleep or a timeout" if item.cause == "idle" else "but the records do not show why"

@@ -69,9 +69,16 @@ def describe_winner_score(summary: Summary) -> str:
     for row in summary.winners:
         held = row.scores.get(WORKERS)
         if held and not summary.metric.meets_target(held.final, summary.target, 0.0):
-            subject = f"{summary.get_name(row.algorithm)} is scored by the average of its workers' models"
-            holder = "its server's model ends" if held.has_server else "individually, they end"
-            return f"{subject}; {holder} at {summary.metric.format_value(held.final, 1)}"
+            name = summary.get_name(row.algorithm)
+            final = summary.metric.format_value(held.final, 1)
+            averaged = [summary.get_name(other.algorithm) for other in summary.ranked if other.scores]
+            if len(averaged) > 1:
+                subject = f"{list_names(averaged)} are scored by the average of their workers' models"
+                holder = f"{name}'s server ends" if held.has_server else f"individually, {name}'s end"
+            else:
+                subject = f"{name} is scored by the average of its workers' models"
+                holder = "its server's model ends" if held.has_server else "individually, they end"
+            return f"{subject}; {holder} at {final}"
     return ""
 
 

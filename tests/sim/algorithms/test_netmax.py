@@ -1,4 +1,4 @@
-"""Tests for NetMax's policy generation and worker updates."""
+"""Tests for NetMax's grid solver and worker updates."""
 
 from __future__ import annotations
 
@@ -135,15 +135,15 @@ def test_ties_are_broken_by_maximum_entropy() -> None:
 def test_policy_is_permutation_equivariant() -> None:
     order = np.random.default_rng(2).permutation(8)
     policy, permuted = (
-        find_best_policy(build_rack_times(10), Hyper()),
-        find_best_policy(build_rack_times(10)[np.ix_(order, order)], Hyper()),
+        find_best_policy(build_rack_times(10), Hyper(solver="grid")),
+        find_best_policy(build_rack_times(10)[np.ix_(order, order)], Hyper(solver="grid")),
     )
     assert policy is not None and permuted is not None
     np.testing.assert_allclose(permuted.probs, policy.probs[np.ix_(order, order)], atol=1e-9)
 
 
 def test_step_cost_favours_fast_links() -> None:
-    """The minimum iteration time is 0.1 s. The paper's cost gives about the same time as uniform selection."""
+    """The minimum iteration time is 0.1 s. The time to consensus gives about the same time as uniform selection."""
     mean_times, uniform = {}, (build_rack_times(1).sum(axis=1) - 0.1).mean() / 7
     for steps in (0, 30, 1000):
         policy = find_best_policy(build_rack_times(1), Hyper(steps=steps))
@@ -178,7 +178,10 @@ def test_slow_link_gets_minimum_probability() -> None:
 def test_policy_is_robust_to_noise() -> None:
     """If computation hides every pull, 1% noise must still give a uniform policy with weights of 1/2."""
     noisy = 0.1 * np.random.default_rng(1).normal(1.0, 0.01, size=(8, 8))
-    policy, noiseless = find_best_policy(noisy, Hyper()), find_best_policy(np.full((8, 8), 0.1), Hyper())
+    policy, noiseless = (
+        find_best_policy(noisy, Hyper(solver="grid")),
+        find_best_policy(np.full((8, 8), 0.1), Hyper(solver="grid")),
+    )
     assert policy is not None and noiseless is not None
     assert policy.cost == pytest.approx(noiseless.cost, rel=0.1)
     off_diagonal = ~np.eye(8, dtype=bool)
@@ -188,7 +191,7 @@ def test_policy_is_robust_to_noise() -> None:
 @pytest.mark.parametrize("slowdown", [1000, 100_000])
 def test_policy_exists_for_arbitrarily_slow_link(slowdown: float) -> None:
     """For sufficiently small rho, the mean iteration time approaches that of the fastest link."""
-    policy = find_best_policy(build_rack_times(slowdown), Hyper())
+    policy = find_best_policy(build_rack_times(slowdown), Hyper(solver="grid"))
     assert policy is not None and 0 < policy.lr_rho < 0.5 / 7 and policy.cost < np.inf
 
 
@@ -366,7 +369,7 @@ def test_slow_link_is_selected_less_in_the_papers_setting(unequal_rates: bool) -
 def test_slow_worker_causes_a_warning_unless_rates_may_differ() -> None:
     """w4 needs 0.5 s for a step, but w3 cannot spend more than 0.1 s on a pull."""
     options = {"network": build_slow_link(4), "step": 0.05, "speeds": (1.0, 1.0, 1.0, 10.0), "horizon": 20.0}
-    result, _ = solve(NetMax, Hyper(period=3.0), **options)
+    result, _ = solve(NetMax, Hyper(period=3.0, solver="grid"), **options)
     (warning,) = list_warnings(result)
     assert set(get_notes(result, "planned")) == {0.0}
     assert "selected peers uniformly: one worker's step outlasts" in warning and "unequal_rates: true" in warning

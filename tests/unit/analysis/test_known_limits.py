@@ -100,6 +100,23 @@ def test_recurring_slowdown_that_misses_the_traffic(tmp_path):
     assert any("recurring slowdown" in line for line in load_summary(tmp_path / "x", (), "").warnings)
 
 
+def test_slowed_link_that_only_control_messages_cross(tmp_path):
+    """w1 and w3 are on the same side of the bipartite graph, but w3 reports to the monitor at site1."""
+    events = [{"at": "0 s", "slowdown": 20, "between": ["site1", "site3"]}]
+    network = {"preset": "mesh", "workers": 4, "link": LINKS, "events": events}
+    algorithms = ["netmax", {"use": "netmax", "label": "bipartite", "graph": "bipartite"}]
+    caveats = find_caveats(tmp_path, network=network, algorithms=algorithms)
+    (caveat,) = (caveat for caveat in caveats if caveat.kind == "events")
+    assert (caveat.subject, caveat.severity) == (("bipartite",), "warning")
+    assert "site1\N{EN DASH}site3" in caveat.text
+
+
+def test_run_that_never_had_a_policy(tmp_path):
+    late = {"use": "netmax", "label": "late", "solver": "grid"}
+    without_monitor = {"use": "netmax", "label": "uniform", "period": 0}
+    assert list_subjects("policy", tmp_path, algorithms=["netmax", late, without_monitor]) == [("late",)]
+
+
 @pytest.mark.exhaustive
 def test_algorithms_that_stall_after_a_crash(tmp_path):
     names = ["pipeline", "splitfed", "streamed_aggregation"]
