@@ -5,7 +5,7 @@
 # The control gets the same learning-rate trials as the algorithms there. Its times depend on neither the links nor the
 # engine.
 #
-# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
+# Superseded by ../protocol/netmax-networks.yaml: this file does not follow docs/methodology.md.
 
 network: {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 

@@ -6,7 +6,7 @@
 # The model is LeNet with the payload of ResNet-18. A single worker reaches 91% in 20 epochs. `netmax-steps` uses this
 # project's step-aware policy objective. `prague-random` forms groups regardless of placement and idleness.
 #
-# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
+# Superseded by ../protocol/netmax-networks.yaml: this file does not follow docs/methodology.md.
 
 network: {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 

@@ -3,7 +3,7 @@
 #
 #   testbed run experiments/paper/netmax-parts.yaml
 #
-# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
+# Superseded by ../protocol/netmax-networks.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: mesh

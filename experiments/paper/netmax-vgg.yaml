@@ -2,7 +2,7 @@
 #
 #   testbed run experiments/paper/netmax-vgg.yaml
 #
-# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
+# Superseded by ../protocol/netmax-networks.yaml: this file does not follow docs/methodology.md.
 
 network:
   preset: mesh

@@ -8,7 +8,7 @@
 # Gbit/s, so a transfer takes 0.36 s and a step about half as long. These runs last minutes rather than hours, so the
 # slow link moves every minute instead of every five, and the policy is updated every 10 s instead of every 2 min.
 #
-# Superseded by ../protocol/netmax-grid.yaml: this file does not follow docs/methodology.md.
+# Superseded by ../protocol/netmax-networks.yaml: this file does not follow docs/methodology.md.
 
 network: {preset: mesh, workers: 8, link: {bandwidth: 1 Gbit/s, rtt: 1 ms}}
 

@@ -2,6 +2,8 @@
 # paper's implementation? The other settings are those of netmax-grid.yaml.
 #
 #   testbed run experiments/protocol/netmax-bipartite.yaml
+#
+# Superseded by netmax-networks.yaml: with one slow link among 28, choosing peers can gain little.
 
 network:
   preset: mesh

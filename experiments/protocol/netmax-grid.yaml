@@ -5,6 +5,8 @@
 # The claim is from the abstract of Zhou et al., ICDE 2021, arXiv 2009.05766. The network is a reconstruction. A link
 # stays slow for five minutes, which is 8 to 400 transfers over it. Runs last minutes instead of hours, so the search
 # covers short policy periods.
+#
+# Superseded by netmax-networks.yaml: with one slow link among 28, choosing peers can gain little.
 
 network:
   preset: mesh

@@ -2,6 +2,8 @@
 #
 #   testbed run experiments/protocol/netmax-tuning.yaml
 #   cp results/netmax-tuning/trials.csv experiments/netmax-tuning.csv
+#
+# Superseded by netmax-networks.yaml: with one slow link among 28, choosing peers can gain little.
 
 network:
   preset: mesh

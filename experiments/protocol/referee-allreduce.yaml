@@ -1,6 +1,6 @@
 # Is NetMax still faster than Allreduce-SGD with 8 workers, on new seeds and after Allreduce-SGD is retuned?
 #
-# Superseded by netmax-grid.yaml, which has more seeds.
+# Superseded by netmax-networks.yaml.
 
 network:
   preset: mesh

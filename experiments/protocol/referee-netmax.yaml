@@ -1,6 +1,6 @@
 # Is NetMax still faster than Prague with 8 workers, on new seeds and after Prague is retuned?
 #
-# Superseded by netmax-grid.yaml, which has more seeds.
+# Superseded by netmax-networks.yaml.
 
 network:
   preset: mesh
