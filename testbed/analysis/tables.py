@@ -298,7 +298,14 @@ def _format_range(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
 def _format_time_interval(row: ResultRow, layout: ResultLayout) -> Cell | None:
     if describe_interval(row.result.num_seeds) == describe_interval(1):  # few seeds have only a range
         return None
+    if all(_spans_all_seeds(other.result) for other in layout.rows):  # the column would repeat the range
+        return None
     return format_span((row.result.time.low, row.result.time.high), format_time)
+
+
+def _spans_all_seeds(result: AlgorithmSummary) -> bool:
+    times = result.times.values()
+    return (result.time.low, result.time.high) == (min(times), max(times))
 
 
 def _format_seeds(row: ResultRow, layout: ResultLayout) -> Cell | None:

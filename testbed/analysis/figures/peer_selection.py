@@ -16,7 +16,6 @@ from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import elide, escape_text
 from testbed.analysis.figures.link_rates import (
     Slowdown,
-    find_longest_slowdown,
     find_slow_ports,
     format_link,
     format_slowdown,
@@ -27,6 +26,7 @@ from testbed.analysis.figures.link_rates import (
 from testbed.analysis.figures.paper_layout import CMAP, LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
 from testbed.analysis.figures.screen_layout import create_screen_figure
+from testbed.analysis.figures.slow_pulls import SlowPulls, measure_slow_pulls
 from testbed.analysis.figures.styles import BLACK, COLOURS, RED
 from testbed.analysis.figures.worker_groups import MAX_WORKERS, describe_groups, group_workers
 from testbed.analysis.measures.peer_selection import (
@@ -50,6 +50,8 @@ MAX_LINK_WIDTH = 100
 """Width in points at which the name of a slow link or a run is elided."""
 MAX_LINES = 4
 """Number of workers above which the slow link's figure shows only their mean."""
+MAX_RELATIVE_USE = 0.75
+"""Factor by which a policy must reduce its use of slow links for their figure to be drawn."""
 
 
 def plot_peer_selection(
@@ -87,7 +89,11 @@ def plot_peer_selection(
     notes += " Red outline: the path from that peer crosses a slow link." if any(map(np.any, slow)) else ""
     notes += f" {describe_groups(len(workers))}"
     rows = -(-len(spans) // (pairs if has_policy else columns))
-    fig = paper.create_figure(run, _format_title(run, matrices, slow), 0.4 + 1.4 * rows, width, [notes])
+    finding = f"Peer selection of {format_run(run)}"
+    if pulls := measure_slow_pulls(run):
+        finding = f"{format_run(run)}: {pulls}"
+        notes = f"{pulls.describe_scope()}. {notes}"
+    fig = paper.create_figure(run, finding, 0.4 + 1.4 * rows, width, [notes])
     panels_per_row = -(-len(spans) // rows) * len(cells) // len(spans)
     grid = paper.add_panels(fig, len(cells), panels_per_row, sharex=True, sharey=True)
     if len(workers) > MAX_WORKERS:
@@ -111,54 +117,65 @@ def plot_peer_selection(
 def plot_slow_link(results: Results | Comparison) -> Figure | None:
     """Plot the probability of choosing a peer across a slow link against time, next to that of uniform selection.
 
-    The figure shows the longest slowdown in the first finished run of the best-ranked algorithm that recorded policies.
-    Return None if no policy was issued during that slowdown, or if no worker could avoid it.
+    The figure shows the first finished run of the best-ranked algorithm whose policy clearly avoids slow links.
+    Return None if there is none.
     """
     comparison = Comparison.of(results)
     planners = list_planning_algorithms(comparison.results)
     for label in comparison.ranking:
         run = select_run(comparison.results, label) if label in planners else None
-        if run is None:
+        if run is None or (pulls := measure_slow_pulls(run)) is None:
             continue
-        spec = get_run_spec(run)
-        slowdown = find_longest_slowdown(get_port_rates(run, spec), spec.horizon.time)
-        if slowdown is not None and (lines := _trace_slow_peers(run, slowdown)):
-            return _draw_slow_link(comparison, run, slowdown, lines)
+        lines = _trace_slow_peers(run, pulls)
+        if _shows_avoidance(_average_lines(lines), pulls, get_run_spec(run).horizon.time):
+            return _draw_slow_link(comparison, run, pulls, lines)
     return None
 
 
-def _trace_slow_peers(run: Results, slowdown: Slowdown) -> dict[str, pd.Series[float]]:
-    """Return the probability of pulling across slow ports, by legend label, for the workers that have a choice."""
-    network = get_run_spec(run).network
-    policy_times = run.notes["time"][run.notes["name"] == POLICY_METRIC]
-    if not policy_times.between(slowdown.start, slowdown.end).any():
-        return {}
+def _trace_slow_peers(run: Results, pulls: SlowPulls) -> dict[str, pd.Series[float]]:
+    """Return the planned probability that a pull crosses a slow link, by legend label."""
     lines = {}
-    for worker in network.workers:
+    for worker, slow in pulls.slow_peers.items():
         policies = get_policies(run, worker)
-        slow = [peer for peer in policies if set(slowdown.ports) & set(get_path_ports(network, str(peer), worker))]
-        if 0 < len(slow) < len(policies.columns):
-            peers = " or ".join(map(str, slow)) if len(slow) <= 2 else f"one of {len(slow)} peers"
-            lines[f"{worker} pulls from {peers}"] = policies[slow].sum(axis=1)
+        peers = " or ".join(slow) if len(slow) <= 2 else f"one of {len(slow)} peers"
+        lines[f"{worker} pulls from {peers}"] = (policies[slow].sum(axis=1) / policies.sum(axis=1)).fillna(0.0)
     if len(lines) > MAX_LINES or len({line.iloc[0] for line in lines.values()}) > 1:  # one uniform value for all
-        mean = pd.concat(list(lines.values()), axis=1).sort_index().ffill().mean(axis=1)
-        return {f"mean of the {len(lines):,} workers that can avoid the link": mean}
+        return {f"mean of the {len(lines):,} workers that have a choice": _average_lines(lines)}
     return lines
 
 
+def _average_lines(lines: dict[str, pd.Series[float]]) -> pd.Series[float]:
+    return pd.concat(list(lines.values()), axis=1).sort_index().ffill().mean(axis=1)
+
+
+def _shows_avoidance(planned: pd.Series[float], pulls: SlowPulls, horizon: float) -> bool:
+    """Return whether the policy uses the slow links clearly less than uniform selection, and than at other times."""
+    start = pulls.slowdown.start
+    end = pulls.slowdown.end
+    if not any(start < time <= end for time in planned.index):
+        return False
+    settled = compute_time_average(planned, (start + end) / 2, end)  # the policy needs time to react
+    reference = pulls.uniform
+    periods = [(first, last) for first, last in ((0.0, start), (end, round(horizon, 2))) if first < last]
+    if pulls.is_event and periods:
+        means = [compute_time_average(planned, *period) for period in periods]
+        durations = [last - first for first, last in periods]
+        reference = min(reference, float(np.average(means, weights=durations)))
+    return pulls.observed < pulls.uniform and settled <= MAX_RELATIVE_USE * reference
+
+
 def _draw_slow_link(
-    comparison: Comparison, run: Results, slowdown: Slowdown, lines: dict[str, pd.Series[float]]
+    comparison: Comparison, run: Results, pulls: SlowPulls, lines: dict[str, pd.Series[float]]
 ) -> Figure:
     spec = get_run_spec(run)
-    name = comparison.display_names[spec.algorithm.label]
-    uniform = next(iter(lines.values())).iloc[0]
-    planned = np.mean([compute_time_average(line, slowdown.start, slowdown.end) for line in lines.values()])
-    title = f"{name} chooses the slow link with mean probability {planned:.1%} (uniform: {uniform:.1%})"
-    notes = [
-        f"The lines show the policies of {format_run(run)}, around the longest slowdown of that run",
-        "The probability is their mean over the shaded period, including the time that the policy takes to react",
-    ]
-    fig = create_screen_figure(comparison, title, 2.9, notes, key="The title gives the mean over the shaded period")
+    slowdown = pulls.slowdown
+    uniform = pulls.uniform
+    title = f"{comparison.display_names[spec.algorithm.label]}: {pulls}"
+    notes = [f"The lines show the policies of {format_run(run)}", pulls.describe_scope()]
+    key = "Slow links have at most half of the fastest path's bandwidth"
+    if pulls.is_event:
+        key = "The title counts the pulls in the shaded period"
+    fig = create_screen_figure(run, title, 2.9, notes, key=key)
     (axes,) = paper.add_panels(fig, 1, 1)
     duration = slowdown.end - slowdown.start
     start = max(0.0, slowdown.start - duration)
@@ -171,14 +188,15 @@ def _draw_slow_link(
     axes.axhline(uniform, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=3, label="uniform selection")
     highest = max(max(line.loc[:start].iloc[-1], *line.loc[start:end], uniform) for line in lines.values())
     axes.set_ylim(0, 1.2 * highest)
-    _mark_slowdown(axes, run, slowdown)
+    if pulls.is_event:
+        _mark_slowdown(axes, run, slowdown)
     axes.yaxis.set_major_formatter(lambda value, _: f"{100 * value:g}%")
     axes.set_xlabel("Time (s)", fontsize=LABEL_SIZE)
-    axes.set_ylabel("Probability per step", fontsize=LABEL_SIZE)
+    axes.set_ylabel("Planned probability per pull", fontsize=LABEL_SIZE)
     other_changes = run.changes["time"][~run.changes["port"].isin(slowdown.ports)]
     remark = "; changes of other links are not marked" if (other_changes < end).any() else ""
     source = elide(format_run(run), paper.SMALL_SIZE, MAX_LINK_WIDTH)
-    paper.set_title(axes, "Choice of a peer across the slow link", note=source + remark)
+    paper.set_title(axes, "Choice of a peer across a slow link", note=source + remark)
     paper.add_legend(fig, axes.get_legend_handles_labels()[0])
     return fig.figure
 
@@ -223,20 +241,3 @@ def trace_outline(cells: npt.NDArray[np.bool_]) -> list[Matrix]:
     horizontal, vertical = np.nonzero(padded[1:] != padded[:-1]), np.nonzero(padded[:, 1:] != padded[:, :-1])
     lines = [np.array([[x - 1.5, y - 0.5], [x - 0.5, y - 0.5]]) for y, x in zip(*horizontal, strict=True)]
     return lines + [np.array([[x - 0.5, y - 1.5], [x - 0.5, y - 0.5]]) for y, x in zip(*vertical, strict=True)]
-
-
-def _format_title(run: Results, matrices: list[Matrix], slow: list[npt.NDArray[np.bool_]]) -> str:
-    """Compare the fraction of pulls over slow links against uniform peer selection.
-
-    Only workers with both slow and normal paths are counted.
-    """
-    rows = [
-        (row[mask].sum(), mask.sum() / (len(row) - 1))
-        for matrix, masks in zip(matrices, slow, strict=True)
-        for row, mask in zip(matrix, masks, strict=True)
-        if 0 < mask.sum() < len(row) - 1 and not np.isnan(row).any()
-    ]
-    if not rows:
-        return f"Peer selection of {format_run(run)}"
-    actual, uniform = (float(np.mean(column)) for column in zip(*rows, strict=True))
-    return f"{format_run(run)}: {actual:.0%} of pulls cross an avoidable slow link (uniform selection: {uniform:.0%})"

@@ -13,6 +13,7 @@ from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.network.routes import find_site_paths, get_channels
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
+from testbed.spec.traits import COMPLETE
 
 PULL_METRIC, POLICY_METRIC = "weight", "chance"
 """Names of the scalars that NetMax logs for each pull and policy update. The `peer` column is the pull source."""
@@ -49,6 +50,17 @@ def compute_long_pull_fraction(results: Results, label: str) -> float:
     return float((pairs["time"] - pairs["end"] > 0.01 * (pairs["end"] - pairs["start"])).mean())
 
 
+def list_neighbours(spec: RunSpec, notes: pd.DataFrame, worker: str) -> list[str]:
+    """Return a worker's neighbours. Unless the graph is complete, its edges are those in any pull or policy."""
+    others = sorted(set(spec.network.workers) - {worker})
+    if spec.algorithm.traits.graph == COMPLETE:
+        return others
+    is_planned = (notes["name"] == POLICY_METRIC) & (notes["value"] > 0)
+    edges = notes[is_planned | (notes["name"] == PULL_METRIC)]
+    adjacent = {*edges["peer"][edges["node"] == worker], *edges["node"][edges["peer"] == worker]}
+    return [peer for peer in others if peer in adjacent]
+
+
 def compute_pull_fractions(run: Results, workers: list[str], start: float, end: float) -> FloatArray:
     """Return each worker's distribution of pulls over peers in an interval. Rows without pulls are NaN."""
     pulls = select_pulls(run.notes)
@@ -66,10 +78,12 @@ def compute_mean_policy(run: Results, workers: list[str], start: float, end: flo
     """
     size, policies = len(workers), run.notes[run.notes["name"] == POLICY_METRIC]
     mean_policy = np.empty((size, size))
-    for row, (peers, worker) in enumerate(zip(1 - np.eye(size), workers, strict=True)):
+    (spec,) = run.specs.values()
+    for row, worker in enumerate(workers):
+        peers = np.isin(workers, list_neighbours(spec, run.notes, worker))
         # Simultaneous policy updates have no defined order, so average them.
         updates = policies[policies["node"] == worker].pivot_table(index="time", columns="peer", values="value")
-        rows = np.vstack([peers / max(1, size - 1), updates.reindex(columns=workers).to_numpy(float)])
+        rows = np.vstack([peers / max(1, peers.sum()), updates.reindex(columns=workers).to_numpy(float)])
         times = np.clip([0.0, *updates.index, np.inf], start, end)
         mean_policy[row] = np.diff(times) @ rows / (end - start)
     return mean_policy
@@ -78,12 +92,13 @@ def compute_mean_policy(run: Results, workers: list[str], start: float, end: flo
 def get_policies(run: Results, worker: str) -> pd.DataFrame:
     """Return a worker's probability of pulling from each neighbour, indexed by the time from which it applies.
 
-    The first row is the uniform selection before the first policy. Neighbours are the peers that the worker ever pulled
-    from or had in a policy. A row sums to less than 1 if some steps have no pull.
+    The first row is the uniform selection before the first policy.
+    A row sums to less than 1 if some steps have no pull.
     """
     notes = run.notes[(run.notes["node"] == worker) & (run.notes["peer"] != worker)]
     policies = notes[notes["name"] == POLICY_METRIC]
-    neighbours = sorted({*notes["peer"][notes["name"] == PULL_METRIC], *policies["peer"][policies["value"] > 0]})
+    (spec,) = run.specs.values()
+    neighbours = list_neighbours(spec, run.notes, worker)
     updates = policies.pivot_table(index="time", columns="peer", values="value").reindex(columns=neighbours).fillna(0.0)
     uniform = np.full(len(neighbours), 1 / max(1, len(neighbours)))
     return pd.DataFrame(np.vstack([uniform, updates.to_numpy(float)]), [0.0, *updates.index], neighbours)
@@ -99,8 +114,8 @@ def count_pulls(results: Results, label: str) -> pd.DataFrame:
     """Count an algorithm's pulls over all seeds, by `worker`, `peer` and the `bandwidth` of their path at the time.
 
     `observed` is the number of pulls, `planned` its expectation under the policy that was in force, and `uniform` its
-    expectation if a worker chose uniformly among its neighbours, as it does until the first policy. Neighbours are the
-    peers that a worker ever pulled from or had in a policy. Bandwidths are in bit/s at full size.
+    expectation if a worker chose uniformly among its neighbours, as it does until the first policy.
+    Bandwidths are in bit/s at full size.
     """
     frames = []
     for seed, notes in results.notes[results.notes["algorithm"] == label].groupby("seed"):
@@ -115,7 +130,8 @@ def count_pulls(results: Results, label: str) -> pd.DataFrame:
         pulls = notes[(notes["name"] == PULL_METRIC) & notes["peer"].isin(spec.network.workers)]
         for worker, rows in pulls[pulls["node"].isin(spec.network.workers)].groupby("node"):
             policy = policies[(policies["node"] == worker) & (policies["peer"] != worker)]
-            frames += _count_worker_pulls(spec, str(worker), rows, policy, by_port)
+            peers = list_neighbours(spec, notes, str(worker))
+            frames += _count_worker_pulls(spec, str(worker), peers, rows, policy, by_port)
     keys = ["worker", "peer", "bandwidth"]
     return (
         pd.concat(frames).groupby(keys, as_index=False).sum() if frames else pd.DataFrame(columns=[*keys, *SELECTIONS])
@@ -123,9 +139,14 @@ def count_pulls(results: Results, label: str) -> pd.DataFrame:
 
 
 def _count_worker_pulls(
-    spec: RunSpec, worker: str, pulls: pd.DataFrame, policy: pd.DataFrame, changes: Mapping[str, pd.DataFrame]
+    spec: RunSpec,
+    worker: str,
+    peers: list[str],
+    pulls: pd.DataFrame,
+    policy: pd.DataFrame,
+    changes: Mapping[str, pd.DataFrame],
 ) -> list[pd.DataFrame]:
-    peers, times = sorted({*pulls["peer"], *policy["peer"][policy["value"] > 0]}), pulls["time"].to_numpy(float)
+    times = pulls["time"].to_numpy(float)
     updates = policy.pivot_table(index="time", columns="peer", values="value").reindex(columns=peers).fillna(0.0)
     updates = updates[updates.sum(axis=1) > 0]
     # A pull is logged when it ends, so it precedes a policy that is adopted at the same time.

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import math
 
-import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.figures.run_selection import format_run, select_run
+from testbed.analysis.figures.slow_pulls import measure_slow_pulls
 from testbed.analysis.measures.peer_selection import POLICY_METRIC, SELECTIONS, count_pulls, list_planning_algorithms
 from testbed.analysis.report.heatmaps import plot_heatmap
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, get_line_styles
 from testbed.analysis.text.network import format_rate
+from testbed.record.results import Results
 
 MAX_GROUPS = 6
 """Number of bandwidths above which similar ones are grouped."""
@@ -26,7 +28,8 @@ def plot_peer_selection(comparison: Comparison) -> list[Chart]:
             continue
         name, shares = comparison.display_names[label], _group_by_bandwidth(pulls)
         colour, _ = get_line_styles(results)[label]
-        markers = {"color": "#999999", "opacity": 0.5}, {"color": colour, "opacity": 0.45}, {"color": colour}
+        outline = {"color": "rgba(0,0,0,0)", "line": {"color": colour, "width": 2}}  # legends ignore opacity
+        markers = {"color": "#999999"}, outline, {"color": colour}
         traces = [
             go.Bar(x=shares.index, y=shares[column].to_numpy(), name=column, marker=marker, hovertemplate="%{y:.1%}")
             for column, marker in zip(SELECTIONS, markers, strict=True)
@@ -37,7 +40,9 @@ def plot_peer_selection(comparison: Comparison) -> list[Chart]:
             yaxis={"title": {"text": "Fraction of pulls"}, "tickformat": ".0%", "automargin": True},
         )  # fmt: skip
         has_policy = (results.notes["name"][results.notes["algorithm"] == label] == POLICY_METRIC).any()
-        note = _describe_shares(shares) + ("" if has_policy else " No policy was issued, so the plan is uniform.")
+        note = _describe_shares(shares, select_run(results, label))
+        if not has_policy:
+            note += " No policy was issued, so the plan is uniform."
         charts.append(Chart(f"peers-{index}", f"{name}: peer selection by link speed", figure, note))
         workers = next(iter(results.specs.values())).network.workers
         if len(workers) <= MAX_ROWS:
@@ -53,19 +58,33 @@ def _group_by_bandwidth(pulls: pd.DataFrame) -> pd.DataFrame:
         return " to<br>".join(dict.fromkeys([ends[0], ends[-1]]))
 
     totals = pulls.groupby("bandwidth")[list(SELECTIONS)].sum()
-    groups = [totals.iloc[rows] for rows in np.array_split(np.arange(len(totals)), min(len(totals), MAX_GROUPS))]
+    groups = [totals.loc[rates] for rates in _split_rates(list(totals.index))]
     sums = pd.DataFrame([group.sum() for group in groups], [format_group(list(group.index)) for group in groups])
     return sums.groupby(level=0, sort=False).sum().div(float(totals["observed"].sum()))
 
 
-def _describe_shares(shares: pd.DataFrame) -> str:
+def _split_rates(rates: list[float]) -> list[list[float]]:
+    """Split ascending bandwidths into at most `MAX_GROUPS` groups, each of which spans as small a ratio as possible."""
+    max_ratio = 1.0
+    while True:
+        groups: list[list[float]] = []
+        for rate in rates:
+            if groups and rate <= max_ratio * groups[-1][0]:
+                groups[-1].append(rate)
+            else:
+                groups.append([rate])
+        if len(groups) <= MAX_GROUPS:
+            return groups
+        max_ratio *= 1.1
+
+
+def _describe_shares(shares: pd.DataFrame, run: Results | None) -> str:
     if len(shares) == 1:
         return "All paths have the same bandwidth."
-    slowest, (uniform, planned, observed) = str(shares.index[0]).replace("<br>", " "), shares.iloc[0]
-    return (
-        f"The slowest paths ({slowest}) carry {observed:.0%} of the pulls. The policy plans {planned:.0%}, and a "
-        f"uniform choice among neighbours would give {uniform:.0%}."
-    )
+    text = "The bars count the pulls of all seeds."
+    if run is not None and (pulls := measure_slow_pulls(run)):
+        text += f" {format_run(run)}: {pulls}. {pulls.describe_scope()}."
+    return text
 
 
 def _plot_pairs(pulls: pd.DataFrame, workers: list[str], name: str, prefix: str) -> list[Chart]:

@@ -18,6 +18,8 @@ from testbed.record.results import Results
 
 MIN_COMPUTE_GAP = 0.05
 """Minimum difference in compute fraction that is reported as the cause of a speedup."""
+MIN_OTHER_WAITING = 0.02
+"""Fraction of the time above which waiting for other causes than the bottleneck is mentioned."""
 
 _NAMES = {
     "compress": "compression",
@@ -53,7 +55,7 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str
             reason = f"it needs {factor} {comparison.display_names[item.subject]}'s samples"
         return "sample efficiency" if brief else f"{name} is limited by sample efficiency: {reason}."
 
-    waits = f"{name} waits {item.fraction:.0%} of the time"
+    waits = f"{name} {_describe_waiting(comparison, label, item)}"
     if item.cause in ("idle", "timeout") and has_failures(results):
         return "failures or timeouts" if brief else f"{waits} for failures or timeouts."
     phrase, cause = _name_cause(results, item)
@@ -71,6 +73,18 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str
     if is_program and item.cause in ("latency", "message", "connection", "buffer"):
         cause += ", judging by the link counters"
     return f"{waits} for {cause}."
+
+
+def _describe_waiting(comparison: Comparison, label: str, item: Bottleneck) -> str:
+    """State how long workers wait, as the figures do, in words that "for" and the bottleneck can follow."""
+    total = item.fraction
+    if comparison.ranking[label].timing is None:  # a timed step has its own breakdown
+        phases = comparison.worker_phases
+        total = 1 - phases["compute"][phases["algorithm"] == label].mean()
+    if total - item.fraction > MIN_OTHER_WAITING:
+        extent = "mostly" if 2 * item.fraction > total else "partly"
+        return f"waits {total:.0%} of the time, {extent}"
+    return f"waits {item.fraction:.0%} of the time"
 
 
 def _name_cause(results: Results, item: Bottleneck) -> tuple[str, str]:

@@ -63,6 +63,8 @@ def write_policies(folder: Path, slow_from: float) -> None:
         for worker, policy in policies.items()
         for peer, value in policy.items()
     ]
+    for worker, peer, count in (("wa", "wb", 1), ("wa", "wc", 9), ("wb", "wa", 3), ("wb", "wc", 7)):
+        notes += count * [{"time": 110.0, "node": worker, "name": "weight", "peer": peer, "value": 0.5}]
     write_run(
         folder, "netmax", 50, Network("mesh", sites, links, ("wa", "wb", "wc"), "wc"), changes=changes, notes=notes
     )
@@ -102,15 +104,15 @@ def test_overlap_needs_an_overlapping_algorithm_with_a_server(
 
 
 def test_slow_link_shows_both_ends_and_their_mean_probability(tmp_path: Path) -> None:
-    """The ends are uniform for a quarter of the slowdown, and then average 20%: 0.25 * 50% + 0.75 * 20% = 27.5%."""
+    """The ends make 1 and 3 of their 10 pulls across the link. wa plans a pull in 9 steps of 10."""
     write_policies(tmp_path, 40)
     figure = plot_slow_link(load_results(tmp_path, "demo"))
     assert figure is not None
-    assert "mean probability 27.5% (uniform: 50.0%)" in read_texts(figure)
+    assert "20% of pulls cross an avoidable slow link (uniform selection: 50%)" in read_texts(figure)
     assert "a\N{EN DASH}b is 10x slower" in read_texts(figure)
     lines = {line.get_label(): list(np.asarray(line.get_ydata())) for line in figure.axes[0].lines}
     assert lines == {
-        "wa pulls from wb": [0.5, 0.1, 0.1],
+        "wa pulls from wb": pytest.approx([0.5, 1 / 9, 1 / 9]),
         "wb pulls from wa": [0.5, 0.3, 0.3],
         "uniform selection": [0.5, 0.5],
     }

@@ -215,12 +215,17 @@ def test_reports_missing_fidelity_measurements(
     assert " ".join(page.texts["tr"][-1].split()).startswith(f"FedAvg seed 1 {cells}")
 
 
-def test_many_seeds_have_a_range_and_a_confidence_interval(tmp_path: Path) -> None:
+def test_confidence_interval_is_shown_if_it_differs_from_the_range(tmp_path: Path) -> None:
+    """The sign test excludes the extremes from nine seeds: 2 * (1 + 9) / 2^9 < 5%."""
     for seed in range(1, 8):
         FakeRun("fedavg", seed, [(10.0 * seed, 0.9)]).write(tmp_path)
     rows = parse_report(load_results(tmp_path, "demo"), tmp_path).rows
+    assert "CI of time" not in rows[0] and rows[1].startswith("FedAvg 40 s 10 to 70 s")
+    for seed in (8, 9):
+        FakeRun("fedavg", seed, [(10.0 * seed, 0.9)]).write(tmp_path)
+    rows = parse_report(load_results(tmp_path, "demo"), tmp_path).rows
     assert rows[0].startswith("Algorithm Time to 80% Range over seeds 95% CI of time")
-    assert rows[1].startswith("FedAvg 40 s 10 to 70 s")
+    assert rows[1].startswith("FedAvg 50 s 10 to 90 s 20 to 80 s")
 
 
 @pytest.mark.exhaustive
@@ -271,7 +276,7 @@ def test_counts_pulls_by_the_bandwidth_at_their_time(tmp_path: Path) -> None:
     assert pulls.loc[5e6].tolist() == pytest.approx([0.5, 0.8, 1])
     assert pulls.loc[50e6].tolist() == pytest.approx([1.5, 0.5 + 2 * 0.8, 2])
     text = " ".join(parse_report(results, tmp_path).texts["p"])
-    assert "The slowest paths (1 Mbit/s) carry 25% of the pulls." in text and "would give 50%." in text
+    assert "100% of pulls cross an avoidable slow link (uniform selection: 50%)" in text  # the only pull after 25 s
 
 
 def test_aggregates_many_workers(tmp_path: Path) -> None:
