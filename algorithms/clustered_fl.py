@@ -114,6 +114,7 @@ class ClusteredFL(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
+            resets_optimiser=True,
             weighting="samples",
             follows_weighting=True,
             scored_model="replicas",

@@ -62,6 +62,7 @@ class CoLearning(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
+            resets_optimiser=True,
             uses_rings=True,
             ordered_structure="ring",
             rounds="data_dependent",

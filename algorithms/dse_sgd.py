@@ -97,6 +97,7 @@ class DSESGD(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
+            resets_optimiser=not self.hyper.variance_reduction,
             scored_model="replicas",
             graph=self.hyper.graph_name,
             rounds="data_dependent",

@@ -150,4 +150,4 @@ class ESync(Algorithm[Hyper]):
         await node.send(node.members("state_server")[0], "state", version=round, meta=meta)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, follows_weighting=True, needs_lr_agreement=False)
+        return replace(PLAIN_SGD, resets_optimiser=True, follows_weighting=True, needs_lr_agreement=False)

@@ -87,4 +87,6 @@ class FedBuff(Algorithm[Hyper]):
             await node.send(node.server, "change", delta, version=message.version)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD, resets_optimiser=True, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False
+        )

@@ -130,6 +130,7 @@ class FedProx(Algorithm[Hyper]):
         uses_weights = FederatedServer.uses_weights(self.hyper)
         return replace(
             PLAIN_SGD,
+            resets_optimiser=True,
             weighting="samples" if uses_weights else "equal",
             follows_weighting=uses_weights,
             needs_lr_agreement=False,

@@ -97,6 +97,7 @@ class Hermes(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
+            resets_optimiser=True,
             has_stale_updates=True,
             supplies_average=True,
             rounds="data_dependent",

@@ -142,6 +142,7 @@ class NBSync(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
+            resets_optimiser=self.hyper.momentum == "reset",
             follows_weighting=True,
             has_stale_updates=True,
             supplies_average=True,

@@ -89,6 +89,7 @@ class OverlapFedAvg(Algorithm[Hyper]):
     def get_traits(self) -> Traits:
         return replace(
             PLAIN_SGD,
+            resets_optimiser=True,
             weighting="samples",
             follows_weighting=True,
             has_stale_updates=True,

@@ -6,7 +6,7 @@ Every output formats a `Comparison`, so outputs cannot disagree. A sweep is a li
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
@@ -431,11 +431,27 @@ class Comparison:
             censored=compute_lower_bounds(steps, missed, horizon.target, METRICS[horizon.metric]),
             resolution=get_time_resolution(results, label),
             sequential=self._sequential,
+            stopped_by=self._find_limit(label, missed),
             speedup=None,
             total_bytes=None,
             replicas=None,
             phase_fractions=None,
         )
+
+    def _find_limit(self, label: str, ends: Mapping[int, float]) -> str:
+        """Return the key that stopped an algorithm early, given the end of each seed that missed the target."""
+        for seed, end in ends.items():
+            run = self.results.specs.get((label, seed))
+            if run is None or run.algorithm.programs or run.is_timed or end >= run.horizon.time:
+                continue
+            if not (run.max_rounds or run.max_samples) or seed in self.incidents.get(label, Incidents()).divergences:
+                continue
+            metrics = self._get_metrics(label)
+            samples = metrics["samples"][metrics["seed"] == seed].max()
+            if run.max_rounds is None or samples >= (run.max_samples or math.inf):
+                return "horizon.samples"
+            return "horizon.rounds"
+        return ""
 
     def _add_details(self) -> tuple[AlgorithmSummary, ...]:
         """Return the rows of `ranking` with the statistics that take longer. Those that fail are left out."""

@@ -17,7 +17,7 @@ from testbed.analysis.checks.fairness import (
     check_weighting,
 )
 from testbed.analysis.checks.learning import describe_task, describe_unscaled
-from testbed.analysis.checks.lineup import compare_tuning
+from testbed.analysis.checks.lineup import compare_optimiser_states, compare_tuning
 from testbed.analysis.checks.network import check_controller, check_network, check_script
 from testbed.analysis.checks.programs import check_programs
 from testbed.analysis.checks.settings import check_settings
@@ -83,5 +83,7 @@ class PlannedComparison:
         """
         for check in COMPARISON_CHECKS:
             yield from check(self._comparison)
-        yield from compare_tuning(replace(build_lineup(self._comparison), searched=searched))
+        lineup = replace(build_lineup(self._comparison), searched=searched)
+        yield from compare_optimiser_states(lineup)
+        yield from compare_tuning(lineup)
         yield from find_sim_caveats(self._comparison.results, ignored=())

@@ -197,6 +197,8 @@ class SweepSummary:
                 extra |= result.cost.to_columns() if result.cost else {}
                 extra["outcome"] = format_outcome(result)
                 extra["verdict"] = summary.verdict.value if result in summary.winners else ""
+                if summary.stopped_rivals and result in summary.leaders:
+                    extra["verdict"] = summary.verdict.value
                 extra["caveats"] = format_cell((*summary.caveats, *self.own_caveats), result.algorithm)
                 extra |= {alias: values[axis] for axis, alias in self.axis_aliases.items()}
                 rows.append(axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra)
@@ -265,7 +267,7 @@ def group_by_leader(sweep: SweepSummary) -> dict[str, list[AxisValues]]:
 def find_winner(summary: Summary) -> str:
     """Return the algorithm that is significantly faster than all others, or an empty string."""
     best = summary.leaders
-    return best[0].algorithm if len(best) == 1 and not summary.unfinished else ""
+    return best[0].algorithm if len(best) == 1 and summary.winners and not summary.unfinished else ""
 
 
 def _finite_ratio(time: float, other: float) -> float:

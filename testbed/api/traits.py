@@ -24,6 +24,8 @@ class Traits:
     """Whether its server applies updates that were computed from an earlier model."""
     supplies_average: bool | None = None
     """Whether its server passes `average` to `Node.snapshot`, which `score: average` then ranks."""
+    resets_optimiser: bool | None = None
+    """Whether workers discard their momentum or Adam's moments in every round, as `Node.train` does by default."""
     graph: str | None = None
     """Name of its gossip graph, or an empty string for none. `GraphOptions` or `fixed_graph` supply the default."""
     uses_rings: bool | None = None
@@ -52,6 +54,7 @@ PLAIN_SGD = Traits(
     scored_model="global",
     has_stale_updates=False,
     supplies_average=False,
+    resets_optimiser=False,
     graph="",
     uses_rings=False,
     groups_by_site=False,

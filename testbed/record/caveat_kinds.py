@@ -69,6 +69,9 @@ KINDS = {
     "ended task": _INCIDENT,
     "timeout": _INCIDENT,
     # Fairness
+    "fair": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
+    "limit": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
+    "optimiser": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT, is_result=True),
     "weighting": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "score": CaveatKind(Consequence.VERDICT),
     "handicap": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
@@ -105,6 +108,7 @@ KINDS = {
     "program": CaveatKind(Consequence.TIMES),
     # Settings
     "options": CaveatKind(Consequence.VERDICT, affects_training=True),
+    "schedule": CaveatKind(Consequence.VERDICT, affects_training=True),
     "overridden": CaveatKind(Consequence.VERDICT, affects_training=True),
     "failures": CaveatKind(Consequence.TIMES),
     "unsupported": CaveatKind(Consequence.TIMES),

@@ -12,6 +12,7 @@ from typing import TypeAlias
 from testbed.analysis.checks.summaries import merge_similar
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.preview import PlannedComparison
+from testbed.analysis.text.formatting import join_names
 from testbed.confinement.execution import confine_user_code
 from testbed.errors import skip_if_read_only
 from testbed.node.algorithm_loader import build_catalogue
@@ -22,6 +23,7 @@ from testbed.spec import ineffective_settings
 from testbed.spec.experiment import Experiment
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithm_options import find_option_caveats
+from testbed.spec.sections.fair import has_default_graph
 from testbed.spec.sweep import Sweep, SweepConfig
 from testbed.workload.checks import find_workload_caveats
 
@@ -147,6 +149,26 @@ def preview_caveats(sweep: Sweep, *, compares: bool = True, may_use_torch: bool 
     return findings
 
 
+def _suggest_fair(experiment: Experiment, caveats: list[Caveat]) -> list[Caveat]:
+    """Replace the warnings about defaults that `fair: true` would change with one that names this key."""
+    if experiment.fair:
+        return caveats
+    aspects = {}
+    if experiment.workload.weighting is None:
+        aspects["weighting"] = "the weighting of workers"
+    can_average = any(entry.traits.supplies_average for entry in experiment.algorithms)
+    if can_average and "score" not in experiment.horizon.model_fields_set:
+        aspects["score"] = "the model that is scored"
+    if any(map(has_default_graph, experiment.algorithms)):
+        aspects["graph"] = "the gossip graph"
+    replaced = [caveat for caveat in select_caveats(caveats) if caveat.kind in aspects]
+    if not replaced:
+        return caveats
+    text = f"The algorithms' defaults differ in {join_names([aspects[caveat.kind] for caveat in replaced])}"
+    merged = Caveat("fair", "warning", text, action='add "fair: true" to compare them on equal terms')
+    return [merged, *(caveat for caveat in caveats if caveat not in replaced)]
+
+
 def _list_searched(experiment: Experiment) -> list[str]:
     """Return the labels of the entries for which `tune` chooses a setting."""
     if experiment.tune is None:
@@ -163,7 +185,7 @@ def log_caveats(sweep: Sweep, *findings: Findings) -> None:
         caveats = []
         for found in findings:
             caveats += found[config.experiment.name]
-        configs.append((config.values, caveats))
+        configs.append((config.values, _suggest_fair(config.experiment, caveats)))
     for caveat in sort_caveats(merge_similar(configs)):
         log.warning("%s", caveat)
 

@@ -77,6 +77,8 @@ class Catalogue:
     """Check the assignment of named groups to (worker, site) pairs. Return None if groups are not assigned by name."""
     count_layers: Callable[[Workload], int] = lambda workload: 1
     """Return the number of layers between which a model can be cut, raising `ValueError` if they are unknown."""
+    count_samples: Callable[[str], int] = lambda data: 0
+    """Return the number of training samples of a dataset, or 0 if it is unknown."""
 
     def find_metric_error(self, workload: Workload, metric: str) -> str:
         """Return an error message if a built-in metric is undefined for a workload, otherwise an empty string."""
@@ -98,6 +100,8 @@ class Context:
     """Directories to search for named networks."""
     base_dir: Path = Path()
     """Base directory for relative paths."""
+    num_workers: int = 1
+    """Number of workers, which is known once the network has been read."""
 
     @staticmethod
     def get(info: ValidationInfo) -> Context:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
@@ -28,6 +29,7 @@ from testbed.spec import without_dataset
 from testbed.spec.builtin_algorithms import resolve_label
 from testbed.spec.catalogue import Catalogue, Context
 from testbed.spec.experiment_name import derive_name, validate_name
+from testbed.spec.horizon import AVERAGE
 from testbed.spec.matrix import KEY as MATRIX
 from testbed.spec.metric import METRICS, STEP_TIME
 from testbed.spec.network.host_names import rename_hosts
@@ -56,6 +58,7 @@ from testbed.spec.sections.energy import Energy, parse_energy
 from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, WorkersSection
 from testbed.spec.sections.failures import EXAMPLE as FAILURES_EXAMPLE
 from testbed.spec.sections.failures import FailureInput, Failures, parse_failures
+from testbed.spec.sections.fair import align_graphs, choose_weighting
 from testbed.spec.sections.horizon import HorizonSection
 from testbed.spec.sections.power import Power
 from testbed.spec.sections.prices import PricesSection, parse_total_steps
@@ -133,6 +136,8 @@ class Experiment(Section):
         tuple[AlgorithmConfig, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
     ]
     """Algorithms to compare. The loader appends the entries of `programs`."""
+    fair: Annotated[bool, Field(examples=["true"])] = False
+    """Whether all algorithms get the same score, weighting and gossip graph, unless the file sets these."""
     seeds: Annotated[tuple[int, ...], PlainValidator(parse_experiment_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
     tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
     horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80%}"])]
@@ -182,6 +187,14 @@ class Experiment(Section):
     @classmethod
     def _check_name(cls, name: str) -> str:
         return validate_name(name)
+
+    @field_validator("workload", mode="wrap")
+    @classmethod
+    def _pass_worker_count(cls, workload: Any, _: Any, info: ValidationInfo) -> WorkloadSection:
+        context = Context.get(info)
+        if "network" in info.data:
+            context = replace(context, num_workers=len(info.data["network"].network.workers))
+        return WorkloadSection.model_validate(workload, context=context)
 
     @field_validator("workload")
     @classmethod
@@ -315,6 +328,23 @@ class Experiment(Section):
         return self
 
     @model_validator(mode="after")
+    def _align_defaults(self, info: ValidationInfo) -> Self:
+        """Apply `fair`. This precedes the searches, whose trials must have the same settings."""
+        if not self.fair:
+            return self
+        spaces = self.tune.space if self.tune else {}
+        searched = [label for label, space in spaces.items() if "graph" in space]
+        catalogue = Context.get(info).catalogue
+        entries = align_graphs(self.algorithms, catalogue, self.network.network, self.workload.to_workload(), searched)
+        changes: dict[str, Any] = {"algorithms": entries}
+        if not self.workload.parameters:  # timed runs have no objective or score
+            if self.workload.weighting is None:
+                changes["workload"] = self.workload.model_copy(update={"weighting": choose_weighting(entries)})
+            if "score" not in self.horizon.model_fields_set:
+                changes["horizon"] = self.horizon.model_copy(update={"score": AVERAGE})
+        return self.model_copy(update=changes)
+
+    @model_validator(mode="after")
     def _plan_searches(self, info: ValidationInfo) -> Self:
         for index, entry in enumerate(self.algorithms):
             if entry.sgd_momentum is not None and self.workload.optimiser not in ("sgd", "nesterov"):
@@ -406,6 +436,8 @@ def parse_experiment(document: Document, path: Path, catalogue: Catalogue, netwo
     programs_only = "programs" in content and "algorithms" not in content
     if programs_only:
         _report_issues(document, _iter_program_target_issues(content))
+        if content.get("fair") is True:
+            _report_issues(document, [(("fair",), "aligns only algorithms, not programs; remove it.")])
         content = _add_placeholders(content)
     context = Context(catalogue, tuple(networks), path.parent)
     name = {} if "name" in content else {"name": derive_name(path)}

@@ -47,8 +47,9 @@ algorithms:
   - {template}
   - use: ./{name}.py
     display_name: {name} (ours)
+fair: true
 seeds: 1..3
-horizon: {{time: 20 s, evaluate_every: 0.1 s, target: 90%, score: average}}
+horizon: {{time: 20 s, evaluate_every: 0.1 s, target: 90%}}
 """
 _NUM_WORKERS = 4
 _MAX_WORKERS = {"pipeline": 2}

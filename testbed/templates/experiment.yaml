@@ -24,7 +24,7 @@ workload:
   batch_size: 32
   lr: 0.1
   partition: {classes: 5}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
-  # weighting: samples    # one objective for all algorithms, if the sites differ in size; or equal
+  # weighting: samples    # weight the workers by their samples, instead of equally
   # optimizer: adamw  # or sgd, nesterov, adam
   # payload: resnet18 # pad messages to the size of a larger model
 
@@ -40,6 +40,7 @@ algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_id
   # - {use: fedavg, label: fedavg-50, local_steps: 50}    # a second configuration needs a label
   - local             # no-communication baseline; if it reaches the target, the task is too easy
 
+fair: true            # the same score, weighting of workers and gossip graph for all algorithms
 seeds: 1..3
 # tune: {lr: [0.02, 0.05, 0.1, 0.2]}    # choose each algorithm's learning rate on validation data
 
@@ -49,7 +50,7 @@ horizon:
   evaluation: adaptive    # uses the whole test set only near the target; or full
   target: 75%        # or {loss: 0.5}, {perplexity: 6}, {worst: 70%}
   sustain: 3          # consecutive evaluations that must meet the target
-  score: average      # of the workers' models, for every algorithm; or workers, for the models that nodes hold
+  # score: workers    # the models that nodes hold, instead of the average of the workers' models
 
 engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a network simulation
 # workers: {container: installed}    # a container for each worker

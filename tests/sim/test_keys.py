@@ -66,7 +66,7 @@ TESTED_ELSEWHERE = {
     "name", "network", "workload", "compute", "energy", "tune", "horizon", "failure_timeout", "programs", "engine",
     "sim", "fidelity", "torch", "workers", "workload.loss", "workload.ignore_index", "workload.metrics",
     "workload.normalise", "workload.checkpoint", "workload.save_model", "workload.task", "workload.positive_class",
-    "workload.parameters", "workload.precision", "prices", "total_steps",
+    "workload.parameters", "workload.precision", "prices", "total_steps", "fair",
     "workload.data", "compute.flops", "horizon.target", "horizon.until_target", "horizon.score", "horizon.sustain",
     "horizon.evaluation", "compute.device", "compute.utilisation", "compute.devices", "compute.interconnect",
 }  # fmt: skip

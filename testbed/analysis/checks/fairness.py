@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping
 from functools import partial
 
@@ -9,6 +10,7 @@ from testbed.analysis.checks.checked import Checked, Scored, name_algorithms
 from testbed.analysis.checks.lineup import (
     Lineup,
     compare_graphs,
+    compare_optimiser_states,
     compare_score_kinds,
     compare_tuning,
     compare_weightings,
@@ -60,6 +62,22 @@ def check_score_kinds(comparison: Scored) -> Iterator[Caveat]:
 def check_graphs(comparison: Checked) -> Iterator[Caveat]:
     """Find gossip algorithms on different graphs."""
     return compare_graphs(build_lineup(comparison))
+
+
+def check_optimiser_states(comparison: Checked) -> Iterator[Caveat]:
+    """Find algorithms that reset their optimiser while others do not."""
+    return compare_optimiser_states(build_lineup(comparison))
+
+
+def check_limits(comparison: Checked) -> Iterator[Caveat]:
+    """Find algorithms that `rounds` or `samples` stopped before a rival reached the target."""
+    rows = [row for row in comparison.ranking.values() if row.is_ranked]
+    latest = max((row.time.value for row in rows if math.isfinite(row.time.value)), default=0.0)
+    for row in rows:
+        if row.is_stopped_before(latest):
+            name = comparison.display_names[row.algorithm]
+            text = f"The rank of {name} is unknown, because {row.stopped_by} stopped it before a rival met the target"
+            yield Caveat("limit", "warning", text, (row.algorithm,), f"raise or remove {row.stopped_by}")
 
 
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:

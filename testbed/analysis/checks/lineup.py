@@ -102,7 +102,7 @@ def _describe_different_losses(lineup: Lineup, weightings: Mapping[str, str], ca
             parts.append(f"{manner} in {lineup.join_names(labels)}")
     if len(parts) > 1:
         text = f"The algorithms minimise different losses: {cause}, and workers count {', but '.join(parts)}"
-        action = 'add "weighting: samples" or "weighting: equal" to workload'
+        action = 'add "weighting: samples" or "weighting: equal" to workload, or use "fair: true"'
         yield Caveat("weighting", "warning", text, tuple(weightings), action)
     unknown = [label for label, weighting in weightings.items() if not weighting]
     yield from describe_unknown_trait(unknown, lineup.names, "weighting", f"minimise a different loss, as {cause}")
@@ -144,7 +144,7 @@ def compare_score_kinds(lineup: Lineup) -> Iterator[Caveat]:
 
 def _suggest_score(lineup: Lineup, held: Sequence[str]) -> str:
     if lineup.first.horizon.score == CONSENSUS:
-        return 'add "score: average" to horizon'
+        return 'add "score: average" to horizon, which is the default with "fair: true"'
     declared = [lineup.runs[label].algorithm for label in held]
     if any(algorithm.is_custom and algorithm.traits.supplies_average is not False for algorithm in declared):
         return "pass average= to node.snapshot"
@@ -195,6 +195,35 @@ def _describe_graphs(lineup: Lineup, groups: Sequence[dict[str, str]]) -> Caveat
             subject = ", ".join(lineup.names[label] for label in adjustable)
         action = f'give {subject} the same "graph", e.g. "graph: complete"'
     return Caveat("graph", "warning", text, tuple(graphs), action)
+
+
+def compare_optimiser_states(lineup: Lineup) -> Iterator[Caveat]:
+    """Find algorithms that discard their optimiser's state in every round, while rivals keep theirs."""
+    resets = {}
+    for label, traits in lineup.ranked.items():
+        if lineup.runs[label].workload.has_state and not lineup.runs[label].is_timed:
+            resets[label] = traits.resets_optimiser
+    resetting = tuple(label for label in resets if resets[label])
+    keeping = [label for label in resets if resets[label] is False]
+    if resetting and keeping:
+        text = f"The optimiser's state, such as momentum, is reset in every round of {lineup.join_names(resetting)}"
+        text += f", but kept in {lineup.join_names(keeping)}"
+        untuned = [lineup.runs[label] for label in resetting if label not in lineup.searched]
+        if any(_has_short_rounds(run) and not run.algorithm.is_tuned for run in untuned):
+            yield Caveat("optimiser", "warning", text, resetting, "take more local_steps, or use SGD without momentum")
+        else:
+            yield Caveat("optimiser", "note", text, resetting)
+    if resetting or keeping:
+        unknown = [label for label in resets if resets[label] is None]
+        risk = "treat the optimiser's state differently"
+        yield from describe_unknown_trait(unknown, lineup.names, "resets_optimiser", risk)
+
+
+def _has_short_rounds(run: RunSpec) -> bool:
+    """Return whether an entry sets fewer local steps than the 1 / (1 - beta) that momentum needs to build up."""
+    steps = run.algorithm.hyper.get("local_steps")
+    beta = run.workload.momentum or run.workload.betas[0]
+    return isinstance(steps, int) and steps < round(1 / (1 - beta))
 
 
 def compare_tuning(lineup: Lineup) -> Iterator[Caveat]:

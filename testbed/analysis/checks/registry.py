@@ -12,6 +12,8 @@ from testbed.analysis.checks.fairness import (
     check_graphs,
     check_handicap,
     check_knowledge,
+    check_limits,
+    check_optimiser_states,
     check_order,
     check_score_kinds,
     check_tuning,
@@ -58,6 +60,8 @@ CHECKS = (
     check_sites,
     check_privacy,
     # Fairness
+    check_limits,
+    check_optimiser_states,
     check_weighting,
     check_score_kinds,
     check_handicap,

@@ -157,7 +157,7 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
         + (", each next to the sending site" if unit and is_asymmetric else "")
         + (f"; red marks the bottleneck of {styles[slowest].name}" if culprit else ""),
         f"Centre: {summary.metric.label} against time" + (" (median and range over seeds)" if has_seeds else "")
-        + ("; markers show the time to target" if summary.winners else "")
+        + ("; markers show the time to target" if summary.leaders else "")
         + (f"; grey lines are the other {len(faint)} algorithms" if faint else "")
         + ("; crosses mark stalled runs" if summary.stalls else ""),
         describe_off_scale(comparison.steps, curve_axes.get_ylim(), summary.metric, summary.display_names),
@@ -197,7 +197,7 @@ def _format_key(summary: Summary, statistic: str) -> str:
         parts.append("dots: seeds")
     if statistic == "median" and any(row.num_reached < row.num_seeds > 1 for row in summary.ranked):
         parts.append("\N{WHITE RIGHT-POINTING TRIANGLE}: seeds that miss the target")
-    if summary.winners:
+    if summary.leaders:
         suffix = f" and held for {summary.sustain} evaluations" if summary.sustain > 1 else ""
         parts.append(f"markers: target reached{suffix}")
     return capitalise("; ".join(parts))

@@ -65,7 +65,8 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
 
 def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float, max_time: float) -> None:
     """Draw a cell that is `width` points wide. A bar of `max_time` seconds fills it."""
-    best, title = summary.leaders, format_fastest(summary)
+    best = summary.leaders if summary.winners else []
+    title = format_fastest(summary)
     shade = 0.0
     if len(best) == 1:
         runner_up = min((result.time.value for result in summary.ranked[1:]), default=math.inf)

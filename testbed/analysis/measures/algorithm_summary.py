@@ -102,6 +102,15 @@ class AlgorithmSummary:
     """The test that applies under `seeds: auto`; None if the number of seeds was fixed in advance."""
     cost: JobCost | None = field(default=None, metadata={"omit_default": True})
     """Median cost to the target or of the total steps; None if the experiment has neither prices nor total steps."""
+    stopped_by: str = field(default="", metadata={"omit_default": True})
+    """The key, `horizon.rounds` or `horizon.samples`, that ended a run before it met the target; otherwise empty."""
+
+    def is_stopped_before(self, time: float) -> bool:
+        """Return whether its median time exceeds `time`, but might not if a limit had not stopped its runs."""
+        if not self.stopped_by or self.time.value <= time:
+            return False
+        earliest = [self.censored.get(seed, value) for seed, value in self.times.items()]
+        return stats.sample_median(earliest) < time
 
     @property
     def bounds(self) -> Estimate:

@@ -34,6 +34,7 @@ class Verdict(StrEnum):
     TIE = "tie"
     MISSED = "target missed"
     UNOPPOSED = "no rival"
+    UNDECIDED = "undecided"
 
 
 @dataclass(frozen=True)
@@ -116,14 +117,21 @@ class Summary:
         return find_leaders(self)
 
     @cached_property
+    def stopped_rivals(self) -> list[AlgorithmSummary]:
+        """The algorithms that `rounds` or `samples` stopped before the fastest one reached the target."""
+        if not self.leaders:
+            return []
+        return [row for row in self.ranked if row.is_stopped_before(self.leaders[0].time.value)]
+
+    @cached_property
     def winners(self) -> list[AlgorithmSummary]:
-        """The fastest algorithm and those that tie with it; empty if all miss the target.
+        """The fastest algorithm and those that tie with it; empty if all miss the target or a rival was stopped.
 
         With fixed seeds, the following leaders tie if their range over seeds overlaps its own. Any other leader is
         slower in every seed, but there are too few seeds to be certain. Under `seeds: auto`, the leaders tie only
         once every one of them is known to be within the margin.
         """
-        if not self.leaders:
+        if not self.leaders or self.stopped_rivals:
             return []
         first, *rivals = self.leaders
         if first.sequential:
@@ -144,6 +152,8 @@ class Summary:
     @property
     def verdict(self) -> Verdict:
         """The verdict on `winners`, which every output states."""
+        if self.stopped_rivals:
+            return Verdict.UNDECIDED
         if not self.winners:
             return Verdict.MISSED
         if len(self.winners) > 1:
@@ -157,7 +167,7 @@ class Summary:
     def get_verdict(self, other: AlgorithmSummary) -> Verdict:
         """Return the verdict on the fastest algorithm and one other."""
         if not self.winners:
-            return Verdict.MISSED
+            return self.verdict
         if other in self.winners:
             return Verdict.TIE
         has_one_seed = min(self.winners[0].num_seeds, other.num_seeds) == 1

@@ -84,7 +84,7 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     notes = [clipped]
     if wide and any(curve.num_seeds > 1 for curve in curves):
         notes.append("Median and range over seeds")
-    if wide and summary.winners:
+    if wide and summary.leaders:
         notes.append("Circles mark the time to target")
     if wide and summary.stalls:
         notes.append("Crosses mark stalled runs")

@@ -35,6 +35,8 @@ def format_title(summary: Summary) -> str:
         return _describe_steps((first,), is_fastest=bool(rivals))
     if summary.learned_nothing:
         return f"Nothing was learned within {_format_limit(summary)}"
+    if stopped := summary.stopped_rivals:
+        return f"No winner: {stopped[0].stopped_by} stopped {stopped[0].algorithm} before it reached {goal}"
     if not summary.winners:
         if rivals:
             return f"No algorithm reaches {goal} within {_format_limit(summary)}"
@@ -77,7 +79,31 @@ def format_headline(summary: Summary, brief: bool = False, advice: bool = True) 
 
 
 def _format_limit(summary: Summary) -> str:
-    return format_time(min(summary.horizon, max(row.limit for row in summary.ranked)))
+    """Describe how long the runs had: "6 s", or "2.4 s to 6 s (limited by horizon.samples)"."""
+    longest = format_time(min(summary.horizon, max(row.limit for row in summary.ranked)))
+    stopped = [row for row in summary.ranked if row.stopped_by]
+    if not stopped:
+        return longest
+    shortest = format_time(min(map(_get_stop_time, stopped)))
+    period = " to ".join(dict.fromkeys([shortest, longest]))
+    keys = join_names(sorted({row.stopped_by for row in stopped}))
+    return f"{period} (limited by {keys})"
+
+
+def _get_stop_time(row: AlgorithmSummary) -> float:
+    """Return the time at which a limit stopped an algorithm. With several seeds, its outcome is open from then on."""
+    if row.num_seeds == 1:
+        return row.limit
+    return min(row.censored.values(), default=row.limit)
+
+
+def _describe_stopped_rivals(summary: Summary) -> str:
+    first = summary.ranked[0]
+    stops: dict[str, list[str]] = {}
+    for row in summary.stopped_rivals:
+        stops.setdefault(row.stopped_by, []).append(f"{row.algorithm} after {format_time(_get_stop_time(row))}")
+    causes = join_names([f"{key} stopped {join_truncated(names)}" for key, names in stops.items()])
+    return f"No winner: {first.algorithm} reaches {summary.goal} in {format_time(first.time.value)}, but {causes}."
 
 
 def _describe_ranking(summary: Summary, advice: bool) -> str:
@@ -92,6 +118,8 @@ def _describe_ranking(summary: Summary, advice: bool) -> str:
     for caveat in summary.caveats:
         if caveat.kind == "learning":
             return f"{caveat}." if advice else f"{caveat.text}."
+    if summary.stopped_rivals:
+        return _describe_stopped_rivals(summary)
     if not summary.winners:
         return _describe_missed_target(summary) + "."
     return " ".join(_describe_winners(summary, advice))
@@ -196,6 +224,8 @@ def _describe_follower(row: AlgorithmSummary, leader: AlgorithmSummary | None, i
         text += " in half of the seeds"
     elif row.num_reached:
         text += " in most seeds"
+    if row.stopped_by:
+        text += f" (limited by {row.stopped_by})"
     return f"{text}."
 
 
@@ -216,6 +246,8 @@ def _describe_missed_target(summary: Summary) -> str:
     final = summary.metric.format_value(score, 1)
     if len(summary.ranked) == 1:
         return f"{best} does not reach {target} within {limit}; it ends at {final}"
+    if any(row.stopped_by and row.limit < summary.ranked[0].limit for row in summary.ranked):
+        return f"No algorithm reaches {target} within {limit}"  # the best score may only have had more time
     return f"No algorithm reaches {target} within {limit}. {best} comes closest, with {final}"
 
 

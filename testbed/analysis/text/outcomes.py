@@ -47,6 +47,8 @@ def format_verdict(summary: Summary, max_names: int = 0) -> str:
     names = [summary.get_name(row.algorithm) for row in summary.winners]
     if summary.verdict is Verdict.MISSED:
         return MISSING
+    if summary.verdict is Verdict.UNDECIDED:
+        return summary.verdict.value
     if summary.verdict is Verdict.TIE:
         if max_names:
             return f"{join_truncated(names, max_names)} (tie)"

@@ -113,6 +113,8 @@ def _describe_wins(sweep: SweepSummary) -> str:
             suffix += "; 1 is a tie" if num_ties == 1 else f"; {num_ties} are ties"
         if num_missed := verdicts[Verdict.MISSED]:
             suffix += f"; in {num_missed}, no algorithm reaches it"
+        if num_undecided := verdicts[Verdict.UNDECIDED]:
+            suffix += f"; in {num_undecided}, a limit stopped a rival too early"
     else:
         return f"No algorithm clearly reaches {sweep.goal} first in any of {total} configurations."
     (best, num_wins), *rest = counts
@@ -121,8 +123,8 @@ def _describe_wins(sweep: SweepSummary) -> str:
 
 
 def format_fastest(summary: Summary) -> str:
-    """Return the label of the fastest algorithm, or "-" if none reaches the target."""
-    return next((result.algorithm for result in summary.leaders), MISSING)
+    """Return the label of the fastest algorithm, or "-" if there is no winner."""
+    return next((result.algorithm for result in summary.winners), MISSING)
 
 
 def format_time_ratio(first: AlgorithmSummary, other: AlgorithmSummary) -> str:
@@ -142,6 +144,8 @@ def describe_lead(summary: Summary, width: float = math.inf) -> str:
 
 def _list_lead_variants(summary: Summary) -> list[str]:
     """Return descriptions of the lead, longest first."""
+    if summary.stopped_rivals:
+        return [f"undecided: {summary.stopped_rivals[0].stopped_by}", "undecided"]
     if not (fastest := summary.winners):
         return [f"{summary.goal} not reached"]
     if tied := [result.algorithm for result in fastest[1:]]:

@@ -1,37 +1,77 @@
-"""Step decay of the learning rate, such as `lr_drops: {100000: 0.1, 200000: 0.1}`.
+"""Learning rate schedules, such as `lr_drops: {30 epochs: 0.1}` or `lr_warm_up: 500 steps`.
 
-Milestones are sample counts summed over all workers, so the schedule does not depend on how an algorithm groups samples
-into steps or rounds.
+Lengths become sample counts summed over all workers, so the schedule does not depend on how an algorithm groups samples
+into steps or rounds. A step is one mini-batch on every worker, and an epoch is the size of the training set.
 """
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Any, TypeAlias
 
-from pydantic import Field, PlainValidator
+from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo
 
+from testbed.spec.catalogue import Context
+from testbed.spec.parsing.counts import parse_count
 from testbed.spec.parsing.diagnostics import Issue, format_expected, raise_issues, value_error
+from testbed.spec.parsing.section import accepts
 
 EXAMPLE = "{100000: 0.1}"
+MAX_SAMPLES = 10**15
+_LENGTH = re.compile(r"(.+?)\s*(sample|step|epoch)s?", re.IGNORECASE)
+_FRACTION = re.compile(r"[0-9]{1,9}\.[0-9]{1,2}|0\.[0-9]+")
+_EXPECTED = 'a positive sample count, or a length such as "500 steps" or "30 epochs"'
 
 
-def _parse_lr_drops(value: Any) -> tuple[tuple[int, float], ...]:
-    """Parse a mapping from sample counts to decay factors."""
+def _count_samples(value: Any, info: ValidationInfo, minimum: int) -> int:
+    """Convert a length to samples."""
+    match = _LENGTH.fullmatch(str(value).strip())
+    if match is None:
+        return parse_count(value, minimum, MAX_SAMPLES, _EXPECTED)
+    number = match[1]
+    unit = match[2].lower()
+    context = Context.get(info)
+    size = 1  # also if the batch size or the dataset is invalid, which has its own error
+    if unit == "step":
+        size = info.data.get("batch", 1) * context.num_workers
+    elif unit == "epoch" and "data" in info.data:
+        size = context.catalogue.count_samples(info.data["data"])
+        if not size:
+            raise ValueError('the size of the dataset is unknown; use steps, such as "500 steps".')
+    if unit == "epoch" and _FRACTION.fullmatch(number) and float(number):
+        return max(1, round(float(number) * size))
+    return size * parse_count(number, minimum, MAX_SAMPLES, _EXPECTED)
+
+
+@accepts(int, str)
+def _parse_length(value: Any, info: ValidationInfo) -> Any:
+    if isinstance(value, str):
+        return _count_samples(value, info, minimum=0)
+    return value
+
+
+def _parse_lr_drops(value: Any, info: ValidationInfo) -> tuple[tuple[int, float], ...]:
+    """Parse a mapping from lengths to decay factors."""
     if not isinstance(value, dict) or not value:
         raise value_error(f"a mapping of sample counts to factors such as {EXAMPLE}", value)
     issues: list[Issue] = []
     drops: list[tuple[int, float]] = []
-    for samples, factor in value.items():  # YAML keys are always strings
-        if not str(samples).isdecimal() or int(samples) == 0:
-            issues.append(((samples,), format_expected("a positive sample count", samples)))
-        elif type(factor) not in (int, float) or not 0 < factor < 1:
-            issues.append(((samples,), format_expected("a factor in (0, 1)", factor)))
+    for length, factor in value.items():
+        try:
+            samples = _count_samples(length, info, minimum=1)
+        except ValueError as error:
+            issues.append(((length,), str(error)))
+            continue
+        if type(factor) not in (int, float) or not 0 < factor < 1:
+            issues.append(((length,), format_expected("a factor in (0, 1)", factor)))
         else:
-            drops.append((int(samples), float(factor)))
+            drops.append((samples, float(factor)))
     raise_issues(issues)
     return tuple(sorted(drops))
 
 
+SCHEDULE_LENGTH = BeforeValidator(_parse_length)
+"""Annotation of a sample count that may be given in steps or epochs."""
 LrDrops: TypeAlias = Annotated[
     tuple[tuple[int, float], ...], PlainValidator(_parse_lr_drops), Field(examples=[EXAMPLE])
 ]

@@ -34,13 +34,12 @@ from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote,
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import SIZE, parse_quantity
 from testbed.spec.run import ADAPTIVE_OPTIMISERS, IGNORE_INDEX, LOSSES, Workload
-from testbed.spec.sections.lr_schedule import LrDrops
+from testbed.spec.sections.lr_schedule import MAX_SAMPLES, SCHEDULE_LENGTH, LrDrops
 from testbed.spec.sections.metrics import MetricsKey
 from testbed.spec.sections.partition import PartitionKey
 from testbed.spec.sections.table import TableSection
 from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
 
-MAX_SAMPLES = 10**15
 MAX_PAYLOAD_BYTES = 10**12
 OptimiserName = Literal["sgd", "nesterov", "adam", "adamw", "adaptive_momentum"]
 _PARAMETER_COUNT = re.compile(r"[1-9]\d{0,2}(\.\d+)?(B|b|M| ?[bm]illion)|0\.\d+B|[1-9]\d?(\.\d+)? B")
@@ -126,8 +125,8 @@ class WorkloadSection(Section):
     batch: Annotated[int, Field(ge=1, le=65_536, examples=["32"])]
     lr: Annotated[float, Field(gt=0, le=1e6, examples=["0.1"])]
     lr_drops: LrDrops = ()
-    lr_warm_up: Annotated[int, Field(ge=0, le=MAX_SAMPLES, examples=["10000"])] = 0
-    lr_cosine: Annotated[int | None, Field(ge=1, le=MAX_SAMPLES, examples=["600000"])] = None
+    lr_warm_up: Annotated[int, Field(ge=0, le=MAX_SAMPLES, examples=["10000"]), SCHEDULE_LENGTH] = 0
+    lr_cosine: Annotated[int | None, Field(ge=1, le=MAX_SAMPLES, examples=["600000"]), SCHEDULE_LENGTH] = None
     optimiser: Annotated[OptimiserName, Field(examples=["adam"])] = "sgd"
     momentum: Annotated[float, Field(ge=0, lt=1, examples=["0.9"])] = 0.0
     betas: Annotated[tuple[float, float], PlainValidator(_parse_betas), Field(examples=["[0.9, 0.999]"])] = (0.9, 0.999)

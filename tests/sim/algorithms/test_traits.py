@@ -172,6 +172,7 @@ EFFECTS = {
     "supplies_average": (
         "has_stale_updates=True", "has_stale_updates=True, supplies_average=True", "adpsgd", ALIGNED, "score",
     ),
+    "resets_optimiser": ("resets_optimiser=True", "", "ssgd", {"workload": TASK | {"momentum": 0.9}}, "optimiser"),
     "graph": ("graph='complete'", "graph='ring'", "dpsgd", {}, "graph"),
     "uses_rings": ("uses_rings=True", "", "ssgd", {}, "pacing"),
     "groups_by_site": ("groups_by_site=True", "", "ssgd", {}, "knowledge"),

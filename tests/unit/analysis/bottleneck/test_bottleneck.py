@@ -57,7 +57,9 @@ def test_slow_link_is_not_mistaken_for_a_straggler(tmp_path, scale):
     comparison = compare(tmp_path, links, workload={"payload": "250 kB", "scale": scale})
     item = comparison.bottlenecks["ssgd"]
     assert item.fraction == pytest.approx((2.092 - 0.1 * 2 / 3) / 2.192, abs=0.02)
-    expected = f"SSGD waits {item.fraction:.0%} of the time for bandwidth on the hub\N{EN DASH}site3 link (2 Mbit/s)."
+    expected = (
+        f"SSGD waits {2.092 / 2.192:.0%} of the time, mostly for bandwidth on the hub\N{EN DASH}site3 link (2 Mbit/s)."
+    )
     assert describe_bottleneck(comparison, "ssgd") == expected
 
 
@@ -161,7 +163,7 @@ def test_limits_other_than_links(tmp_path, cause):
     expected = 0.707 if cause.startswith("host throughput") else 0.8
     comparison = compare(tmp_path, horizon=SHORT, **LIMITS[cause])
     [(label, item)] = comparison.bottlenecks.items()
-    assert describe_bottleneck(comparison, label).endswith(f"of the time for {cause}.")
+    assert describe_bottleneck(comparison, label).endswith((f"of the time for {cause}.", f"mostly for {cause}."))
     assert item.fraction == pytest.approx(expected, abs=0.06)
 
 
