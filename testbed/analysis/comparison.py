@@ -446,11 +446,14 @@ class Comparison:
                 continue
             if not (run.max_rounds or run.max_samples) or seed in self.incidents.get(label, Incidents()).divergences:
                 continue
+            if run.max_samples is None:
+                return "horizon.rounds"
+            # The last evaluation may precede the end, so the limit to which it came closest is the one that applied.
             metrics = self._get_metrics(label)
-            samples = metrics["samples"][metrics["seed"] == seed].max()
-            if run.max_rounds is None or samples >= (run.max_samples or math.inf):
-                return "horizon.samples"
-            return "horizon.rounds"
+            last = metrics.loc[metrics["seed"] == seed, ["version", "samples"]].max()
+            if run.max_rounds and last["version"] / run.max_rounds > last["samples"] / run.max_samples:
+                return "horizon.rounds"
+            return "horizon.samples"
         return ""
 
     def _add_details(self) -> tuple[AlgorithmSummary, ...]:

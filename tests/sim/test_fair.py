@@ -176,7 +176,7 @@ def test_no_setting_causes_a_verdict_unnoticed(number, tmp_path):
 @pytest.mark.parametrize(("samples", "key"), [(10**6, "horizon.rounds"), (200, "horizon.samples")])
 def test_the_limit_that_stopped_a_rival_is_named(samples, key, tmp_path):
     """Eight rounds are 80 steps of FedAvg, but only 8 steps of SSGD, which are 512 samples."""
-    horizon = HORIZON | {"rounds": 8, "samples": samples}
+    horizon = HORIZON | {"rounds": 8, "samples": samples, "target": "85%"}
     summary = compare(tmp_path, BASE | {"algorithms": ["fedavg", "ssgd"], "horizon": horizon}).summary
     assert not summary.winners and key in format_headline(summary)
     if key == "horizon.rounds":

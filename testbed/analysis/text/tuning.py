@@ -68,7 +68,7 @@ def read_trials(results: Results) -> dict[str, list[Trial]]:
 def _read_all_trials(results: Results) -> dict[str, list[Trial]]:
     if results.runs.empty or not results.specs:
         return {}
-    name, root = next(iter(results.specs.values())).experiment, Path(results.runs["path"].iloc[0]).parents[1]
+    name, root = next(iter(results.specs.values())).experiment, Path(results.runs["path"].iloc[0]).parent.parent
     trials: dict[str, list[Trial]] = {}
     try:
         with ((root.parent if "/" in name else root) / TRIALS_FILE).open(newline="", encoding="utf-8") as file:
@@ -133,7 +133,7 @@ def list_searched(results: Results) -> list[str]:
     if results.runs.empty or not results.specs:
         return []
     name = next(iter(results.specs.values())).experiment
-    root = Path(results.runs["path"].iloc[0]).parents[1]
+    root = Path(results.runs["path"].iloc[0]).parent.parent
     if "/" in name:  # a sweep has one file for all its configurations
         root = root.parent
     rates = read_json(root / RATES_FILE).get(name, {})  # older results have no table of trials

@@ -14,6 +14,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.link_rates import PortRate, Slowdown, find_longest_slowdown
 from testbed.analysis.figures.mechanisms import save_mechanism_figures
 from testbed.analysis.figures.peer_selection import plot_slow_link
+from testbed.analysis.figures.slow_pulls import measure_slow_pulls
 from testbed.analysis.figures.timeline import plot_overlap
 from testbed.network.model import Channel, Link, Network, Site
 from testbed.record import load_results
@@ -121,6 +122,23 @@ def test_slow_link_shows_both_ends_and_their_mean_probability(tmp_path: Path) ->
 def test_slow_link_needs_a_policy_during_the_slowdown(tmp_path: Path) -> None:
     write_policies(tmp_path, 100)
     assert plot_slow_link(load_results(tmp_path, "demo")) is None
+
+
+@pytest.mark.parametrize("slow_pulls", [1, 5])
+def test_permanently_slow_link_on_a_ring(tmp_path: Path, slow_pulls: int) -> None:
+    """Of its three peers, wa has two as neighbours. The mechanism is drawn only if it avoids the slow one."""
+    sites = tuple(Site(name, (f"w{name}",)) for name in "abcd")
+    rates = {"ab": 1e5, "bc": 1e6, "cd": 1e6, "da": 1e6}
+    links = tuple(Link(a, b, Channel(rate, 0.01), Channel(rate, 0.01)) for (a, b), rate in rates.items())
+    notes = []
+    for peer, count in (("wb", slow_pulls), ("wd", 10 - slow_pulls)):
+        notes.append({"time": 5.0, "node": "wa", "name": "chance", "peer": peer, "value": count / 10})
+        notes += count * [{"time": 9.0, "node": "wa", "name": "weight", "peer": peer, "value": 0.5}]
+    write_run(tmp_path, "mine", 50, Network("ring", sites, links, ("wa", "wb", "wc", "wd"), "wc"), notes=notes)
+    results = load_results(tmp_path, "demo")
+    pulls = measure_slow_pulls(results)
+    assert (pulls.observed, pulls.uniform) == (slow_pulls / 10, 0.5)
+    assert (plot_slow_link(results) is None) == (slow_pulls == 5)
 
 
 def test_longest_slowdown_joins_consecutive_changes_and_ends_with_the_run() -> None:
