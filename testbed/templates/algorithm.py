@@ -55,7 +55,7 @@ class StartingPoint(Algorithm[Hyper]):
 # Once the algorithm is written, declare its traits, so that the testbed can tell whether a comparison is fair:
 #
 #   def get_traits(self) -> Traits:           import Traits from testbed.api; omitted traits are unknown
-#       return Traits(weighting="equal", scored_model="global", has_stale_updates=False)
+#       return Traits(weighting="equal", scored_model="global", has_stale_updates=False, resets_optimiser=True)
 #
 # Overview of the Node API; see testbed/api/node.py for details.
 #

@@ -45,7 +45,7 @@ class Mine(Algorithm):
     async def worker(self, node): ...
 
     def get_traits(self):
-        return Traits(scored_model="workers", {traits})
+        return Traits(scored_model="replicas", {traits})
 """
 
 

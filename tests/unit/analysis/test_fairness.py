@@ -86,7 +86,7 @@ def test_mixed_kinds_of_model_are_named(by_score):
     (caveat,) = list_caveats(by_score["consensus"], "score")
     assert str(caveat) == (
         "Different kinds of model are scored: the server's model for HALoS and NBSync, but the average of the workers' "
-        'models for AD-PSGD; add "score: average" to horizon'
+        'models for AD-PSGD; add "score: average" to horizon, which is the default with "fair: true"'
     )
     assert [caveat.subject for caveat in list_caveats(by_score["average"], "score")] == [("halos",)]
 

@@ -136,7 +136,9 @@ def test_new_experiment_falls_back_to_bundled_dataset(
     monkeypatch.setattr("testbed.workload.datasets.fashion_mnist.FASHION_FILES", [tmp_path / "none"])
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     file = create_experiment(tmp_path / "first.yaml", template)
-    assert {run.workload.data for run in read_experiment(file, "sim").runs} == {"digits"}
+    sweep = read_experiment(file, "sim")
+    assert {run.workload.data for run in sweep.runs} == {"digits"}
+    assert sweep.first.fair
 
 
 @pytest.mark.parametrize(

@@ -51,8 +51,8 @@ def test_drops_round_trip(tmp_path: Path) -> None:
             "workload.lr_drops: expected a mapping of sample counts to factors such as {100000: 0.1}, "
             "got an empty mapping.",
         ),
-        ("{soon: 0.1}", 'workload.lr_drops.soon: expected a positive sample count, got "soon".'),
-        ("{0: 0.1}", 'workload.lr_drops.0: expected a positive sample count, got "0".'),
+        ("{soon: 0.1}", f'workload.lr_drops.soon: expected {LENGTH}, got "soon".'),
+        ("{0: 0.1}", f'workload.lr_drops.0: expected {LENGTH}, got "0".'),
         ("{1000: 10}", "workload.lr_drops.1000: expected a factor in (0, 1), got 10."),
         ("{1000: no}", 'workload.lr_drops.1000: expected a factor in (0, 1), got "no".'),
     ],
