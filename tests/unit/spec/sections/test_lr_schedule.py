@@ -23,6 +23,8 @@ from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from testbed.workload.objective import Objective
 from tests.support.small_experiment import FILE
 
+LENGTH = 'a positive sample count, or a length such as "500 steps" or "30 epochs"'
+
 
 def load_workload(root: Path, drops: str) -> Workload:
     (root / "x.yaml").write_text(FILE.replace("lr: 0.1", f"lr: 0.1, lr_drops: {drops}"))
