@@ -127,7 +127,7 @@ class ShapingCode:
     def _iter_flows(self, node: ast.AST) -> Iterator[tuple[ast.AST, _Variable]]:
         """Yield the expressions that determine a variable at this node, each with that variable."""
         targets, value = _split_assignment(node)
-        variables = []
+        variables: list[_Variable | None] = []
         for target in targets:
             variables += map(self._identify, getattr(target, "elts", [target]))
         if isinstance(node, ast.Return) and node.value and (function := self._find_function(node)):
