@@ -26,6 +26,7 @@ from testbed.spec.run import RunSpec, Workload
 from testbed.spec.sections.algorithm_options import find_option_caveats
 from testbed.spec.sweep import Sweep
 from testbed.workload.checks import find_workload_caveats
+from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.feature_scale import find_unscaled_features
 
 RESULT_KINDS = ("privacy", "control", "sites")
@@ -106,9 +107,11 @@ def iter_network_warnings(runs: Sequence[RunSpec]) -> Iterator[str]:
 
 def list_workload_warnings(run: RunSpec) -> list[str]:
     """Return warnings about every way in which a run's data or model is not used exactly as given."""
-    warnings = list(map(str, find_workload_caveats(run)))
+    adjustments = list(map(str, find_workload_caveats(run)))
+    num_notes = len(get_dataset_info(run.workload.data).notes)
+    warnings = adjustments[:num_notes]
     for caveat in describe_task(run.horizon, [describe_data(run)], ()):
         key = "horizon.target" if caveat.kind == "target" else "workload.data"
         text = str(caveat)
         warnings.append(f"{key}: {text[0].lower()}{text[1:]}")
-    return warnings
+    return warnings + adjustments[num_notes:]

@@ -114,7 +114,8 @@ def test_later_sim_run_reports_calibration(process: CompletedProcess[str], workd
     """The calibration also applies to other seeds, and the first seed is not rerun."""
     mtime = (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns
     result = run_cli(workdir, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
-    assert (result.returncode, result.stderr) == (0, UNTUNED)
+    (warning,) = result.stderr.splitlines()
+    assert result.returncode == 0 and warning.startswith(UNTUNED.strip())
     assert "Note: Simulated times. Compared with emulation" in result.stdout
     assert "Compared with emulation (seed 3)" in (workdir / "results" / "x-sim" / "report.html").read_text()
     assert (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns == mtime

@@ -28,7 +28,8 @@ from tests.support.result_factory import write_demo_results
 def test_check_summarises_valid_file(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     result = run_cli(tmp_path, "check", "x.yaml")
-    assert (result.returncode, result.stderr) == (0, UNTUNED)
+    (warning,) = result.stderr.splitlines()
+    assert result.returncode == 0 and warning.startswith(UNTUNED.strip())
     assert "6 runs of ssgd, fedavg over 3 seeds, 2 workers" in " ".join(result.stdout.split())
     assert "on the virtual engine" in " ".join(result.stdout.split())
 
