@@ -135,8 +135,18 @@ def call_confined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
 
 def _can_fork() -> bool:
     """Return whether a fork is safe. A child cannot use a GPU after PyTorch has looked for one in its parent."""
-    may_use_gpu = "torch" in sys.modules and any(map(os.path.exists, _GPU_DEVICES))
+    may_use_gpu = "torch" in sys.modules and _has_gpu()
     return PROCESS.can_fork and not may_use_gpu
+
+
+def _has_gpu() -> bool:
+    return any(map(os.path.exists, _GPU_DEVICES))
+
+
+def _share_torch(event: str, args: tuple[Any, ...]) -> None:
+    """Audit hook that leaves the import of PyTorch to the parent, so that later calls need not repeat it."""
+    if event == "import" and args[0] == "torch" and PROCESS.ask_parent:
+        PROCESS.ask_parent("preload", "torch")
 
 
 def _make_writer(stream: TextIO) -> Callable[[bytes], None]:
@@ -163,6 +173,8 @@ def _send_outcome(call: Callable[[], object]) -> None:
     logger.setLevel(logging.DEBUG)
     if torch := sys.modules.get("torch"):
         torch.set_num_threads(1)  # OpenMP's threads do not survive a fork
+    elif PROCESS.can_fork and not _has_gpu():
+        sys.addaudithook(_share_torch)
     PROCESS.ask_parent("finish", pack_outcome(call))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import importlib
 import logging
 import os
 import pickle
@@ -45,7 +46,7 @@ class ConfinementUnavailableError(Exception):
 
 
 class _Restart(BaseException):
-    """The task needs another view."""
+    """The task must start again in a new process."""
 
 
 @dataclass(frozen=True)
@@ -121,6 +122,7 @@ class Supervisor:
         self._refusal = ConfinementUnavailableError("the confined process did not start")
         self._view: View | None = None
         self._storage = -1
+        self._has_output = False
         self._snapshots: list[set[Change]] = []
         """Content of the storage at the start of the task, and of each open block of `keep_new_files`."""
         self._kept: set[Path] = set()
@@ -150,7 +152,7 @@ class Supervisor:
                 reader, writer = os.pipe()
                 self._cleanup.callback(os.close, reader)
                 child_ends.callback(os.close, writer)
-                selector.register(reader, selectors.EVENT_READ, partial(_relay, reader, receive))
+                selector.register(reader, selectors.EVENT_READ, partial(self._relay, reader, receive))
                 outputs.append(writer)
             if self._job.command:
                 pid, wait = self._spawn(child_channel, outputs)
@@ -222,6 +224,14 @@ class Supervisor:
                 raise
         return True
 
+    def _relay(self, descriptor: int, receive: Callable[[bytes], object]) -> bool:
+        """Pass on the available output, and return whether more may follow."""
+        data = os.read(descriptor, 65536)
+        if data:
+            self._has_output = True
+            receive(data)
+        return bool(data)
+
     def _list_changes(self) -> set[Change]:
         assert self._view is not None
         return list_changes(self._storage, self._view.layers)
@@ -247,7 +257,7 @@ class Supervisor:
         self._cleanup.callback(os.close, storage)
         self._view = view
         self._storage = storage
-        self._snapshots.append(self._list_changes() if self._job.max_written_bytes else set())
+        self._snapshots.append(self._list_changes())
         self._deadline = time.monotonic() + self._job.timeout
 
     def prepare_write(self, path: Path) -> None:
@@ -255,6 +265,12 @@ class Supervisor:
         assert self._view is not None
         if self._may_restart and (obstacle := self._view.find_obstacle(path)):
             _writable.add(obstacle)
+            raise _Restart
+
+    def preload(self, module: str) -> None:
+        """Import a library here and fork again, unless the task has already written something."""
+        if self._may_restart and not self._has_output and self._list_changes() == self._snapshots[0]:
+            importlib.import_module(module)
             raise _Restart
 
     def start_keeping(self) -> None:
@@ -279,11 +295,3 @@ class Supervisor:
     def finish(self, outcome: bytes) -> None:
         """Store the task's result."""
         self._ending.outcome = outcome
-
-
-def _relay(descriptor: int, receive: Callable[[bytes], object]) -> bool:
-    """Pass on the available output, and return whether more may follow."""
-    data = os.read(descriptor, 65536)
-    if data:
-        receive(data)
-    return bool(data)

@@ -199,7 +199,7 @@ class _Reader:
             self.fail(f"this would run a command while the topology is read; {self.main_hint}.")
 
     def _note_workers(self) -> None:
-        text = "commands in the script's worker processes were neither run nor read"
+        text = "commands in the script's worker processes were ignored"
         if all(note["text"] != text for note in self.notes):
             may_shape = mentions_network_change(ast.unparse(self.tree)) or bool(list_calls(self.tree, "config"))
             self.note(text, "shape links in the main process" if may_shape else "", is_warning=may_shape)
