@@ -115,8 +115,8 @@ def call_confined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
         UserError: If the process ends or times out without a result.
     """
     call = partial(function, *args, **kwargs)
-    if is_confined():  # overlays cannot be stacked at will
-        return call_outside(call_confined, call)
+    if PROCESS.ask_parent:  # overlays cannot be stacked at will
+        return cast(T, PROCESS.ask_parent("call", partial(call_confined, call)))
     command = []
     if not _can_fork():
         start = f"import sys; sys.path[:] = {list(map(str, sys.path))!r}; from {_CHILD} import serve"
