@@ -265,7 +265,7 @@ class ProgramSpec:
     cuda_as_cpu: bool = False
     """Whether PyTorch's CUDA devices are mapped to the CPU, and NCCL to gloo."""
     env: tuple[str, ...] = ()
-    """Additional environment variables, as NAME=VALUE."""
+    """Additional environment variables, as NAME=VALUE, or as NAME for the value in the user's environment."""
     metrics: str = field(default="", metadata={"omit_default": True})
     """Regular expression whose named groups read metrics from the output."""
     date: str = field(default="", metadata={"omit_default": True})
