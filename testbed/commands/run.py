@@ -108,8 +108,10 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     from testbed.runner.forecast import build_forecast, format_timeout_warning
     from testbed.runner.replacement import ReplacementPlan
     from testbed.runner.search import count_trials
+    from testbed.runner.settings_checks import find_settings_caveats, log_caveats
 
     plan = plan_experiment(sweep, results, options)
+    log_caveats(sweep, find_settings_caveats(sweep))
     runs = plan.specs
     if isinstance(plan, ReplacementPlan):
         echo_unwrapped(plan.describe())
