@@ -53,7 +53,11 @@ class DatasetInstaller:
         """Return an error message if the dataset is missing or corrupt, otherwise an empty string."""
         if load_metadata(self.name) is None:
             return f"{self.name} is not installed; {self._hint}"
-        return check_cache(self.name, self._hint)
+        if problem := check_cache(self.name, self._hint):
+            return problem
+        if "test_labels" not in self.load():
+            return f"{self.name} has no test set; {self._hint}"
+        return ""
 
     def load(self) -> dict[str, Array]:
         """Memory-map the installed arrays."""
