@@ -26,7 +26,7 @@ _SYSTEM_PATH = re.compile(r"/(proc|sys|boot|nix|snap|var/(cache|lib|log|run)|run
 _TOOL_DIR = re.compile(
     r"(site|dist)-packages|node_modules|__pycache__|\.git|\.hg|.+\.(dist|egg)-info|wan-testbed-run-.+"
 )
-_SHARED_LIBRARY = re.compile(r".+\.(so(\.\d+)*|dylib)")
+_LIBRARY_FILE = re.compile(r".+\.(so(\.\d+)*|dylib)|openssl\.cnf")
 
 
 def is_source_code(file: Path) -> bool:
@@ -93,7 +93,7 @@ class UserFileFilter:
         if path.name in _PREFIX_ENTRIES and _is_prefix(path.parent):
             return True
         if not os.path.isdir(path):
-            return bool(_SHARED_LIBRARY.fullmatch(path.name)) and self._projects.isdisjoint(path.parents)
+            return bool(_LIBRARY_FILE.fullmatch(path.name)) and self._projects.isdisjoint(path.parents)
         is_experiment = _has(path, ".lock") and (_has(path, "report.html") or _has(path, "trials"))
         return is_experiment or _is_run_dir(path)
 

@@ -46,15 +46,22 @@ def describe_discovery(run: RunSpec, manifest: Manifest, run_dir: Path) -> dict[
     directories = list_role_dirs(run)
     if not directories:
         return {}
-    experiment_dirs = [path for path in run_dir.absolute().parents[1:2] if path.name == Path(run.experiment).name]
     data_sources = [file.path for file in manifest.select(DATA).sources]  # a dataset is compared by its content
     return {
         "directories": {role: str(path) for role, path in directories.items()},
-        "excluded": [str(path) for path in (*experiment_dirs, *data_sources)],
+        "excluded": [str(path) for path in (_find_experiment_dir(run, run_dir.absolute()), *data_sources)],
         "required": [str(file.path) for file in manifest.files if _is_required(file, manifest, run)],
         "stamps": {str(file.path): get_content_stamp(str(file.path)) for file in manifest.files},
         "copies": {name: str(path) for name, path in list_source_copies(manifest).items()},
     }
+
+
+def _find_experiment_dir(run: RunSpec, run_dir: Path) -> Path:
+    """Return the directory with all configurations and trials of a run's experiment, or the run's if it has none."""
+    names = Path(run.experiment).parts
+    if run_dir.parent.parent.parts[-len(names) :] != names:
+        return run_dir
+    return run_dir.parents[len(names)]
 
 
 def _is_required(file: UserFile, manifest: Manifest, run: RunSpec) -> bool:
