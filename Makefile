@@ -92,8 +92,9 @@ programs: setup
 
 # Takes two hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
-CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim grid grid-virtual))
-CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster netmax-bipartite
+CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim)) nbsync-grid nbsync-grid-virtual
+CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster
+CLAIMS += netmax-networks netmax-servers netmax-own-models
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif

@@ -44,13 +44,10 @@ def save_claims() -> None:
     rows = {f"Same lr: {name}": summary for name, summary in get_columns(authors).items()}
     rows |= {f"Tuned: {name}": summary for name, summary in get_columns(tuned).items()}
     plot_claim(find_claim(authors), rows).savefig(DOCS / "claims" / "nbsync.png", dpi=DPI)
-    netmax = read_publication(SUMMARIES / "netmax-grid.json")
-    example = read_publication(SUMMARIES / "netmax-slow-link.json")
-    rows = {"Random slow link": netmax.sweep.configs[0][1], "testbed run netmax": example.sweep.configs[0][1]}
-    claim = find_claim(netmax)
-    baselines = {name: claim.faster_than[name] for name in ("prague", "allreduce", "adpsgd")}
-    claim = claim.model_copy(update={"faster_than": baselines})
-    plot_claim(claim, rows).savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
+    netmax = read_publication(SUMMARIES / "netmax-networks.json")
+    ((_, emulated),) = read_publication(SUMMARIES / "netmax-servers.json").sweep.configs
+    rows = get_columns(netmax) | {"three servers, emulated": emulated}
+    plot_claim(find_claim(netmax), rows).savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ claims:
       fedavg-published: [1.43, 2.79]
       fedasync-published: [1.43, 2.79]
 
-  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link is slow at a time"
+  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD on heterogeneous networks"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
     experiment: quick/netmax-quick.yaml
     algorithm: netmax
@@ -21,5 +21,4 @@ claims:
       prague: [3.7, 3.7]
       allreduce: [3.4, 3.4]
       adpsgd: [1.9, 1.9]
-      prague-published: [3.7, 3.7]
-      adpsgd_pull: [1.9, 1.9]
+      adpsgd-blocking: [1.9, 1.9]

@@ -20,19 +20,12 @@ claims:
     algorithm: nbsync
     faster_than: {ssgd: [1.43, 2.79], fedavg: [1.43, 2.79], fedasync: [1.43, 2.79], esync: [1.43, 2.79]}
 
-  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when one link is slow at a time"
+  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD on heterogeneous networks"
     source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
-    experiment: protocol/netmax-grid.yaml
+    experiment: protocol/netmax-networks.yaml
     algorithm: netmax
     faster_than:
       prague: [3.7, 3.7]
       allreduce: [3.4, 3.4]
       adpsgd: [1.9, 1.9]
-      prague-published: [3.7, 3.7]
-      adpsgd_pull: [1.9, 1.9]
-
-  - claim: "NetMax is 1.9 times faster than AD-PSGD if both use a bipartite graph"
-    source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
-    experiment: protocol/netmax-bipartite.yaml
-    algorithm: netmax
-    faster_than: {adpsgd: [1.9, 1.9], adpsgd_pull: [1.9, 1.9]}
+      adpsgd-blocking: [1.9, 1.9]

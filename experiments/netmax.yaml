@@ -1,28 +1,34 @@
-# With equal workers and one link that stays slow, does NetMax gain on its paper's baselines by avoiding that link?
+# On three servers with slower links between them, what does NetMax gain by favouring the links within a server?
 #
 #   testbed run experiments/netmax.yaml
 #
-# slow_link.png in the results shows NetMax's probabilities. The slow link is also in the ring of all-reduce.
+# This is the first network of protocol/netmax-networks.yaml, with half of its seeds. slow_link.png in the results shows
+# NetMax's probabilities.
 
-name: netmax-slow-link
+name: netmax-servers
 
-network:
-  preset: mesh
-  workers: 8
-  link: {bandwidth: 6 Mbit/s, rtt: 2 ms}
-  events: [{at: 2 s, between: [site1, site2], slowdown: 20}]
-  tcp: {slow_start_after_idle: false}
-workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.5}}
-compute: {step: 40 ms, jitter: {lognormal: 0.1}}
+network: three-servers
 
-# The best of 12 trials each, on validation data and other seeds: experiments/protocol/netmax-tuning.yaml
+workload:
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
+   payload: resnet18, scale: 1/200}
+
+compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
+
+# The best of 8 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
 algorithms:
-  - netmax: {lr: 0.065, sgd_momentum: 0.9, period: 1.33, tuned: true}
-  - adpsgd: {lr: 0.0784, sgd_momentum: 0.9, graph: complete, tuned: true}
-  - prague: {lr: 0.325, sgd_momentum: 0.5, size: 2, lag: 11, tuned: true}
-  - allreduce: {lr: 0.166, sgd_momentum: 0.9, chunks: 1, tuned: true}
+  - netmax: {lr: 0.097, sgd_momentum: 0.9, period: 8.11, tuned: true}
+  - {use: netmax, label: no-monitor, display_name: NetMax without monitor, period: 0,
+     lr: 0.182, sgd_momentum: 0.9, initial_weight: 0.375, tuned: true}
+  - {use: adpsgd, display_name: Non-blocking AD-PSGD, graph: complete, lr: 0.0516, sgd_momentum: 0.9, tuned: true}
+  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all,
+     lr: 0.097, sgd_momentum: 0.9, tuned: true}
+  - prague: {lr: 0.097, sgd_momentum: 0.9, size: 2, lag: 11, tuned: true}
+  - allreduce: {lr: 0.133, sgd_momentum: 0.9, chunks: 1, tuned: true}
 
-seeds: 1..6
+seeds: 101..103
+
 horizon:
-  {time: 120 s, evaluate_every: 1 s, evaluation: adaptive, target: 81%, sustain: 3, score: average, until_target: true}
+  {time: 300 s, evaluate_every: 2 s, evaluation: adaptive, target: 82.5%, sustain: 3, score: average, until_target: true}
+
 engine: virtual

@@ -1,7 +1,6 @@
-# Which settings are best for each algorithm of netmax.yaml, with 12 trials each?
+# Which settings are best for each algorithm on a mesh with one slow link, with 12 trials each?
 #
 #   testbed run experiments/protocol/netmax-tuning.yaml
-#   cp results/netmax-tuning/trials.csv experiments/netmax-tuning.csv
 #
 # Superseded by netmax-networks.yaml: with one slow link among 28, choosing peers can gain little.
 

@@ -1,51 +1,39 @@
-# Quick version of ../protocol/netmax-grid.yaml: one configuration, with too few trials and seeds for a verdict.
+# Quick version of ../protocol/netmax-networks.yaml: one configuration, with too few trials and seeds for a verdict.
 #
 #   testbed run experiments/quick/netmax-quick.yaml
 
-network:
-  preset: mesh
-  workers: 8
-  link: {bandwidth: 1 Gbit/s, rtt: 1 ms}
-  events: [{every: 5 min, slowdown: [2, 100]}]
+name: netmax-servers-quick
+
+network: three-servers
 
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
-   scale: 1/200}
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
+   payload: resnet18, scale: 1/200}
 
-compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
+compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 # The gossip methods share the complete graph.
 algorithms:
   - netmax
+  - {use: netmax, label: no-monitor, display_name: NetMax without monitor, period: 0}
+  - {use: adpsgd, display_name: Non-blocking AD-PSGD, graph: complete}
+  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all}
   - prague
-  - allreduce: {chunks: 1}    # more chunks hide latency, which is 1 ms here
-  - adpsgd: {graph: complete}
-  - {use: prague, label: prague-published, size: 3, lag: 4}    # only the learning rate and momentum are tuned
-  - adpsgd_pull    # a variant of AD-PSGD that averages only the puller's model
-  - {use: netmax, label: constant-weight, period: 0}    # a control: uniform peer selection and no monitor
-  - {use: netmax, label: netmax-extended, unequal_rates: true}    # this project's variant
-  - local: {lr: 0.1, sgd_momentum: 0.5}
+  - allreduce: {chunks: 1}
+  - local: {lr: 0.1, sgd_momentum: 0.5, max_seeds: 1}
 
 tune:
   trials: 4
-  effective_lr: {min: 0.1, max: 1.5}
+  effective_lr: {min: 0.2, max: 2.5}
+  momentum: [0.9]
   validation: 20%
   target: 84%
   space:
-    netmax: {period: {min: 2, max: 30}}
-    netmax-extended: {period: {min: 2, max: 30}}
-    constant-weight: {initial_weight: {min: 0.05, max: 0.5}}
+    no-monitor: {initial_weight: {min: 0.05, max: 0.5}}
 
-seeds: 1..3
+seeds: 101..103
 
-# Runs continue after the consensus model reaches the target, so that the workers' own models can reach it too.
 horizon:
-  time: 15 min
-  samples: 480000
-  evaluate_every: 1.5 s
-  evaluation: adaptive
-  target: 82.5%
-  sustain: 3
-  score: consensus
+  {time: 300 s, evaluate_every: 2 s, evaluation: adaptive, target: 82.5%, sustain: 3, score: average, until_target: true}
 
 engine: sim

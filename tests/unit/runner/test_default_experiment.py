@@ -33,16 +33,16 @@ engine: sim
 """
 
 
-@pytest.mark.parametrize("name", ["default", "nbsync", "netmax"])
-def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name):
+@pytest.mark.parametrize(("name", "search", "num_trials"), [("default", "default-tuning", 12), ("nbsync", "nbsync-tuning", 12), ("netmax", "netmax-networks", 8)])
+def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name, search, num_trials):
     experiment, _ = read_single(EXPERIMENTS / f"{name}.yaml")
-    tuning = read_experiment(EXPERIMENTS / f"protocol/{name}-tuning.yaml").first
+    tuning = read_experiment(EXPERIMENTS / f"protocol/{search}.yaml").first
     assert all(
         getattr(experiment, key) == getattr(tuning, key) for key in ("network", "workload", "compute", "horizon")
     )
     trials = pd.read_csv(EXPERIMENTS / f"{name}-tuning.csv")
     ranked = trials[trials["algorithm"] != "local"].groupby("algorithm")
-    assert set(ranked.size()) == {12} and set(ranked["repeat_seed"].count()) == {3}
+    assert set(ranked.size()) == {num_trials} and set(ranked["repeat_seed"].count()) == {3}
     repeated = trials.dropna(subset="repeat_seed")
     times = repeated[["time", "repeat_time"]]
     repeated = repeated.assign(
@@ -54,10 +54,13 @@ def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name):
     best = repeated.sort_values(["mean_time", "reached", "shortest", "tail"], ascending=[True, False, True, False])
     best = best.drop_duplicates("algorithm")
     points = {row.algorithm: json.loads(row.settings) for row in best.itertuples()}
-    selected = [apply_point(config, points[config.label]) for config in tuning.algorithms]
+    searched = [config for config in tuning.algorithms if config.label in points or not config.is_control]
+    selected = [apply_point(config, points[config.label]) for config in searched]
     assert [replace(config, max_seeds=None) for config in experiment.algorithms] == selected
     assert all(config.is_tuned or config.is_control for config in experiment.algorithms)
-    assert all(format_algorithm([config]) == PUBLISHED_NAMES[config.name] for config in experiment.algorithms)
+    originals = [replace(config, display_name="") for config in experiment.algorithms if config.label == config.name]
+    assert {config.name for config in originals} == {config.name for config in experiment.algorithms}
+    assert all(format_algorithm([config]) == PUBLISHED_NAMES[config.name] for config in originals)
 
 
 def rename_hosts(directory):

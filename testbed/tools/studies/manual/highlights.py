@@ -14,6 +14,11 @@ from testbed.tools.studies.published import Publication
 
 FAST_LINK = 5e9
 """Bandwidth, in bit/s, at which compute utilisation is quoted."""
+NETMAX_BASELINES = {
+    "no-monitor": "without its monitor",
+    "adpsgd-blocking": "blocking AD-PSGD",
+    "adpsgd": "non-blocking AD-PSGD, whose passive workers keep computing during an exchange",
+}
 
 
 def format_highlights(
@@ -37,16 +42,34 @@ def format_highlights(
         "[NBSync](docs/default-experiment.md#one-experiment-per-paper) lets workers keep training while a server "
         "averages their updates. With unequal workers behind slow links, and scored by the average of their "
         "models, it is "
-        f"{_format_speedup(nbsync, 'nbsync', 'fedavg')} on a small MLP: `testbed run nbsync`.",
-        "[NetMax](docs/default-experiment.md#one-experiment-per-paper) lets each worker mix its model with a random "
-        "peer's, and favours peers on fast links. With one link that stays slow, it is "
-        f"{_format_speedup(netmax, 'netmax', 'prague')} and {_format_speedup(netmax, 'netmax', 'adpsgd')}: "
-        "`testbed run netmax`.",
+        f"{_format_speedup(nbsync, 'nbsync', _find_closest_rival(nbsync, 'nbsync'))}, its closest rival, on a small "
+        "MLP: `testbed run nbsync`.",
+        _format_netmax(netmax),
         f"At {FAST_LINK / 1e9:g} Gbit/s and {LONG_PATH}, DiLoCo [computes](docs/link-speed.md) "
         f"{utilisation['CUBIC stock']:.1%} of the time with Linux's default TCP settings, and "
         f"{utilisation['BBR tuned']:.1%} with BBR and tuned buffers.",
     ]
     return "\n".join(f"* {line}" for line in lines)
+
+
+def _format_netmax(publication: Publication) -> str:
+    ((_, summary),) = publication.sweep.configs
+    rows = {row.algorithm: row for row in summary.algorithms}
+    speedups = []
+    for label, description in NETMAX_BASELINES.items():
+        if label in rows:
+            speedup = format_speedup_range([compute_speedup(rows["netmax"], rows[label])])
+            speedups.append(f"{speedup} times as fast as {description}")
+    return (
+        "[NetMax](docs/claims.md#netmax) lets each worker mix its model with a random peer's, and favours peers on "
+        f"fast links. On three servers, and by the same score, our reconstruction is {join_names(speedups)}: "
+        "`testbed run netmax`."
+    )
+
+
+def _find_closest_rival(publication: Publication, algorithm: str) -> str:
+    ((_, summary),) = publication.sweep.configs
+    return next(row.algorithm for row in summary.ranked if row.algorithm != algorithm)
 
 
 def _format_fidelity(predictions: Predictions) -> str:

@@ -47,9 +47,13 @@ def _format_value(axis: str, value: str) -> str:
 
 
 def _get_confirmations(publications: tuple[Publication, ...]) -> dict[str, Summary]:
-    return {
-        name: summary for item in publications for name, summary in get_columns(item, f", {item.engine} engine").items()
-    }
+    columns: dict[str, Summary] = {}
+    for item in publications:
+        if item.sweep.axes:
+            columns |= get_columns(item, f", {item.engine} engine")
+        else:
+            (columns[f"{item.sweep.name}, {item.engine} engine"],) = get_columns(item).values()
+    return columns
 
 
 def format_caption(*publications: Publication) -> str:
