@@ -10,8 +10,8 @@ name: netmax-servers
 network: three-servers
 
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
-   payload: resnet18, scale: 1/200}
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, partition: {dirichlet: 1}, payload: resnet18,
+   scale: 1/200}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 

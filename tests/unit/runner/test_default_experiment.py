@@ -33,13 +33,16 @@ engine: sim
 """
 
 
-@pytest.mark.parametrize(("name", "search", "num_trials"), [("default", "default-tuning", 12), ("nbsync", "nbsync-tuning", 12), ("netmax", "netmax-networks", 8)])
+@pytest.mark.parametrize(
+    ("name", "search", "num_trials"),
+    [("default", "default-tuning", 12), ("nbsync", "nbsync-tuning", 12), ("netmax", "netmax-networks", 8)],
+)
 def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name, search, num_trials):
     experiment, _ = read_single(EXPERIMENTS / f"{name}.yaml")
     tuning = read_experiment(EXPERIMENTS / f"protocol/{search}.yaml").first
-    assert all(
-        getattr(experiment, key) == getattr(tuning, key) for key in ("network", "workload", "compute", "horizon")
-    )
+    assert all(getattr(experiment, key) == getattr(tuning, key) for key in ("network", "compute", "horizon"))
+    momentum = {"momentum": tuning.workload.momentum}  # every entry sets its own
+    assert experiment.workload.model_copy(update=momentum) == tuning.workload
     trials = pd.read_csv(EXPERIMENTS / f"{name}-tuning.csv")
     ranked = trials[trials["algorithm"] != "local"].groupby("algorithm")
     assert set(ranked.size()) == {num_trials} and set(ranked["repeat_seed"].count()) == {3}

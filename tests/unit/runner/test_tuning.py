@@ -119,7 +119,9 @@ def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
 
 def test_quick_claims_match_full_claims() -> None:
     quick = CLAIMS.with_name("claims-quick.yaml")
-    grids = [claim for claim in read_claims(CLAIMS).claims if claim.experiment.endswith(("-grid.yaml", "-networks.yaml"))]
+    grids = [
+        claim for claim in read_claims(CLAIMS).claims if claim.experiment.endswith(("-grid.yaml", "-networks.yaml"))
+    ]
     for full, short in zip(grids, read_claims(quick).claims, strict=True):
         excluded = {"experiment", "where", "why"}
         assert short.model_dump(exclude=excluded) == full.model_dump(exclude=excluded)

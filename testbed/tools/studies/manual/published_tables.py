@@ -110,6 +110,21 @@ def format_both_scores(held: Publication, averaged: Publication) -> str:
     return "\n".join([format_time_table(columns).rstrip(), *lines])
 
 
+def format_held_scores(publication: Publication, *confirmations: Publication) -> str:
+    """Format the final score of the held models in each configuration."""
+    columns = get_columns(publication) | _get_confirmations(confirmations)
+    cells: dict[str, dict[str, str]] = {}
+    for column, summary in columns.items():
+        for result in sorted(summary.algorithms, key=lambda result: (result.is_control, result.algorithm)):
+            row = cells.setdefault(summary.get_name(result.algorithm), {})
+            if held := result.scores.get(WORKERS):
+                row[column] = summary.metric.format_value(held.final, 1)
+            elif result.final:  # all nodes hold the model that is scored
+                row[column] = summary.metric.format_value(result.final.value, 1)
+    rows = [[name, *(row.get(column, "") for column in columns)] for name, row in cells.items()]
+    return format_markdown_table(["Algorithm", *columns], rows)
+
+
 def format_leads(*publications: Publication) -> str:
     """Format the speedup of the fastest algorithm over each other one. The summaries must have the same axes."""
     rows = []
@@ -204,6 +219,7 @@ TABLES: Mapping[str, Callable[..., str]] = {
     "graph-speedups": format_graph_speedups,
     "graph-times": format_graph_times,
     "headline": format_headline,
+    "held-scores": format_held_scores,
     "leads": format_leads,
     "results": format_results,
     "scaling": format_scaling,
