@@ -18,9 +18,9 @@ compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 # The best of 8 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
 algorithms:
   - netmax: {lr: 0.097, sgd_momentum: 0.9, period: 8.11, tuned: true}
-  - {use: netmax, label: no-monitor, display_name: NetMax without monitor, period: 0,
+  - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0,
      lr: 0.182, sgd_momentum: 0.9, initial_weight: 0.375, tuned: true}
-  - {use: adpsgd, display_name: Non-blocking AD-PSGD, graph: complete, lr: 0.0516, sgd_momentum: 0.9, tuned: true}
+  - {use: adpsgd, graph: complete, lr: 0.0516, sgd_momentum: 0.9, tuned: true}
   - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all,
      lr: 0.097, sgd_momentum: 0.9, tuned: true}
   - prague: {lr: 0.097, sgd_momentum: 0.9, size: 2, lag: 11, tuned: true}

@@ -20,11 +20,11 @@ matrix:
     moving slow link:
       network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
 
-# The gossip methods share the complete graph.
+# The gossip methods share the complete graph. Plain AD-PSGD is non-blocking: its passive workers keep computing.
 algorithms:
   - netmax
-  - {use: netmax, label: no-monitor, display_name: NetMax without monitor, period: 0}
-  - {use: adpsgd, display_name: Non-blocking AD-PSGD, graph: complete}
+  - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0}
+  - {use: adpsgd, graph: complete}
   - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all}
   - prague
   - allreduce: {chunks: 1}

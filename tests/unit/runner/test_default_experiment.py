@@ -61,7 +61,7 @@ def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name, 
     selected = [apply_point(config, points[config.label]) for config in searched]
     assert [replace(config, max_seeds=None) for config in experiment.algorithms] == selected
     assert all(config.is_tuned or config.is_control for config in experiment.algorithms)
-    originals = [replace(config, display_name="") for config in experiment.algorithms if config.label == config.name]
+    originals = [config for config in experiment.algorithms if config.label == config.name]
     assert {config.name for config in originals} == {config.name for config in experiment.algorithms}
     assert all(format_algorithm([config]) == PUBLISHED_NAMES[config.name] for config in originals)
 

@@ -59,7 +59,9 @@ def _format_netmax(publication: Publication) -> str:
     for label, description in NETMAX_BASELINES.items():
         if label in rows:
             speedup = format_speedup_range([compute_speedup(rows["netmax"], rows[label])])
-            speedups.append(f"{speedup} times as fast as {description}")
+            is_tie = rows["netmax"] in summary.winners and rows[label] in summary.winners
+            remark = " (a tie)" if is_tie else ""
+            speedups.append(f"{speedup} times as fast{remark} as {description}")
     return (
         "[NetMax](docs/claims.md#netmax) lets each worker mix its model with a random peer's, and favours peers on "
         f"fast links. On three servers, and by the same score, our reconstruction is {join_names(speedups)}: "
