@@ -1,4 +1,4 @@
-# Which of NBSync, NetMax, FedAvg, AD-PSGD and SSGD, as published, trains an MLP to 84% first with heterogeneous workers
+# Which of NBSync, NetMax, FedAvg, AD-PSGD and SSGD trains an MLP to 84% first with heterogeneous workers
 # and slow, changing links?
 #
 #   testbed run experiments/default.yaml
