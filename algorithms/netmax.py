@@ -46,7 +46,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from functools import cached_property
 from itertools import accumulate, count
-from statistics import fmean
 from typing import Annotated, Literal, Self
 
 import numpy as np
@@ -334,7 +333,8 @@ class NetMax(Algorithm[Hyper]):
 
         peers = [rank for rank, worker in enumerate(node.workers) if rank != node.rank and node.is_alive(worker)]
         measured = [peer for peer in peers if self._samples[peer]]
-        fastest = min((fmean(self._samples[peer]) for peer in measured), default=times[node.rank])
+        means = [math.fsum(self._samples[peer]) / len(self._samples[peer]) for peer in measured]
+        fastest = min(means, default=times[node.rank])
         for peer in measured:
             if not _is_slow(self._samples[peer], fastest):
                 times[peer] = fastest

@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from testbed.cli import app
 from testbed.runner.experiment import ExecutionOptions, Outcome
+from testbed.scripting.sections import TOOL_SECTIONS
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 
@@ -25,7 +26,7 @@ def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytes
     monkeypatch.setattr("testbed.runner.experiment.run_experiment", record)
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     assert CliRunner().invoke(app, ["run", str(tmp_path / "x.yaml"), *flags.split()]).exit_code == 0
-    assert received == [ExecutionOptions(3, 70.0, False, True)]
+    assert received == [ExecutionOptions(3, 70.0, False, True, sections=TOOL_SECTIONS)]
 
 
 @pytest.mark.parametrize(

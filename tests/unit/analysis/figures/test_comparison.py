@@ -157,8 +157,8 @@ def test_subtitle_describes_setup(tmp_path: Path) -> None:
     ]
     assert list_warnings(results) == [
         "Not shown: 2 of 8 runs: FedAvg seed 9 (missing), SSGD seed 9 (failed)",
-        "Degraded: ssgd seed 2: marked as degraded",
         UNTUNED,
+        "Degraded: ssgd seed 2: marked as degraded",
     ]
 
 

@@ -10,6 +10,7 @@ import pytest
 from testbed.analysis.checks.fairness import check_knowledge, find_ranked_structures
 from testbed.analysis.checks.network import find_tied_routes
 from testbed.network.model import Channel, Link, Network, Site, Tcp
+from testbed.record.results import create_empty_results
 from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, star
 
@@ -48,7 +49,9 @@ def test_graphs_by_rank_are_named_unless_the_workers_are_interchangeable():
 def test_pacing_is_labelled_whenever_it_is_on():
     def check(tcp):
         specs = {(name, 1): replace(make_small_run(name), tcp=tcp) for name in ("ssgd", "allreduce")}
-        return list(check_knowledge(SimpleNamespace(results=SimpleNamespace(specs=specs), display_names={})))
+        return list(
+            check_knowledge(SimpleNamespace(results=replace(create_empty_results(), specs=specs), display_names={}))
+        )
 
     (caveat,) = check(Tcp(ring_pacing=True))
     assert (caveat.severity, caveat.subject) == ("warning", ("allreduce",)) and "idealised" in caveat.text

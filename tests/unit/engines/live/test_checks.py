@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from testbed.engines.emulated import checks as emulated
 from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.live import checks as live
 from testbed.engines.live.kernel_modules import KernelInfo, suggest_module_fix
@@ -87,7 +86,7 @@ def bare_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
         return {name: "" if name in supported else "unknown" for name in names}
 
     monkeypatch.setattr(live, "probe_features", probe)
-    monkeypatch.setattr(emulated, "find_missing_dependency", lambda: None)
+    monkeypatch.setattr("testbed.emulation.sdn.checks.find_missing_dependency", lambda: None)
 
 
 @pytest.mark.usefixtures("bare_kernel")
