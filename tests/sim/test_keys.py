@@ -40,7 +40,7 @@ SECTIONS = {
 }  # fmt: skip
 EFFECTIVE = {
     "algorithms": ["ssgd"], "seeds": [2], "failures": {"w1": "0.5 s"}, "workload.weighting": "equal",
-    "workload.model": "mlp", "workload.batch": 4, "workload.lr": 0.2, "workload.lr_drops": {"100": 0.1},
+    "workload.model": "mlp", "workload.batch": 4, "workload.lr": 0.2, "workload.lr_drops": {"320": 0.1},
     "workload.lr_warm_up": 500, "workload.lr_cosine": 500, "workload.optimiser": "adam", "workload.momentum": 0.5,
     "workload.betas": [0.5, 0.9], "workload.weight_decay": 0.1, "workload.clip": 0.01,
     "workload.partition": {"dirichlet": 0.3}, "workload.partition_by": "site", "workload.payload": "400 kB",
@@ -133,6 +133,7 @@ INEFFECTIVE = [
     ({"network": {"events": [{"at": "2 s", "slowdown": 2, "site": "rack-a"}]}}, "network.events: a change at 2 s"),
     ({"network": DETOUR | {"events": [{"at": "1 s", "slowdown": 2, "between": ["b", "c"]}]}}, "that no route uses"),
     ({"compute": {"changes": [{"at": "3 s", "worker": "w1", "slowdown": 3}]}}, "compute.changes: a change at 3 s"),
+    ({"workload": {"lr_drops": {"100": 0.1}}}, "lowers the rate within 4 steps"),
     ({"workload": {"lr_drops": {"900": 0.1}}, "horizon": {"samples": 100}}, "the drop at 900 samples"),
     ({"compute": {"compression": "1 MB/s"}}, "compute.compression has no effect"),
     ({"compute": {"compression": {"dct": "1 MB/s"}}, "algorithms": ["dgc"]}, "compute.compression has no effect"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import partial
 from itertools import chain
 from typing import Annotated, Any, Literal, Self
 
@@ -180,6 +180,22 @@ class Search:
                 yield key, bound
 
 
+class _LazySearch:
+    """A search that is planned on first use, or before it is sent to a process that lacks the algorithm's classes."""
+
+    def __init__(self, plan: Callable[[], Search]) -> None:
+        self._plan = plan
+        self._search: Search | None = None
+
+    def __call__(self) -> Search:
+        if self._search is None:
+            self._search = self._plan()
+        return self._search
+
+    def __getstate__(self) -> dict[str, Search]:
+        return {"_search": self()}
+
+
 def count_repeats(num_configurations: int) -> int:
     """Return the number of an algorithm's trials that are repeated. A single one leaves nothing to choose."""
     return min(NUM_REPEATS, num_configurations) if num_configurations > 1 else 0
@@ -247,7 +263,8 @@ def plan_searches(
         )
         searches[config.label] = plan({key: values for key, values in space.items() if key not in omitted})
         if omitted:  # earlier versions searched them
-            revision_1, extended = cache(partial(plan, space, revision=1)), cache(partial(plan, space))
+            revision_1 = _LazySearch(partial(plan, space, revision=1))
+            extended = _LazySearch(partial(plan, space))
             searches[config.label] = replace(
                 searches[config.label], plan_revision_1=revision_1, plan_with_extensions=extended
             )
@@ -296,7 +313,7 @@ def _plan_search(
     revision: int = REVISION, network: Network | None = None,
 ) -> Search:  # fmt: skip
     """Return the default settings, followed by Sobol' points. Invalid combinations do not count towards the budget."""
-    plan_revision_1 = cache(partial(_plan_search, space, config, schema, workload, budget, 1, network))
+    plan_revision_1 = _LazySearch(partial(_plan_search, space, config, schema, workload, budget, 1, network))
     if revision > 1 and _find_own_momentum(schema, config.hyper) is not None:
         space = {key: values for key, values in space.items() if key != MOMENTUM}
     defaults = [_find_defaults(space, config, schema, workload)] if revision > 1 else []
@@ -320,7 +337,10 @@ def _plan_search(
         if len(points) == budget:
             break
     traits = tuple(add_traits(apply_point(config, point), schema, network).stored_traits for point in points)
-    return Search(space, tuple(points), tuple(samples), revision, plan_revision_1, traits=traits)
+    if revision == 1:
+        plan_revision_1 = _LazySearch(lambda: search)
+    search: Search = Search(space, tuple(points), tuple(samples), revision, plan_revision_1, traits=traits)
+    return search
 
 
 def _find_own_momentum(schema: AlgorithmSchema, hyper: Mapping[str, Any]) -> float | None:
