@@ -7,7 +7,9 @@ import pickle
 import socket
 import traceback
 from collections.abc import Callable, Sequence
+from copy import copy
 from dataclasses import dataclass
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -45,7 +47,9 @@ def ask(channel: socket.socket, method: str, *args: Any, fds: Sequence[int] = ()
 def pack_outcome(function: Callable[[], Any]) -> bytes:
     """Call a function, and return its pickled result or exception."""
     try:
-        return pickle.dumps((function(), ""))
+        stream = io.BytesIO()
+        _ResultPickler(stream).dump((function(), ""))
+        return stream.getvalue()
     except Exception as error:
         details = traceback.format_exc()
         stream = io.BytesIO()
@@ -62,6 +66,15 @@ def unpack_outcome(outcome: bytes) -> Any:
     if details:
         raise value from RemoteError(f"\n{details}")
     return value
+
+
+class _ResultPickler(pickle.Pickler):
+    """Pickler that replaces a member of the user's enumerations with its value, since the parent lacks the class."""
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, Enum) and not type(value).__module__.startswith("testbed."):
+            return copy, (value.value,)
+        return NotImplemented
 
 
 class _ErrorPickler(pickle.Pickler):

@@ -154,9 +154,10 @@ def test_ineffective_key_warns(change, message, caplog):
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize(("change", "message"), INEFFECTIVE, ids=[message for _, message in INEFFECTIVE])
-def test_warning_is_reported_once_without_the_file(change, message, tmp_path):
+def test_warning_is_reported_once_without_the_file(change, message, tmp_path, monkeypatch):
     sweep = read(change)
     for run in sweep.runs:
+        monkeypatch.setattr("tests.support.result_factory.make_run_spec", lambda *_, spec=run: spec)
         FakeRun(run.algorithm.label, run.seed, [(1.0, 0.5)], experiment=run.experiment).write(tmp_path)
     update_caveats(sweep, tmp_path)
 

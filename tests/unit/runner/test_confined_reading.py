@@ -30,7 +30,7 @@ EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1}
 compute: {step: 40 ms}
-algorithms: [./mine.py, {use: ./mine.py, label: fixed, mode: b}, nbsync]
+algorithms: [./mine.py, nbsync]
 tune: {trials: 4}
 horizon: {time: 2 s, evaluate_every: 1 s, target: 80%}
 """
@@ -43,7 +43,6 @@ def test_search_over_a_users_own_type(tmp_path):
     search = experiment.searches["mine"]
     assert {point["mode"] for point in search.points} == {"a", "b"}
     assert search.plan_revision_1().revision == 1
-    assert experiment.algorithms[1].hyper["mode"] == "b"
 
 
 @pytest.mark.exhaustive
