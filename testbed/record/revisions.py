@@ -77,7 +77,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs.timing_only", "streams overlap, and the last step includes the exchange that follows it"),
     ("engine.programs.flops", "causal attention costs half, and float8 products are charged"),
     ("engine.sim.packets", "pacing, buffers, timers and loss recovery follow documented or simpler rules"),
-    ("engine.virtual.arithmetic", "an algorithm's own NumPy code uses AVX2 kernels on CPUs with AVX-512 too"),
+    ("algorithm.guest_arithmetic", "an algorithm's own NumPy code uses AVX2 kernels on CPUs with AVX-512 too"),
     ("algorithm.netmax", "the policy minimises the total convergence time, and starts once the links are measured"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
@@ -134,7 +134,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "engine.programs.failures": lambda run: run.algorithm.programs and run.failures,
     "engine.programs.flops": lambda run: run.algorithm.programs and run.compute.flops,
     "engine.programs.timing_only": lambda run: run.algorithm.is_timing_only,
-    "engine.virtual.arithmetic": lambda run: run.engine == "virtual" and run.algorithm.name in _CPU_SENSITIVE,
+    "algorithm.guest_arithmetic": lambda run: run.engine == "virtual" and run.algorithm.name in _CPU_SENSITIVE,
     "engine.virtual.large_payload": lambda run: (
         run.engine == "virtual" and len(run.network.workers) * (run.workload.payload or 0) * run.workload.scale > 128e6
     ),
