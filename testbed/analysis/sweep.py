@@ -24,7 +24,6 @@ from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming
 from testbed.record.results import Results
 from testbed.spec.parsing.key_aliases import canonicalise
-from testbed.spec.shown_settings import get_shown_lr
 
 AxisValues = Mapping[str, str]
 """Value of each matrix axis, such as {"bandwidth": "5 Mbit/s"}."""
@@ -280,7 +279,7 @@ def build_sweep_summary(
 ) -> SweepSummary:
     """Combine existing summaries into a sweep. A single experiment is a sweep with one configuration."""
     rates = [
-        {label: run.workload.lr for (label, _), run in results.specs.items() if get_shown_lr(run) is not None}
+        {label: run.workload.lr for (label, _), run in results.specs.items() if not run.workload.parameters}
         for _, results, _ in configs
     ]
     curves = build_bandwidth_curves([(values, results) for values, results, _ in configs])
