@@ -47,6 +47,9 @@ def project(kernel, tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         for offset, engine in ((0, "sim"), (OFFSET, "sim"), (OFFSET, "virtual")):
             write_project(root, seen, offset)
+            if engine == "sim":  # the loaders run again, and may create files but not change them
+                for file in seen.glob("*-data"):
+                    file.unlink()
             patch.syspath_prepend(root / "src")
             work = plan(root, engine)
             assert len(work) == 4

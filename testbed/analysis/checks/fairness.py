@@ -71,6 +71,8 @@ def check_optimiser_states(comparison: Checked) -> Iterator[Caveat]:
 
 def check_limits(comparison: Checked) -> Iterator[Caveat]:
     """Find algorithms that `rounds` or `samples` stopped before a rival reached the target."""
+    if len(comparison.results.algorithms) < 2:  # the figure of a single run needs no ranking
+        return
     rows = [row for row in comparison.ranking.values() if row.is_ranked]
     latest = max((row.time.value for row in rows if math.isfinite(row.time.value)), default=0.0)
     for row in rows:
