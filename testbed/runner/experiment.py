@@ -221,13 +221,15 @@ def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[Ex
 def _warn_about_settings(plan: ExperimentPlan, options: ExecutionOptions) -> Findings:
     """Log every caveat that is known before training, and return those that must be stored with the results."""
     from testbed.runner.scale_check import preview_scale_warning
-    from testbed.runner.settings_checks import find_settings_caveats, log_caveats, preview_caveats
+    from testbed.runner.settings_checks import check_reading, find_settings_caveats, log_caveats, preview_caveats
 
     if options.quiet:
         return {}
     sweep = plan.untuned
     findings = find_settings_caveats(sweep)
-    if not plan.specs:  # the result follows at once, with all its caveats
+    if not plan.specs:  # the result follows at once, with its warnings but without these notes
+        for note in dict.fromkeys(check_reading(sweep)):
+            log.warning("%s", note)
         return findings
     log_caveats(sweep, findings, preview_caveats(sweep, compares=options.previews_comparison))
     if warning := preview_scale_warning(sweep, plan.results):
