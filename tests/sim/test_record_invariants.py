@@ -32,7 +32,7 @@ def test_target_met_at_a_reading_while_messages_are_in_flight(tmp_path):
         },
         "workload": {"data": "digits", "model": "mlp", "batch_size": 8, "lr": 0.2, "payload": "301 kB"},
         "compute": {"step": "300 ms", "slowdown": {"w3": 2}},
-        "algorithms": ["netmax"],
+        "algorithms": [{"netmax": {"solver": "grid"}}],  # one seed meets the target at the reading of 18 s
         "horizon": {"time": "60 s", "evaluate_every": "3 s", "target": "60%", "until_target": True},
         "engine": "sim",
         "seeds": [1, 2, 3],
