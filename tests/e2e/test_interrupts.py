@@ -26,6 +26,9 @@ from tests.support.cli import UNTUNED
 from tests.support.small_runs import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]
+WARNINGS = (
+    "The untrained model meets the target (test accuracy 17.5%); use a harder target or another metric\n" + UNTUNED
+)
 INTERRUPTED = "interrupted; finished runs are kept. Rerun the command to resume\n"
 
 BLOCKING_ALGORITHM = '''\
@@ -188,7 +191,7 @@ def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group
     first = Command(project)
     wait_for((project / "entered").exists)
     first.interrupt(signum, to_group)
-    assert first.wait() == (130, UNTUNED + INTERRUPTED)
+    assert first.wait() == (130, WARNINGS + INTERRUPTED)
     wait_for(lambda: first.list_processes() == [])
     assert run_dirs["ssgd", 1].done
     assert run_dirs["stuck", 1].failure == reason and not run_dirs["stuck", 1].done
@@ -199,7 +202,7 @@ def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group
     mtimes = {path: path.stat().st_mtime_ns for path in run_dirs["ssgd", 1].path.iterdir()}
     (project / "gate").unlink()
     second = Command(project)
-    assert second.wait() == (0, UNTUNED)
+    assert second.wait() == (0, WARNINGS)
     assert all(run_dir.done and run_dir.failure is None for run_dir in run_dirs.values())
     assert {path: path.stat().st_mtime_ns for path in run_dirs["ssgd", 1].path.iterdir()} == mtimes
     wait_for(lambda: second.list_processes() == [])
@@ -210,7 +213,7 @@ def test_interrupt_during_startup_exits_cleanly(project: Path) -> None:
     run_dir = RunDir(project / "results" / "x" / "ssgd" / "seed=1")
     wait_for((run_dir.path / "spec.yaml").exists)  # the run's process is starting
     command.interrupt(signal.SIGINT, to_group=True)
-    assert command.wait() == (130, UNTUNED + INTERRUPTED)
+    assert command.wait() == (130, WARNINGS + INTERRUPTED)
     assert run_dir.failure == "interrupted: KeyboardInterrupt\n"
     wait_for(lambda: command.list_processes() == [])
 
@@ -220,7 +223,7 @@ def test_sigkill_leaves_no_orphans(project: Path) -> None:
     command = Command(project)
     wait_for((project / "entered").exists)
     command.interrupt(signal.SIGKILL, to_group=False)
-    assert command.wait() == (-signal.SIGKILL, UNTUNED)
+    assert command.wait() == (-signal.SIGKILL, WARNINGS)
     wait_for(lambda: command.list_processes() == [])
 
 
