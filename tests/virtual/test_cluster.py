@@ -43,7 +43,8 @@ def test_parallel_guests(kernel: Path, tmp_path: Path) -> None:
         process = ClusterCommand(tmp_path, cluster.address)
         assert wait_until(lambda: len(find_guests(cluster)) == 2, 60)
         cores = [os.sched_getaffinity(guest) for guest in find_guests(cluster)]
-        assert process.wait()[0::2] == (0, "")
+        warning = "The untrained model meets the target (test accuracy 17.5%); use a harder target or another metric\n"
+        assert process.wait()[0::2] == (0, warning)
     assert [len(core) for core in cores] == [1, 1] and cores[0] != cores[1]
     assert run_cli(tmp_path, "run", "x.yaml", "--results", "here").returncode == 0
     for seed in (1, 2):
