@@ -27,6 +27,7 @@ from testbed.emulation.sdn.storms import StormDetector
 from testbed.emulation.sdn.workspace import Workspace
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
 from testbed.network.plan import Plan
+from testbed.pidfd import pidfd_open
 from testbed.spec.serialisation import serialise
 
 _START_TIMEOUT = 60.0
@@ -265,7 +266,7 @@ class UserFabric(Switches):
 
 def _terminate(pid: int) -> None:
     """Ask a process to exit, and wait for it for a limited time."""
-    with open(os.pidfd_open(pid), "rb", buffering=0) as process:
+    with open(pidfd_open(pid), "rb", buffering=0) as process:
         os.kill(pid, signal.SIGTERM)
         poll = select.poll()
         poll.register(process, select.POLLIN)

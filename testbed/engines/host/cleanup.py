@@ -19,9 +19,9 @@ from pathlib import Path
 
 from testbed.engines.host import workdirs
 from testbed.engines.host.checks import add_sudo
-from testbed.engines.host.pidfd import pidfd_open, pidfd_send_signal
 from testbed.engines.host.workdirs import LOCK_FILE, WORKDIR_PREFIX, find_mounts, is_locked, remove_workdir
 from testbed.images.cache import find_partial_images
+from testbed.pidfd import pidfd_open, pidfd_send_signal
 
 SESSION_MODULES = (
     "testbed.engines.virtual.init",

@@ -33,7 +33,6 @@ from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import report_status
 from testbed.engines.emulated.user_controller import start_user_controller
-from testbed.engines.host.pidfd import open_exit_fd
 from testbed.engines.programs.byte_counters import ByteCounters, iter_reading_times
 from testbed.engines.programs.charging import CHARGING_DIR, TIMING_DIR, read_compute_spans, set_up_charging, sum_usage
 from testbed.engines.programs.conditions import Hosts, TrafficProcess
@@ -56,6 +55,7 @@ from testbed.engines.programs.timing_traffic import find_timed_job
 from testbed.engines.programs.timing_warnings import find_timing_warnings
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
+from testbed.pidfd import open_exit_fd
 from testbed.spec.run import PAUSE, Failure, RunSpec
 from testbed.spec.serialisation import deserialise, serialise
 

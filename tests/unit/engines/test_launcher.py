@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from testbed.engines.host import pidfd
+from testbed import pidfd
 from testbed.engines.host.signals import KILL_WITH_PARENT
 
 
