@@ -90,7 +90,8 @@ def test_early_stopped_run_is_prefix_of_full_run(quiet: dict[str, RunDir], name:
     """The run stops one virtual second after reaching the target, regardless of evaluation delays on the host."""
     run_dirs = [quiet[name], quiet[f"{name}, until its target"]]
     long, short = (pd.read_parquet(directory.table_path("metrics")) for directory in run_dirs)
-    reached = long["time"][long["accuracy"] >= 0.9].min()
+    scored = long[~long["node"].str.startswith("w")]  # the target applies to the average, not to one worker's model
+    reached = scored["time"][scored["accuracy"] >= 0.9].min()
     assert reached < 10
     assert short["time"].max() <= reached + 0.5 + 1  # evaluation interval plus stop delay
     # The final evaluation adds a row for each worker's own model.
