@@ -73,6 +73,19 @@ def map_event_values(events: Sequence[Event], name: str, convert: Callable[[floa
     return tuple(converted)
 
 
+def remove_cuts(events: Sequence[Event]) -> tuple[Event, ...]:
+    """Keep the links up that events cut or flap. The outages within a trace remain."""
+    converted = []
+    for event in events:
+        numbers = dict(event.numbers)
+        if event.kind == "moment":
+            numbers.pop("flap", None)
+            if numbers.get("loss") == 1:
+                del numbers["loss"]
+        converted.append(replace(event, numbers=numbers))
+    return tuple(converted)
+
+
 def multiply_queues(network: Network, factor: float) -> Network:
     """Fix the size of every WAN queue, and of the LAN queues that were specified, at a multiple of its initial size."""
 

@@ -138,6 +138,14 @@ def find_missing_or_stale(
     return [(run, run_dir) for run, run_dir in work if run_dir.path in pending]
 
 
+def is_up_to_date(run: RunSpec, run_dir: RunDir) -> bool:
+    """Return whether a directory holds a finished run with these settings, from the current code and data."""
+    if not run_dir.is_intact or not run_dir.matches_spec(run):
+        return False
+    stored = run_dir.read_provenance(run)
+    return not _StalenessChecker().decide(run, run_dir, stored, rerun_stale=True, can_pool=True).rerun
+
+
 def can_keep_trials(runs: Sequence[RunSpec], results: Path) -> bool:
     """Return whether trials have all finished with one version, and no edit requires repeating any of them."""
     group = [item for item in _locate_runs(runs, results) if not has_diverged(*item)]

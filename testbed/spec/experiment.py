@@ -125,7 +125,7 @@ class Experiment(Section):
     compute: Annotated[ComputeSection | None, Field(examples=["{step: 40 ms}"])]
     """None if the experiment has only programs and no `compute` section; steps then take no virtual time."""
     relax: Annotated[tuple[Relaxation, ...], PlainValidator(parse_relaxations), Field(examples=["{bandwidth: 2}"])] = ()
-    """Improvements by a factor. The loader applies them to `network` and `compute`."""
+    """Improvements, which the loader applies to `network`, `compute` and `failures`."""
     energy: Annotated[
         Energy | None, PlainValidator(parse_energy), Field(examples=["{computing: 10 W, waiting: 3 W}"])
     ] = None
@@ -376,9 +376,13 @@ class Experiment(Section):
         return [(entry, seed) for index, seed in enumerate(self.seeds) for entry, count in counts if index < count]
 
     def apply_relaxation(self, change: Relaxation) -> Self:
-        """Return a copy with a change applied to `network` and `compute`."""
-        compute = change.apply_to_compute(self.compute, self.network.network)
-        return self.model_copy(update={"network": change.apply_to_topology(self.network), "compute": compute})
+        """Return a copy with a change applied to `network`, `compute` and `failures`."""
+        update = {
+            "network": change.apply_to_topology(self.network),
+            "compute": change.apply_to_compute(self.compute, self.network.network),
+            "failures": change.apply_to_failures(self.failures),
+        }
+        return self.model_copy(update=update)
 
     def select_algorithms(self, labels: Collection[str]) -> Self:
         """Return a copy with only these algorithms and their searches."""

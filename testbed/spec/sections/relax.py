@@ -1,14 +1,15 @@
-"""The `relax` section: improvements by a factor, which apply however the network and the workers were specified.
+"""The `relax` section: improvements that apply however the network and the workers were specified.
 
 relax: {bandwidth: 2, between: [paris, lima]}
 relax: [{latency: 2}, {compute: 2, workers: [w3]}, {server: lima}]
+relax: [{tcp: {streams: 8}}, {outages: false}]
 """
 
 from __future__ import annotations
 
 import math
 from dataclasses import asdict, replace
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, ValidationError, ValidationInfo, model_validator
 
@@ -16,10 +17,12 @@ from testbed.network import relaxation as changes
 from testbed.network.model import Network
 from testbed.network.routes import find_site_paths
 from testbed.spec.network.links import MAX_CONNECTION_RATE
+from testbed.spec.network.tcp import MAX_STREAMS
 from testbed.spec.network.topology import Topology
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, prefix_errors, quote
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.sections.compute import MIN_STEP_TIME, ComputeSection
+from testbed.spec.sections.failures import Failures
 from testbed.spec.throughput import Compression
 
 MAX_FACTOR = 1000
@@ -30,6 +33,21 @@ MAX_BUFFER = 2**30
 Factor = Annotated[float | None, Field(gt=1, le=MAX_FACTOR, examples=["2"])]
 SELECTORS = {"between": "bandwidth", "lan": "bandwidth", "workers": "compute"}
 """The keys that restrict a change, and the change that each restricts."""
+SETTINGS = ("server", "tcp", "outages")
+"""The changes that set a value rather than a factor."""
+
+
+class TcpChange(Section):
+    """TCP settings that replace those of the network."""
+
+    streams: Annotated[int | None, Field(ge=1, le=MAX_STREAMS, examples=["8"])] = None
+    congestion: Annotated[Literal["cubic", "bbr", "reno"] | None, Field(examples=["bbr"])] = None
+    slow_start_after_idle: Annotated[bool | None, Field(examples=["false"])] = None
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The keys that are set."""
+        return self.model_dump(exclude_none=True)
 
 
 class Relaxation(Section):
@@ -55,6 +73,9 @@ class Relaxation(Section):
     """Multiplier of the speed at which hosts send and receive."""
     server: Annotated[str | None, Field(examples=["tokyo"])] = None
     """Site to which the server moves."""
+    tcp: Annotated[TcpChange | None, Field(examples=["{streams: 8}"])] = None
+    outages: Annotated[bool | None, Field(examples=["false"])] = None
+    """`false` removes all failures of hosts, and keeps the links up that events cut or flap."""
     between: Annotated[tuple[str, str] | None, Field(strict=False, examples=["[paris, tokyo]"])] = None
     lan: Annotated[str | None, Field(examples=["paris"])] = None
     workers: Annotated[tuple[str, ...] | None, Field(strict=False, examples=["[w3]"])] = None
@@ -74,6 +95,10 @@ class Relaxation(Section):
             raise field_error('"between" and "lan" are alternatives; remove one of them.', "lan")
         if self.workers == ():
             raise field_error("is empty; name a worker, or remove the key to select all of them.", "workers")
+        if self.tcp and not self.tcp.settings:
+            raise field_error('is empty; add a setting, as in "{streams: 8}".', "tcp")
+        if self.outages:
+            raise field_error('can only remove outages; use "false", or add them under "failures".', "outages")
         return self
 
     @property
@@ -86,8 +111,10 @@ class Relaxation(Section):
         """The key of the change, such as "bandwidth"."""
         return next(key for key in self.settings if key not in SELECTORS)
 
-    def has_effect(self, topology: Topology, compute: ComputeSection | None) -> bool:
+    def has_effect(self, topology: Topology, compute: ComputeSection | None, failures: Failures | None = None) -> bool:
         """Return whether the experiment has the limit that this relaxes."""
+        if failures and self.apply_to_failures(failures).model != failures.model:
+            return True
         if self.apply_to_topology(topology) != topology:
             return True
         return self.apply_to_compute(compute, topology.network) != compute
@@ -103,6 +130,10 @@ class Relaxation(Section):
             return _divide_loss(topology, self.loss)
         if self.buffers:
             return _multiply_buffers(topology, self.buffers)
+        if self.tcp:
+            return replace(topology, tcp=replace(topology.tcp, **self.tcp.settings))
+        if self.outages is False:
+            return replace(topology, events=changes.remove_cuts(topology.events))
         if self.queues:
             network = changes.multiply_queues(network, self.queues)
         elif self.connection_bandwidth:
@@ -112,6 +143,10 @@ class Relaxation(Section):
         elif self.server:
             network = changes.move_server(network, network.resolve_name(self.server))
         return replace(topology, network=network)
+
+    def apply_to_failures(self, failures: Failures) -> Failures:
+        """Return the relaxed `failures` section."""
+        return Failures() if self.outages is False else failures
 
     def apply_to_compute(self, section: ComputeSection | None, network: Network) -> ComputeSection | None:
         """Return the relaxed `compute` section."""
@@ -202,7 +237,7 @@ def parse_relaxations(value: Any, info: ValidationInfo) -> tuple[Relaxation, ...
     for index, item in enumerate(value if is_list else [value]):
         try:
             relaxation = _parse_relaxation(item, info)
-            if not relaxation.server:
+            if relaxation.kind not in SETTINGS:
                 _accumulate_factor(relaxation, factors.setdefault(relaxation.kind, {}))
             if relaxation.compute and {"network", "workload"} <= info.data.keys():
                 network = info.data["network"].network
@@ -246,6 +281,6 @@ def _parse_relaxation(value: Any, info: ValidationInfo) -> Relaxation:
     relaxation = Relaxation.model_validate(value)
     if {"network", "compute"} <= info.data.keys():  # otherwise they have errors of their own
         relaxation.check_names(info.data["network"].network)
-        if not relaxation.server and not relaxation.has_effect(info.data["network"], info.data["compute"]):
+        if relaxation.kind not in SETTINGS and not relaxation.has_effect(info.data["network"], info.data["compute"]):
             raise field_error("has no effect, because the experiment sets no such limit; remove it.", relaxation.kind)
     return relaxation

@@ -46,6 +46,9 @@ EDITS = {
     "{queues: 2}": {"70 kB": "140 kB", "2%": "2%, queue: 100 kB"},  # 10 Mbit/s x 40 ms = 50 kB
     "{connection_bandwidth: 2}": {"900 k": "1800 k"},
     "{processing: 2}": {"1 Gbit": "2 Gbit", "2 ms": "1 ms"},
+    "{tcp: {streams: 8, congestion: bbr}}": {"64 kB": "64 kB, streams: 8, congestion: bbr"},
+    "{tcp: {slow_start_after_idle: false}}": {"64 kB": "64 kB, slow_start_after_idle: false"},
+    "{outages: false}": {"    - {at: 3 s, between: [a, b], cut: true, duration: 1 s}\n": ""},
     "{server: c}": {"[ps, w1]": "[w1]", "[w3]": "[ps, w3]"},
 }
 
@@ -89,6 +92,9 @@ def test_traces_are_relaxed(tmp_path):
         ("[{loss: 2}, {compute: 2, workers: [w9]}]", r"relax\[1\].workers"),
         ("{server: mars}", "not a site"),
         ("{bandwidth: 0.5}", "relax.bandwidth"),
+        ("{tcp: {}}", "relax.tcp: is empty"),
+        ("{tcp: {streams: 0}}", "relax.tcp.streams"),
+        ("{outages: true}", "can only remove"),
         ("latency", "a mapping"),
         pytest.param([{"compute": 1000}] * 200, r"relax\[1\].compute: a step would take 0.05 us", id="compute"),
         *(
