@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from decimal import Decimal
 from itertools import islice
 from statistics import median
@@ -16,10 +18,12 @@ from typing import TypeAlias
 from testbed.spec.importers.headings import DELAYS, LATENCY, RATES, Column
 from testbed.spec.importers.mapping import COLUMN, UNIT, ColumnMapping
 from testbed.spec.importers.rate_units import infer_rate_unit
+from testbed.spec.importers.unit_columns import find_unit_columns
 from testbed.spec.parsing.csv_header import parse_heading
 from testbed.spec.parsing.csv_table import Row, Table, is_measurement
 from testbed.spec.parsing.diagnostics import SpecError, format_unknown, quote
 from testbed.spec.parsing.encoding import file_error, raise_line_errors
+from testbed.spec.parsing.locale_numbers import is_number
 from testbed.spec.parsing.timestamps import is_timestamp
 from testbed.spec.parsing.units import DURATION, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
 
@@ -37,6 +41,7 @@ EXAMPLE_UNITS = {
 """A valid unit of each quantity that has one."""
 _KILOMETRES = {"km": 1.0, "m": 1e-3, "mi": 1.609344}
 _LABELS = {"rtt": "RTT", "delay": "one-way delay", "up": "bandwidth up", "down": "bandwidth down"}
+_TIME_NAMES = ("t", "time", "timestamp", "elapsed", "duration", "interval")
 _SAMPLE_SIZE = 1000
 """Number of values used to infer a unit."""
 
@@ -135,6 +140,10 @@ class ColumnReader:
         self._filtered: set[int] = set()
         self._errors: list[tuple[int, str]] = []
         self.rows = self._filter_rows(table.body if self.has_header else table.rows)
+        measurements = self._identify_measurements()
+        self._attach_units(measurements)
+        if set(measurements.values()) - {"time"}:
+            self.table = replace(table, measured=tuple(column.index for column in measurements))
 
     def error(self, message: str) -> SpecError:
         """Build an error about the header."""
@@ -340,6 +349,34 @@ class ColumnReader:
             self._filtered.add(column.index)
             self.notes.append(f"kept {len(rows):,} of {total:,} rows, where {format_column(column)} is {quote(value)}")
         return rows
+
+    def _attach_units(self, measurements: Mapping[Column, str]) -> None:
+        """Append to each number the unit that another column gives for its row."""
+        for column, units in find_unit_columns(self.columns, self.rows, measurements).items():
+            rows = []
+            for row in self.rows:
+                cells = list(row.cells)
+                number = cells[column.index]
+                unit = cells[units.index]
+                if is_number(number) and number not in MISSING and unit.casefold() not in MISSING:
+                    cells[column.index] = f"{number} {unit}"
+                rows.append(Row(row.line, tuple(cells)))
+            self.rows = rows
+            self.use(f"units of {format_column(column)}", units)
+
+    def _identify_measurements(self) -> dict[Column, str]:
+        """Return the quantity of each column of measurements, according to the mapping or else its heading."""
+        quantities = {}
+        for column in self.columns:
+            if column.quantity:
+                quantities[column] = column.quantity
+            elif column.unit in DURATION.units or column.name in _TIME_NAMES:
+                quantities[column] = "time"
+        for name in sorted(self._quantities & EXAMPLE_UNITS.keys()):
+            with suppress(SpecError):  # reported when the column is selected
+                if mapped := self.get_mapped(name):
+                    quantities[mapped] = name
+        return quantities
 
     def _is_annotation(self, row: Row) -> bool:
         """Return whether a row is a footnote, a rule, a summary or a repetition of the header."""

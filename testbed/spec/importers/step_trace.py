@@ -6,6 +6,7 @@ The file has a header such as `seconds` or "Step (ms)" and one step per row. Oth
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from pathlib import Path
 
 from testbed.spec.parsing.csv_table import read_table
@@ -27,6 +28,7 @@ def read_step_trace(path: Path) -> tuple[float, ...]:
     if not table.rows:
         raise file_error(path, None, f"file is empty; expected {HEADER}.")
     column, unit = table.find_column(DURATION, HEADER)
+    table = replace(table, measured=(column,))
     times = []
     for row in table.body:
         try:

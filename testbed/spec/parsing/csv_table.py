@@ -44,6 +44,8 @@ _SPACED_CELL = re.compile(r"\S+(?:(?<=[^\s)\]]) [(\[][^\s()\[\]]+[)\]])?")
 """Cell of a space-separated table, including a unit in brackets as in "Time (s)"."""
 _STATISTICS = re.compile(r"[\d.]+(?:/[\d.]+){3}|\d+\.\d+/[\d.]+/")
 """Start of ping's min/avg/max/mdev, as opposed to a date."""
+_IP_ADDRESS = re.compile(r"\d{1,3}(\.[12]\d\d){3}(?![\d.,])")
+"""An address that looks like a number with points between its thousands."""
 _WITH_UNIT = re.compile(r"(.*[\d.,])\s*([^\W\d_].*|%)")
 
 
@@ -70,6 +72,8 @@ class Table:
     """Decisions made while reading the file, for the user."""
     decimal_point: bool = False
     """Whether the format always uses a decimal point, as JSON does."""
+    measured: tuple[int, ...] = ()
+    """Indices of the columns of measurements, if known. The others decide only numbers that these leave ambiguous."""
 
     @cached_property
     def body(self) -> tuple[Row, ...]:
@@ -100,7 +104,7 @@ class Table:
         separators = self._decimal_separators
         if not separators and self.separator in ("", ",", " ") and "," not in cell:
             separators = {"."}
-        return parse_number(cell, separators)
+        return parse_number(cell, separators or self._all_separators)
 
     def split_unit(self, cell: str, unit: str) -> tuple[Decimal, str]:
         """Split a cell into its number and unit, which defaults to the column's `unit`."""
@@ -133,7 +137,15 @@ class Table:
 
     @cached_property
     def _decimal_separators(self) -> set[str]:
-        return {"."} if self.decimal_point else detect_separators(cell for row in self.rows for cell in row.cells)
+        if self.decimal_point:
+            return {"."}
+        if not self.measured:
+            return self._all_separators
+        return detect_separators(row.cells[index] for row in self.rows for index in self.measured)
+
+    @cached_property
+    def _all_separators(self) -> set[str]:
+        return detect_separators(cell for row in self.rows for cell in row.cells if not _IP_ADDRESS.match(cell))
 
 
 def read_table(path: Path) -> Table:
