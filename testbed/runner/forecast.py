@@ -17,6 +17,12 @@ if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import RuntimePredictor
     from testbed.record.progress import Progress
 
+MIN_PROGRESS = 0.2
+MIN_TRAINING_TIME = 60.0
+"""Progress is extrapolated after that fraction of a run, or this many seconds. The first steps are the slowest."""
+MAX_PROGRESS_TO_TARGET = 0.8
+"""Progress that is assumed for a run that has not met its target when expected."""
+
 
 def build_forecast(runs: Sequence[RunSpec], results: Path) -> RuntimePredictor:
     """Return a runtime estimator fitted to the finished runs among `runs`."""
@@ -50,8 +56,8 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: RuntimePredictor, 
 class EtaEstimator:
     """Estimator of a batch's remaining wall-clock time, refined as runs finish.
 
-    Until a run has finished, the progress so far is extrapolated linearly. Programs show no progress, because they
-    may exit long before their horizon.
+    Until a run has finished, the progress so far is extrapolated linearly, without the time that the runs took to
+    start. Programs show no progress, because they may exit long before their horizon.
     """
 
     def __init__(
@@ -69,6 +75,7 @@ class EtaEstimator:
         self._estimates = {key: estimate_runtime(run) for key, run in self._unfinished.items()}
         self._forecast, self._jobs = forecast, jobs
         self._elapsed: dict[tuple[str, int], float] = {}
+        self._training_start: float | None = None
 
     def wrap(self, on_progress: Callable[[Progress], None]) -> Callable[[Progress], None]:
         """Wrap a progress callback so that each update also refines the estimate."""
@@ -77,7 +84,9 @@ class EtaEstimator:
             key = progress.label, progress.seed
             ended = progress.state in ("done", "failed")
             if key in self._unfinished and (ended or not self._unfinished[key].algorithm.programs):
-                self._progress[key] = 1.0 if ended else min(1.0, progress.time / self._unfinished[key].horizon.time)
+                self._progress[key] = 1.0 if ended else _estimate_progress(self._unfinished[key], progress.time)
+            if self._training_start is None and progress.time > 0:
+                self._training_start = self._clock()
             if ended:
                 run, _ = self._unfinished.pop(key, None), self._elapsed.pop(key, None)
                 if run is not None and progress.state == "done":
@@ -93,8 +102,29 @@ class EtaEstimator:
         from testbed.engines.runtime_estimate import estimate_makespan
 
         if not self._forecast.calibrated:
-            done = sum(self._progress.values())
-            return (self._clock() - self._start_time) * (len(self._progress) / done - 1) if done else None
+            return self._extrapolate()
         durations = [self._estimates[key] * self._forecast.get_scale(run) for key, run in self._unfinished.items()]
         total = estimate_makespan(durations, self._jobs)
         return max(0.0, total - sum(self._elapsed.values()) / self._jobs)
+
+    def _extrapolate(self) -> float | None:
+        fractions = [self._progress[key] for key in list(self._unfinished)]
+        done = sum(fractions)
+        if self._training_start is None or not done:
+            return None
+        training_time = self._clock() - self._training_start
+        if done < MIN_PROGRESS and training_time < MIN_TRAINING_TIME:
+            return None
+        startup_time = self._training_start - self._start_time
+        num_queued = max(0, len(fractions) - self._jobs)
+        return training_time * (len(fractions) / done - 1) + startup_time * ceil(num_queued / self._jobs)
+
+
+def _estimate_progress(run: RunSpec, now: float) -> float:
+    """Return the fraction of a run that is complete at the virtual time `now`."""
+    from testbed.engines.runtime_estimate import TARGET_FRACTION
+
+    fraction = min(1.0, now / run.horizon.time)
+    if run.stops_at_target and not run.algorithm.is_control:
+        return max(fraction, min(fraction / TARGET_FRACTION, MAX_PROGRESS_TO_TARGET))
+    return fraction

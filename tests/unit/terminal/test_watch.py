@@ -173,3 +173,17 @@ def test_follows_next_batch_of_same_command(tmp_path: Path, monkeypatch: pytest.
         process.kill()
     assert "ssgd seed 1: training" in result.output
     assert next(events, None) is None
+
+
+def test_countdown_does_not_extrapolate_the_start_up() -> None:
+    """Each of two runs needs 30 s to start and 40 s to train, so 100 s remain after 40 s."""
+    now = [0.0]
+    runs = [make_run_spec("a", seed) for seed in (1, 2)]
+    countdown = EtaEstimator(runs, RuntimePredictor(), jobs=1, clock=lambda: now[0])
+    update = countdown.wrap(lambda progress: None)
+    now[0] = 30.0
+    update(Progress("a", 1, "training", time=0.1))
+    assert countdown.estimate_remaining() is None
+    now[0] = 40.0
+    update(Progress("a", 1, "training", time=30.0))
+    assert countdown.estimate_remaining() == pytest.approx(100.0)
