@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -9,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.breakpoints import DebuggerQuit
-from testbed.record.output import FILE, RAISED, format_last_output, read_output
+from testbed.record.output import FILE, RAISED, SETUP, Line, format_last_output, read_output
 from testbed.record.superseded import get_rerun_path
 
 if TYPE_CHECKING:
@@ -62,10 +63,16 @@ def _get_log_time(run_dir: RunDir) -> int | None:
         return None
 
 
+def _mask_progress(line: Line) -> str:
+    """Return the text of a line, or only the title of a progress bar, whose timings differ between runs."""
+    return re.sub(r"\d+%\|.*", "", line.text).strip()
+
+
 def describe_output(work: WorkItems, hint: str = "") -> str:
     """Return the last output of one run per algorithm and its location, or "" if no run printed anything.
 
-    Failed runs take precedence, and `hint` follows their tracebacks.
+    Failed runs take precedence, and `hint` follows their tracebacks. What every run prints while it loads the data
+    and the model appears once.
     """
     logs = []
     for run, run_dir in work:
@@ -75,9 +82,17 @@ def describe_output(work: WorkItems, hint: str = "") -> str:
     logs.sort(key=lambda item: (item[1] / "DONE").exists())
     blocks: dict[str, str] = {}
     has_traceback = False
+    labels: set[str] = set()
+    shown: set[str] = set()
     for run, directory in logs:
-        if run.algorithm.label not in blocks and len(blocks) < MAX_RUNS:
+        if run.algorithm.label not in labels and len(blocks) < MAX_RUNS:
+            labels.add(run.algorithm.label)
             lines = read_output(directory / FILE)
+            if blocks and (directory / "DONE").exists():
+                lines = [line for line in lines if line.node != SETUP.node or _mask_progress(line) not in shown]
+                if not lines:
+                    continue
+            shown.update(_mask_progress(line) for line in lines if line.node == SETUP.node)
             has_traceback = has_traceback or any(line.kind == RAISED for line in lines)
             heading = f"Last output of {run.title} seed {run.seed} (all of it: {directory / FILE}):"
             blocks[run.algorithm.label] = f"{heading}\n{format_last_output(lines)}"

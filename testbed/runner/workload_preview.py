@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import time
 from collections.abc import Sequence
-from contextlib import redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout
 
 from testbed.analysis.preview import WorkloadPreview
 from testbed.confinement.execution import confine_user_code
@@ -58,7 +58,8 @@ def _inspect(runs: Sequence[RunSpec], *, may_use_torch: bool) -> WorkloadPreview
         samples = _count_samples(runs)
         scores = []
         if not needs_torch(first) or (may_use_torch and is_custom):
-            scores = _score_initial_model(first)
+            with redirect_stderr(io.StringIO()):  # the runs show what loading the model prints
+                scores = _score_initial_model(first)
     except (UserError, ValueError):  # a missing device or an empty shard, which is reported where it is needed
         return WorkloadPreview(describe_data(first))
     return WorkloadPreview(describe_data(first), scores, samples)
