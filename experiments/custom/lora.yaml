@@ -21,7 +21,7 @@ compute: {step: 300 ms, slowdown: {w3: 2}}
 fair: true    # the same score, weighting of workers and gossip graph for all algorithms
 algorithms:
   - nbsync
-  - netmax: {period: 5 s}
+  - netmax: {period: 5}
   - fedavg: {local_steps: 5}
   - adpsgd
   - ssgd

@@ -26,6 +26,7 @@ class Engine(StrEnum):
 def _parse_engine(name: str) -> Engine:
     from testbed.spec.parsing.diagnostics import format_unknown
 
+    name = name.lower()
     if name not in list(Engine):
         raise typer.BadParameter(format_unknown(name, "an engine", Engine))
     return Engine(name)

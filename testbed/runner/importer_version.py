@@ -14,6 +14,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.importers.mininet.version import LATEST_VERSION, use_default_version
 from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.run import RunSpec
 from testbed.spec.sweep import Sweep
 
 
@@ -67,20 +68,25 @@ def _list_networks(sweep: Sweep) -> set[Network]:
 
 
 def _list_stored_networks(sweep: Sweep, results: Path) -> dict[int, set[Network]]:
-    """Return the networks of finished runs and trials, by the version of the importer.
+    """Return the networks of finished runs and trials, by the version of the importer."""
+    networks: dict[int, set[Network]] = {}
+    for run in sample_stored_runs(sweep, results):
+        version = run.network.script.version if run.network.script else 1
+        networks.setdefault(version, set()).add(_strip(run.network))
+    return networks
+
+
+def sample_stored_runs(sweep: Sweep, results: Path) -> list[RunSpec]:
+    """Return one finished run or trial of each configuration.
 
     Results on other engines count only if the experiment has none on its own.
     """
-    networks: dict[int, set[Network]] = {}
     for name in (sweep.name, sweep.tuning_dir, *(f"{sweep.tuning_dir}-{engine}" for engine in ENGINES)):
         markers = chain.from_iterable((results / name).glob(f"{'*/' * depth}seed=*/DONE") for depth in range(1, 5))
         one_per_configuration = {marker.parents[2]: marker.parent for marker in sorted(markers)}
-        for run in filter(None, (RunDir(path).spec.read() for path in one_per_configuration.values())):
-            version = run.network.script.version if run.network.script else 1
-            networks.setdefault(version, set()).add(_strip(run.network))
-        if networks:
-            break
-    return networks
+        if runs := list(filter(None, (RunDir(path).spec.read() for path in one_per_configuration.values()))):
+            return runs
+    return []
 
 
 def _strip(network: Network) -> Network:

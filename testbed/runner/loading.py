@@ -89,14 +89,16 @@ def install_builtin_datasets(sweep: Sweep) -> None:
 
 
 def open_results(sweep: Sweep, results: Path) -> Sweep:
-    """Check that an experiment's directories are safe to use, and return it with its axes spelt as they are there.
+    """Check that an experiment's directories are safe to use, and return it with the axes and placement used there.
 
     Raises:
         ExternalLinkError: If a symbolic link leaves them.
     """
+    from testbed.runner.placement_order import keep_stored_order
+
     for name in {sweep.name, sweep.tuning_dir or sweep.name}:
         check_symlinks(results / name)
-    return match_stored_axes(sweep, results)
+    return match_stored_axes(keep_stored_order(sweep, results), results)
 
 
 def match_stored_axes(sweep: Sweep, results: Path) -> Sweep:
@@ -168,6 +170,7 @@ def read_document(document: Document, file: Path, engine: str | None = None, res
     """Build a sweep from a parsed YAML document; see `read_experiment`."""
     from testbed.node.algorithm_loader import build_catalogue
     from testbed.runner.importer_version import parse_as_stored
+    from testbed.runner.placement_order import use_numeric_order
     from testbed.spec.parsing.diagnostics import format_unknown
     from testbed.spec.sweep import parse_sweep
 
@@ -177,7 +180,7 @@ def read_document(document: Document, file: Path, engine: str | None = None, res
     sweep = parse() if results is None else parse_as_stored(parse, results)
     for config in sweep.configs:
         _check_engine_limits(config.experiment, document.file)
-    return sweep
+    return use_numeric_order(sweep)
 
 
 def read_single(file: Path, engine: str | None = None) -> tuple[Experiment, list[RunSpec]]:

@@ -102,6 +102,8 @@ class Workload:
     """Parameter count of a model that is only timed. `data`, `model` and `lr` are then stand-ins."""
     precision: str = field(default="", metadata={"omit_default": True})
     """Data type in which that model is sent, such as bf16."""
+    numeric_order: bool = field(default=False, metadata={"omit_default": True})
+    """Whether data that is placed in order has `client_2` before `client_10`. It is set only where that matters."""
 
     @property
     def metric_names(self) -> list[str]:

@@ -32,6 +32,8 @@ def serialise(value: Any) -> Any:
         return [serialise(item) for item in sorted(value, key=repr)]  # set iteration order is not reproducible
     if isinstance(value, dict):
         return {key: serialise(item) for key, item in value.items()}
+    if isinstance(value, float):  # YAML cannot represent a subclass
+        return float(value)
     return value
 
 

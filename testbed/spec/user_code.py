@@ -5,16 +5,29 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterable
 from pathlib import Path
 
 from testbed.spec.table_reference import TABLE_SUFFIXES, is_table
 from testbed.usercode.reference import USER_FILE_SUFFIXES
 
+LORA_HINT = 'start from "testbed new experiment tune.yaml --template lora"'
+_HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*|[\w.-]*(bert|gpt|t5|bart|llama|minilm|mpnet|qwen|electra)[\w.-]*", re.I)
+"""OWNER/MODEL, or a well-known family of models without its owner."""
+
 
 def is_user_code(name: str) -> bool:
     """Return whether a dataset or model name refers to custom code rather than a built-in."""
     return ":" in name
+
+
+def is_pretrained_name(name: str, base_dir: Path) -> bool:
+    """Return whether an unknown model looks like a name on the Hugging Face Hub, or is the folder of such a model."""
+    if os.path.isfile(base_dir / os.path.expanduser(name) / "config.json"):
+        return True
+    return bool(_HUB_NAME.fullmatch(name)) and not name.endswith((".py", ".pt", ".pth"))
 
 
 def format_unknown_name(name: str, kind: str, choices: Iterable[str]) -> str:

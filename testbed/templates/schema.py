@@ -37,6 +37,7 @@ TITLE = "wan-testbed experiment"
 _TYPES = {bool: "boolean", int: "integer", float: "number", str: "string", types.NoneType: "null"}
 _BOUNDS = {"gt": "exclusiveMinimum", "ge": "minimum", "lt": "exclusiveMaximum", "le": "maximum"}
 _NUMBER = r"^\s*[-+]?[\d.][\d.,' ]*([eE][-+]?\d+)?\s*"
+_COUNT = r"^[\d.]+(,\d{3}|\s*([kKmMbBtT]|[mMbB]illion)$)"
 _PATH = r"/|\.py$"
 _ENTRY_KEYS: Schema = {
     "use": {"type": "string", "doNotSuggest": True},
@@ -68,9 +69,11 @@ def build_schema() -> Schema:
         "type": "object", "additionalProperties": {"type": ["array", "object"]},
     }  # fmt: skip
     workload, custom = definitions["WorkloadSection"]["properties"], {"type": "string", "pattern": "[:./]"}
-    workload["data"] |= {"anyOf": [{"enum": sorted(catalogue.datasets)}, custom, builder.convert(TableSection)]}
-    workload["model"] |= {"anyOf": [{"enum": sorted(catalogue.models)}, custom]}
-    workload["payload"] |= {"anyOf": [{"enum": sorted(catalogue.models)}, builder.convert(SIZE)]}
+    workload["data"] |= {
+        "anyOf": [_describe_choices(sorted(catalogue.datasets)), custom, builder.convert(TableSection)]
+    }
+    workload["model"] |= {"anyOf": [_describe_choices(sorted(catalogue.models)), custom]}
+    workload["payload"] |= {"anyOf": [_describe_choices(sorted(catalogue.models)), builder.convert(SIZE)]}
     del workload["data"]["type"]
     complete = _require(Experiment, optional={"name"})
     complete["properties"] = {"workload": _require(WorkloadSection), "horizon": _require(HorizonSection)}
@@ -100,7 +103,9 @@ class _Builder:
         if origin in (typing.Union, types.UnionType):
             return _unite(map(self.convert, arguments))
         if origin is Literal:
-            return {"enum": list(arguments)}
+            return _describe_choices(arguments)
+        if hint is int:
+            return {"type": ["integer", "string"], "pattern": _COUNT}
         if origin is dict:
             return {"type": "object", "additionalProperties": self.convert(arguments[1])}
         if origin is tuple and Ellipsis not in arguments:
@@ -161,7 +166,7 @@ class _Builder:
         properties = {key: _unite(schemas) for key, schemas in overrides.items() if key not in SCHEMAS}
         reference = {"properties": {"use": {"type": "string"}, **properties}, "additionalProperties": False}
         cases = [({"required": ["use"]}, reference), *((test, self.convert(section)) for test, section in forms)]
-        keys: Schema = {key: {} for key in ("use", *SCHEMAS)} | {"preset": {"enum": list(PRESETS)}}
+        keys: Schema = {key: {} for key in ("use", *SCHEMAS)} | {"preset": _describe_choices(PRESETS)}
         return {
             "description": "The name of a network (see `testbed network list`), a path, or a definition.",
             "type": ["string", "object"], "properties": keys,
@@ -199,6 +204,16 @@ class _Builder:
             "description": "Algorithms to compare; see `testbed algorithms`.",
             "if": {"type": "string"}, "then": names, "else": {"type": "array", "items": entry, "minItems": 1},
         }  # fmt: skip
+
+
+def _describe_choices(choices: Iterable[Any]) -> Schema:
+    """List the choices for completion, and accept them in any case. JSON Schema's patterns have no flag for that."""
+    choices = list(choices)
+    names = "|".join(re.escape(choice).replace("\\-", "-") for choice in choices if isinstance(choice, str))
+    if not names:
+        return {"enum": choices}
+    pattern = re.sub("[a-zA-Z]", lambda letter: f"[{letter[0]}{letter[0].swapcase()}]", names)
+    return {"anyOf": [{"enum": choices}, {"type": "string", "pattern": f"^({pattern})$"}]}
 
 
 def _describe_quantity(kind: Quantity) -> Schema:

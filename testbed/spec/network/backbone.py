@@ -29,6 +29,7 @@ from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.network.links import check_connection_rate
 from testbed.spec.network.presets import MAX_WORKERS, Preset
 from testbed.spec.parsing.diagnostics import field_error, format_expected, format_unknown, quote, raise_issues
+from testbed.spec.parsing.section import accepts
 from testbed.spec.parsing.units import RATE, Duration, Rate, format_quantity
 
 BACKBONE_RATE = 1e11
@@ -37,6 +38,7 @@ _SITE = "a site of this network"
 _WORKERS_SYNTAX = "a worker count such as 8 or counts per site such as {paris: 2, tokyo: 1}"
 
 
+@accepts(int, dict[str, int])
 def _parse_workers(value: Any) -> int | dict[str, int]:
     """Parse a total number of workers or a mapping from sites to counts."""
     counts = {(site,): count for site, count in value.items()} if isinstance(value, dict) else {(): value}

@@ -26,6 +26,7 @@ from testbed.network.script import Script
 from testbed.spec.parsing.diagnostics import field_error, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import is_keyword
 from testbed.spec.parsing.units import Duration
 
 Forwarding: TypeAlias = Annotated[Literal["routed", "sdn"], Field(examples=["sdn"])]
@@ -83,11 +84,11 @@ class ControllerSection(Section):
 
 @accepts(str, list[str], ControllerSection)
 def _parse_controller(value: Any, info: ValidationInfo) -> Controller | None:
-    if value is None or value == "none":
+    if value is None or is_keyword(value, "none"):
         return None
     if not isinstance(value, dict):
         return with_project(Controller(_parse_applications(value, info)), info.context)
-    if value.get("use") == "none":
+    if is_keyword(value.get("use"), "none"):
         return None
     section = ControllerSection.model_validate(value, context=info.context)
     if section.warmup > MAX_WARMUP:

@@ -6,6 +6,7 @@ from typing import Annotated, Any, TypeAlias
 
 from pydantic import Field, PlainValidator
 
+from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import raise_issues, value_error
 from testbed.spec.parsing.section import Section
 
@@ -22,7 +23,7 @@ def _parse_coordinates(value: Any) -> dict[str, tuple[float, float]]:
 
 
 def _is_valid_position(position: Any) -> bool:
-    if not isinstance(position, list) or [type(degrees) in (int, float) for degrees in position] != [True, True]:
+    if not isinstance(position, list) or [type(degrees) in NUMBER_TYPES for degrees in position] != [True, True]:
         return False
     return bool(abs(position[0]) <= 90 and abs(position[1]) <= 180)
 

@@ -10,6 +10,7 @@ from pydantic import Field, PlainValidator
 from testbed.network.model import Tcp
 from testbed.network.sysctl import DEFAULT_RMEM_MAX, DEFAULT_WMEM_MAX
 from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.spelling import is_keyword
 from testbed.spec.parsing.units import SIZE, parse_quantity
 
 MAX_STREAMS = 64
@@ -18,7 +19,7 @@ MAX_STREAMS = 64
 
 def _parse_buffer(value: object) -> int | str:
     """Accept a size, or `default` for the limits of an untuned Linux host."""
-    if value == "default":
+    if is_keyword(value, "default"):
         return "default"
     try:
         return int(parse_quantity(value, SIZE))

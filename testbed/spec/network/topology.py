@@ -39,6 +39,7 @@ from testbed.spec.parsing.diagnostics import (
 )
 from testbed.spec.parsing.key_aliases import merge_keys
 from testbed.spec.parsing.paths import is_file
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 
 YAML = (".yaml", ".yml")
@@ -279,7 +280,7 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
 def _select_schema(value: dict[str, Any]) -> type[Preset] | type[SitesSection]:
     """Select the section class for a network definition."""
     if "preset" in value:
-        preset = value["preset"]
+        preset = match_choice(value["preset"], PRESETS)
         if not isinstance(preset, str) or preset not in PRESETS:
             raise field_error(format_unknown(str(preset), "a preset", PRESETS), "preset")
         return PRESETS[preset]
@@ -308,6 +309,7 @@ def _find_file(name: Any, search_path: Iterable[Path], base_dir: Path) -> Path:
     for directory in search_path:
         for path in sorted(path for path in directory.glob("*") if _has_suffix(path.name, YAML)):
             files.setdefault(path.stem, path)
+    name = match_choice(name, files)
     if name not in files:
         hint = f' For the local file, use "./{name}.yaml".' if is_file(base_dir / f"{name}.yaml") else ""
         raise field_error(format_unknown(name, "a built-in network", files) + hint)

@@ -16,6 +16,7 @@ ALIASES = {
     "optimizer": "optimiser",
     "qdisc": "discipline",
     "slowdown": "slow",
+    "utilization": "utilisation",
 }
 """Canonical key for each alias."""
 PREFERRED_KEYS = {key: alias for alias, key in ALIASES.items()} | {"last": "duration"}

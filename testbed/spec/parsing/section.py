@@ -13,6 +13,7 @@ from pydantic import BaseModel, ConfigDict, ModelWrapValidatorHandler, Validatio
 
 from testbed.spec.parsing.diagnostics import convert_error, find_intended_key, format_unknown, make_details, value_error
 from testbed.spec.parsing.key_aliases import ALIASES, PREFERRED_KEYS
+from testbed.spec.parsing.spelling import normalise_value
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -28,7 +29,7 @@ def accepts(*kinds: Any) -> Callable[[F], F]:
 
 
 class Section(BaseModel):
-    """Immutable mapping with a fixed set of keys and no coercion between strings and numbers.
+    """Immutable mapping with a fixed set of keys. Only choices and counts are coerced; see `normalise_value`.
 
     Error messages quote the first entry of a field's `examples`, which must be in YAML syntax.
     """
@@ -60,7 +61,11 @@ class Section(BaseModel):
             elif item is None and not cls.allows_null:
                 errors.append(make_details((key,), f"missing value{cls._format_hint(key)}"))
             else:
-                data[fields[key]] = item
+                field = cls.model_fields[fields[key]]
+                try:
+                    data[fields[key]] = normalise_value(key, item, field.annotation, field.metadata)
+                except ValueError as error:
+                    errors.append(make_details((key,), str(error)))
         try:
             section = handler(data)
         except ValidationError as error:

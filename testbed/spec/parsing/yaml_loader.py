@@ -19,6 +19,7 @@ from yaml import MappingNode, MarkedYAMLError, Node, ScalarNode, SequenceNode, Y
 from yaml.cyaml import CParser
 from yaml.resolver import BaseResolver
 
+from testbed.spec.parsing.counts import AMBIGUOUS_COUNT, AmbiguousNumber
 from testbed.spec.parsing.diagnostics import (
     Diagnostic,
     KeyPath,
@@ -251,6 +252,8 @@ class _Builder:
         try:
             if tag == "int":
                 return _parse_int(text)
+            if tag == "float" and AMBIGUOUS_COUNT.fullmatch(text):
+                return AmbiguousNumber(text)
             if tag == "float":
                 return float(text.replace("_", "").lower().replace(".inf", "inf").replace(".nan", "nan"))
         except ValueError:

@@ -21,6 +21,7 @@ from testbed.network.model import Network
 from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.catalogue import AlgorithmSchema, Context, is_path
 from testbed.spec.directory_names import is_valid_name
+from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import (
     KeyPath,
     convert_error,
@@ -195,12 +196,12 @@ def _apply_settings(base: AlgorithmConfig, settings: dict[str, Any], schema: Alg
     lr = None
     if "lr" in settings and "lr" not in {field.name for field in dataclasses.fields(schema.hparams)}:
         lr = settings.pop("lr")
-        if type(lr) not in (int, float) or not 0 < lr <= MAX_LR:
+        if type(lr) not in NUMBER_TYPES or not 0 < lr <= MAX_LR:
             errors.append(make_details(("lr",), format_expected(f"a learning rate in (0, {MAX_LR:g}]", lr)))
     momentum = None
     if "sgd_momentum" in settings and "sgd_momentum" not in {item.name for item in dataclasses.fields(schema.hparams)}:
         momentum = settings.pop("sgd_momentum")
-        if type(momentum) not in (int, float) or not 0 <= momentum < 1:
+        if type(momentum) not in NUMBER_TYPES or not 0 <= momentum < 1:
             errors.append(make_details(("sgd_momentum",), format_expected("a momentum in [0, 1)", momentum)))
     max_seeds = None
     hparam_names = {item.name for item in dataclasses.fields(schema.hparams)}

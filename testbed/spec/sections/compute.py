@@ -38,10 +38,11 @@ from testbed.spec.importers.step_trace import read_step_trace
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
 from testbed.spec.run import AlgorithmConfig, Compute, Jitter, SpeedChange, Stragglers
 from testbed.spec.sections.gpu import UtilisationKey, parse_flops
-from testbed.spec.sections.profiles import Profile, StepModel, load_builtin_profiles, read_profile
+from testbed.spec.sections.profiles import Profile, StepModel, find_builtin_gpu, load_builtin_profiles, read_profile
 from testbed.spec.sections.throughput import CompressionKey, ThroughputKey
 from testbed.spec.throughput import Compression
 
@@ -59,6 +60,7 @@ Step: TypeAlias = float | StepModel | Profile | Literal["measured"]
 def _parse_step(value: Any, info: ValidationInfo) -> Step:
     if isinstance(value, dict):
         return StepModel.model_validate(value)
+    value = match_choice(value, [MEASURED, *load_builtin_profiles()])
     if value == MEASURED:
         return MEASURED
     if isinstance(value, str) and value.endswith((".yaml", ".yml")):
@@ -87,10 +89,8 @@ def load_gpu(value: Any, base_dir: Path) -> Gpu:
         raise value_error(f"a profile path or one of {', '.join(profiles)}", value)
     if value.endswith((".yaml", ".yml")):
         profile = read_relative(value, base_dir, read_profile, "a device profile")
-    elif value.lower() in profiles:
-        profile = profiles[value.lower()]
     else:
-        raise ValueError(format_unknown(value, "a profile path or built-in GPU", list(profiles)))
+        profile = find_builtin_gpu(value)
     if profile.gpu is None:
         raise ValueError(f'profile {quote(value)} has no "gpu" section; add one, or use it as "step".')
     return profile.gpu.to_gpu(profile.device)

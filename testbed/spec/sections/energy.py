@@ -22,6 +22,7 @@ from testbed.spec.catalogue import Context
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.units import JoulesPerByte, Watts
 from testbed.spec.sections.power import Power, PowerSection
 from testbed.spec.sections.profiles import load_builtin_profiles, read_profile
@@ -63,6 +64,7 @@ def _load_device(value: Any, info: ValidationInfo) -> Power:
     devices = {name: profile.energy.power for name, profile in load_builtin_profiles().items() if profile.energy}
     if not isinstance(value, str):
         raise value_error(f"a device such as {min(devices)} or a mapping such as {example}", value)
+    value = match_choice(value, devices)
     if value not in devices:
         raise ValueError(format_unknown(value, f"a device or a mapping such as {example}", devices))
     return devices[value]

@@ -13,6 +13,7 @@ from testbed.spec.catalogue import Context
 from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import field_error, value_error
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import is_keyword
 from testbed.spec.parsing.units import Duration, Percent, Size
 from testbed.spec.run import REAL_TIME_TOLERANCES, FidelityConfig, FlowModel
 
@@ -101,7 +102,7 @@ def _expand_installed(value: object) -> object:
     """Read `container: installed` as a container without an image."""
     if isinstance(value, str) and value != "installed":
         raise value_error('"installed" or a mapping such as {image: NAME}', value)
-    return {} if value == "installed" else value
+    return {} if is_keyword(value, "installed") else value
 
 
 class WorkersSection(Section):

@@ -36,6 +36,7 @@ from testbed.spec.parsing.diagnostics import (
     value_error,
 )
 from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.spelling import is_keyword
 from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
 from testbed.spec.run import Churn, Failure, FailureModel
 
@@ -62,7 +63,7 @@ class JoinSection(Section):
 
 
 def _parse_mean_time(value: Any) -> float:
-    seconds = math.inf if value == "never" else parse_quantity(value, DURATION)
+    seconds = math.inf if is_keyword(value, "never") else parse_quantity(value, DURATION)
     if seconds < RESOLUTION:
         raise value_error('at least 1 ms, or "never"', value)
     return seconds

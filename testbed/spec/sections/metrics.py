@@ -10,6 +10,7 @@ from testbed.spec.catalogue import Context
 from testbed.spec.metric import CUSTOM_KEY, METRICS, OPTIONAL_METRICS, MetricConfig
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
 
 RESERVED_NAMES = (
@@ -34,6 +35,7 @@ def _parse_metric(value: Any, info: ValidationInfo) -> MetricConfig:
     if isinstance(value, str):
         if is_user_code(value):
             raise ValueError(f"a custom metric needs a direction; use {{function: {value}, direction: max}} (or min).")
+        value = match_choice(value, METRICS)
         if value not in METRICS:
             hint = "For a custom metric, use e.g. {function: ./custom.py:recall, direction: max}."
             raise ValueError(f"{format_unknown(value, 'a metric', OPTIONAL_METRICS)} {hint}")

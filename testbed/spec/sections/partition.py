@@ -8,6 +8,7 @@ from pydantic import Field, PlainValidator
 
 from testbed.spec.parsing.diagnostics import format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.run import Partition
 
 SIMPLE_PARTITIONS = ("iid", "natural", "contiguous")
@@ -41,6 +42,7 @@ def _parse_partition(value: Any) -> Partition:
         raise ValueError(format_unknown(value, "a partition", [*SIMPLE_PARTITIONS, *_NonIIDSection.model_fields]))
     if not isinstance(value, dict) or len(value) != 1:
         raise value_error('a single partition such as "iid" or {dirichlet: 0.1}', value)
+    value = {match_choice(name, _NonIIDSection.model_fields): item for name, item in value.items()}
     return _NonIIDSection.model_validate(value).model_dump(exclude_unset=True)
 
 

@@ -6,25 +6,78 @@ total_steps: 100k
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+import re
+from typing import Annotated, Any, Self
 
-from pydantic import Field, PlainValidator, field_validator
+from pydantic import (
+    BeforeValidator,
+    Field,
+    ModelWrapValidatorHandler,
+    PlainValidator,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
 from testbed.spec.parsing.counts import parse_count
-from testbed.spec.parsing.diagnostics import value_error
+from testbed.spec.parsing.diagnostics import field_error, quote, value_error
+from testbed.spec.parsing.locale_numbers import parse_number
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.pricing import Prices, Pricing
+
+_CURRENCY = r"[$€£¥₹]|[A-Z]{3}"
+_PRICE = re.compile(
+    rf"(?P<prefix>{_CURRENCY})? ?(?P<number>[\d.,]+) ?(?P<suffix>{_CURRENCY})?(?:(?: ?/ ?| per )(?P<unit>.+))?"
+)
+_UNITS = {"device_hour": ("h", "hr", "hour"), "gb_between_sites": ("GB",)}
+_SYMBOLS = {
+    **dict.fromkeys(("USD", "AUD", "CAD", "HKD", "MXN", "NZD", "SGD"), "$"),
+    "EUR": "€", "GBP": "£", "JPY": "¥", "CNY": "¥", "INR": "₹",
+}  # fmt: skip
+
+
+def _match_price(value: Any) -> re.Match[str] | None:
+    return _PRICE.fullmatch(" ".join(value.split())) if isinstance(value, str) else None
+
+
+@accepts(str)
+def _parse_price(value: Any, info: ValidationInfo) -> Any:
+    """Return the amount of a price such as "$2.50/h" or "2,50 €", and any other value unchanged."""
+    match = _match_price(value)
+    if match is None:
+        return value
+    units = _UNITS[str(info.field_name)]
+    if match["unit"] not in (None, *units):
+        raise value_error(f'a price per {units[-1]}, such as "$2.50/{units[0]}"', value)
+    separators = "." if match["prefix"] == "$" else ""
+    return float(parse_number(match["number"], separators))
 
 
 class PricesSection(Section):
     """The user's prices. There are no defaults."""
 
-    device_hour: Annotated[float, Field(ge=0, le=1e12, examples=["2.5"])]
+    device_hour: Annotated[float, Field(ge=0, le=1e12, examples=["2.5"]), BeforeValidator(_parse_price)]
     """Price of one worker device for an hour, whether it computes or not."""
-    gb_between_sites: Annotated[float, Field(ge=0, le=1e12, examples=["0.02"])]
+    gb_between_sites: Annotated[float, Field(ge=0, le=1e12, examples=["0.02"]), BeforeValidator(_parse_price)]
     """Price of 10^9 bytes sent from one site to another."""
     currency: Annotated[str, Field(examples=["USD"])] = ""
-    """Unit that follows each amount."""
+    """Unit that follows each amount. The default is the one that the prices name."""
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _find_currency(cls, value: Any, handler: ModelWrapValidatorHandler[Self]) -> Self:
+        section = handler(value)
+        currency = section.currency
+        for key in _UNITS:
+            match = _match_price(dict(value)[key])
+            if match is None:
+                continue
+            for name in filter(None, match.group("suffix", "prefix")):
+                if not currency or currency == _SYMBOLS.get(name):
+                    currency = name
+                elif name not in (currency.upper(), _SYMBOLS.get(currency.upper())):
+                    raise field_error(f"is in {quote(name)}, but the currency is {quote(currency)}; convert it.", key)
+        return section.model_copy(update={"currency": section.currency or currency})
 
     @field_validator("currency")
     @classmethod

@@ -20,7 +20,7 @@ from typing import Annotated, Any, Self
 
 from pydantic import Field, PlainValidator, model_validator
 
-from testbed.spec.parsing.diagnostics import field_error, format_expected, value_error
+from testbed.spec.parsing.diagnostics import field_error, format_expected, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import DURATION, Duration, format_quantity
 from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
@@ -150,3 +150,25 @@ def read_profile(path: Path) -> Profile:
 def load_builtin_profiles() -> dict[str, Profile]:
     """Return the built-in profiles by name."""
     return {name: Profile.model_validate(value) for name, value in read_yaml(BUILTIN_PROFILES).value.items()}
+
+
+def find_builtin_gpu(name: str) -> Profile:
+    """Return the first built-in GPU that has the model and all other details of a name such as "A100-SXM4-80GB".
+
+    Raises:
+        ValueError: If there is none. A GPU with a similar name is no substitute, so none is suggested.
+    """
+    profiles = {key: profile for key, profile in load_builtin_profiles().items() if profile.gpu}
+    words = set(_split_gpu_name(name))
+    for profile in profiles.values():
+        model, *details = _split_gpu_name(profile.device)
+        if model in words and words <= {model, *details}:
+            return profile
+    hint = 'copy its data sheet into a profile file with a "gpu" section, and give its path, such as ./gpu.yaml'
+    raise ValueError(f"{quote(name)} is not a built-in GPU ({', '.join(profiles)}); {hint}.")
+
+
+def _split_gpu_name(name: str) -> list[str]:
+    """Split a name into words and numbers, without the vendor, the memory's unit and type, or the socket's version."""
+    name = re.sub(r"nvidia|hbm\de?|(?<=sxm)\d(?!\d)|gi?b\b", " ", name.casefold())
+    return re.findall(r"[^\W_]+", name)

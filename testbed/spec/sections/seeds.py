@@ -11,6 +11,7 @@ from pydantic import Field
 
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, find_closest, quote, raise_issues, value_error
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import is_keyword
 from testbed.spec.parsing.units import Percent
 
 MAX_NUM_SEEDS = 10_000
@@ -73,7 +74,7 @@ class AutoSection(Section):
 @accepts(int, list[int], str, AutoSection)
 def parse_experiment_seeds(value: Any) -> tuple[int, ...]:
     """Parse the seeds of an experiment: `auto`, `{auto: {...}}`, or anything that `parse_seeds` accepts."""
-    if value == "auto":
+    if is_keyword(value, "auto"):
         value = {"auto": {}}
     if not isinstance(value, dict):
         if isinstance(value, str) and find_closest(value.casefold(), ["auto"]):

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, PlainValidator
 
+from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import field_error, quote, value_error
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import PERCENTAGE, parse_quantity
@@ -24,7 +25,7 @@ def _parse_columns(value: Any) -> list[str]:
 
 def _parse_cells(value: Any) -> list[str]:
     cells = value if isinstance(value, list) else [value]
-    if not all(type(cell) in (str, int, float) for cell in cells):
+    if not all(type(cell) in (str, *NUMBER_TYPES) for cell in cells):
         raise value_error("a cell's text or a list of them", value)
     return [str(cell) for cell in cells]
 

@@ -11,8 +11,10 @@ from typing import Annotated, Any, ClassVar, TypeAlias
 from pydantic import BeforeValidator, Field, PlainValidator, ValidationError
 
 from testbed.spec.metric import CUSTOM_KEY, METRICS, MetricConfig
+from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.units import PERCENTAGE, Percent, parse_quantity
 
 _OpenFraction: TypeAlias = Annotated[float, Field(gt=0, lt=1)]
@@ -66,9 +68,10 @@ def _parse_target(value: Any) -> tuple[str, float]:
     if match := CUSTOM_KEY.fullmatch(key):
         if isinstance(target, str) and target.endswith("%"):
             target = parse_quantity(target, PERCENTAGE)
-        if type(target) not in (int, float) or not math.isfinite(target):
+        if type(target) not in NUMBER_TYPES or not math.isfinite(target):
             raise field_error(f"expected a number, got {quote(target)}.", match[1])
         return key, float(target)
+    value = {match_choice(key, _TargetSection.model_fields): target}
     ((metric, target),) = _TargetSection.model_validate(value).model_dump(exclude_unset=True).items()
     return metric, target
 

@@ -15,6 +15,7 @@ from testbed.api.search import Range, SearchSpace
 from testbed.api.update_rule import UpdateRuleOptions
 from testbed.network.model import Network
 from testbed.spec.catalogue import AlgorithmSchema
+from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import KeyPath, field_error, format_unknown, prefix_errors, value_error
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import Percent
@@ -285,7 +286,7 @@ def _check_rates(values: Any, config: AlgorithmConfig) -> Range | tuple[float, .
     if config.lr:
         raise field_error(f"is also set in the entry of {config.label}; remove one.", "space", config.label, LR)
     rates = (values.low, values.high) if isinstance(values, Range) else values
-    if not all(type(rate) in (int, float) and 0 < rate <= MAX_LR for rate in rates):
+    if not all(type(rate) in NUMBER_TYPES and 0 < rate <= MAX_LR for rate in rates):
         raise field_error(f"expected learning rates above 0 and up to {MAX_LR:g}.", "space", config.label, LR)
     floats = tuple(map(float, rates))
     return Range(floats[0], floats[1], values.log) if isinstance(values, Range) else floats

@@ -29,16 +29,17 @@ from testbed.network.model import Network
 from testbed.spec.catalogue import Context
 from testbed.spec.metric import OPTIONAL_METRICS, MetricConfig
 from testbed.spec.model_size import BYTES_PER_VALUE
-from testbed.spec.parsing.counts import parse_count
+from testbed.spec.parsing.counts import NUMBER_TYPES, parse_count
 from testbed.spec.parsing.diagnostics import field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.units import SIZE, parse_quantity
 from testbed.spec.run import ADAPTIVE_OPTIMISERS, IGNORE_INDEX, LOSSES, Workload
 from testbed.spec.sections.lr_schedule import MAX_SAMPLES, SCHEDULE_LENGTH, LrDrops
 from testbed.spec.sections.metrics import MetricsKey
 from testbed.spec.sections.partition import PartitionKey
 from testbed.spec.sections.table import TableSection
-from testbed.spec.user_code import format_unknown_name, is_user_code, resolve_reference
+from testbed.spec.user_code import LORA_HINT, format_unknown_name, is_pretrained_name, is_user_code, resolve_reference
 
 MAX_PAYLOAD_BYTES = 10**12
 OptimiserName = Literal["sgd", "nesterov", "adam", "adamw", "adaptive_momentum"]
@@ -52,7 +53,7 @@ def _parse_scale(value: Any) -> float:
     """Parse a scale factor given as a number or as "1/N"."""
     if isinstance(value, str) and (match := _RECIPROCAL.fullmatch(value.strip())) and int(match[1]):
         return 1 / int(match[1])
-    if type(value) in (int, float) and 0 < value <= 1:
+    if type(value) in NUMBER_TYPES and 0 < value <= 1:
         return float(value)
     raise value_error('a factor in (0, 1] such as "1/100"', value)
 
@@ -60,6 +61,7 @@ def _parse_scale(value: Any) -> float:
 def _parse_payload(value: Any, info: ValidationInfo) -> int:
     """Parse a size or a model name into a number of bytes."""
     models = Context.get(info).catalogue.models
+    value = match_choice(value, models)
     if isinstance(value, str) and value in models:
         return Context.get(info).catalogue.model_bytes(value, "")
     if isinstance(value, str) and value[:1].isalpha():
@@ -98,7 +100,7 @@ def _parse_precision(value: Any) -> str:
 
 
 def _parse_betas(value: Any) -> tuple[float, float]:
-    if isinstance(value, list) and len(value) == 2 and all(type(b) in (int, float) and 0 <= b < 1 for b in value):
+    if isinstance(value, list) and len(value) == 2 and all(type(b) in NUMBER_TYPES and 0 <= b < 1 for b in value):
         return float(value[0]), float(value[1])
     raise ValueError("expected a list of two numbers in [0, 1), e.g. [0.9, 0.999].")
 
@@ -112,6 +114,7 @@ def _parse_class(value: Any) -> str:
 def _parse_save_model(value: Any) -> str:
     if isinstance(value, bool):
         return "all" if value else ""
+    value = match_choice(value, ("all", "trainable"))
     if value in ("all", "trainable"):
         return str(value)
     raise value_error('true, false or "trainable"', value)
@@ -151,6 +154,7 @@ class WorkloadSection(Section):
     parameters: Annotated[int | None, PlainValidator(_parse_parameters), Field(examples=["1B"])] = None
     precision: Annotated[str, PlainValidator(_parse_precision), Field(examples=["bf16"])] = ""
     _payload_shapes: tuple[tuple[int, ...], ...] | None = None
+    _numeric_order: bool = False
 
     @model_validator(mode="wrap")
     @classmethod
@@ -159,7 +163,8 @@ class WorkloadSection(Section):
         if "partition" not in section.model_fields_set and Context.get(info).catalogue.is_per_site(section.data):
             section = section.model_copy(update={"partition": "natural"})
         if isinstance(value, dict) and section.payload is not None:
-            catalogue, name = Context.get(info).catalogue, value["payload"]
+            catalogue = Context.get(info).catalogue
+            name = match_choice(value["payload"], catalogue.models)
             section._payload_shapes = catalogue.model_shapes(name) if name in catalogue.models else ()
         return section
 
@@ -173,6 +178,7 @@ class WorkloadSection(Section):
     @field_validator("loss")
     @classmethod
     def _resolve_loss(cls, name: str, info: ValidationInfo) -> str:
+        name = match_choice(name, LOSSES)
         if not is_user_code(name) and name not in LOSSES:
             raise ValueError(format_unknown_name(name, "a loss", LOSSES))
         return resolve_reference(name, Context.get(info).base_dir)
@@ -199,11 +205,15 @@ class WorkloadSection(Section):
         context = Context.get(info)
         kinds = {"data": ("a dataset", context.catalogue.datasets), "model": ("a model", context.catalogue.models)}
         kind, choices = kinds[str(info.field_name)]
+        name = match_choice(name, choices)
         if is_user_code(name):
             name = resolve_reference(name, context.base_dir)
             if info.field_name == "data" and (problem := context.catalogue.check_dataset(name)):
                 raise ValueError(problem)
         elif name not in choices:
+            if info.field_name == "model" and is_pretrained_name(name, context.base_dir):
+                problem = f"{quote(name)} is not a built-in model or a function such as ./custom.py:build_model"
+                raise ValueError(f"{problem}; to fine-tune a Hugging Face model, {LORA_HINT}.")
             raise ValueError(format_unknown_name(name, kind, choices))
         return name
 
@@ -258,12 +268,19 @@ class WorkloadSection(Section):
         counts = Counter(network.get_site(worker).name for worker in network.workers)
         return len(counts), max(counts.values())
 
+    def with_order(self, *, numeric: bool) -> Self:
+        """Return a copy with another `Workload.numeric_order`, which is not a key."""
+        section = self.model_copy()
+        section._numeric_order = numeric
+        return section
+
     def to_workload(self, target: str = "") -> Workload:
         """Convert the section to a `Workload` that also computes the metric `target`."""
         metrics = [metric for metric in self.metrics if metric.function or metric.name in OPTIONAL_METRICS]
         if target in OPTIONAL_METRICS and MetricConfig(target) not in metrics:
             metrics.append(MetricConfig(target))
         settings = {**dict(self), "metrics": tuple(metrics), "task": self.task or "", "weighting": self.weighting or ""}
+        settings["numeric_order"] = self._numeric_order
         if self.parameters and self.precision:
             settings["payload"] = self.parameters * BYTES_PER_VALUE[self.precision]
             return Workload(**settings, payload_shapes=())

@@ -85,6 +85,7 @@ def read_table(table: TableReference) -> tuple[dict[str, Array], Metadata]:
     if not sheets:
         problems.raise_all()
     features = _select_features(table, sheets, notes, problems)
+    problems.features = features
     numeric = [name for name in features if name not in table.one_hot]
     frames = _read_columns(table, sheets, features, problems)
     problems.raise_all()

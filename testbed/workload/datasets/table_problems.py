@@ -12,6 +12,7 @@ import pandas as pd
 import yaml
 
 from testbed.spec.table_reference import TableReference
+from testbed.spec.user_code import LORA_HINT
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.cells import Sheet
 from testbed.workload.datasets.validation import MAX_MAGNITUDE
@@ -26,6 +27,7 @@ FEW_CATEGORIES = 10
 """Number of different cells that may be categories even if they rarely repeat."""
 _QUANTITY = re.compile(r"[^\w\s]{0,2}\s*\d[\d.,' ]*\s*[^\d\s]{0,6}")
 """A number with a currency, a comparison or a unit, such as "$1.5", "<0.1" or "70 kg"."""
+_PROSE = re.compile(r"[^\W\d]\S* +[^\W\d]\S* +[^\W\d]|[\u0e00-\u0e7f\u3040-\u9fff]{6}")
 
 
 class TableProblems:
@@ -36,6 +38,8 @@ class TableProblems:
         self._lines: list[str] = []
         self._options: dict[str, list[str]] = {}
         self._needs_missing = False
+        self.features: list[str] = []
+        """The feature columns, once they are known."""
 
     def add(self, problem: str) -> None:
         """Record a problem that no option resolves."""
@@ -74,8 +78,15 @@ class TableProblems:
             return "write it as a plain number such as -1234.5"
         if is_measured or not is_text or (are_quantities and not (repeats and len(distinct) <= FEW_CATEGORIES)):
             return f"write it as a plain number such as -1234.5, or {self._extend('drop', [name])}"
+        if _is_prose(distinct) and (len(distinct) > FEW_CATEGORIES or self.features == [name]):
+            hint = f"to fine-tune a language model on this text, {LORA_HINT}"
+            if self.features == [name] and not repeats:
+                return hint
+            return f"{hint}; otherwise, {self._extend('one_hot' if repeats else 'drop', [name])}"
         if repeats or (are_words and len(distinct) <= FEW_CATEGORIES):
             return f"correct it, or {self._extend('one_hot', [name])} for categories"
+        if self.features == [name]:
+            return f"it is the only feature; if it holds text, {LORA_HINT}"
         return f"it has {len(distinct):,} different values, so {self._extend('drop', [name])}"
 
     def check_missing(self, sheets: list[Sheet], masks: list[pd.DataFrame]) -> None:
@@ -119,6 +130,11 @@ class TableProblems:
         if options and (len(lines) > 1 or len(options) > 1):
             lines.append(f"Together, the options for workload.data are {{{', '.join(options)}}}")
         raise DatasetError("\n  ".join(lines))
+
+
+def _is_prose(cells: list[str]) -> bool:
+    """Return whether most cells have at least three words, or a phrase in a script without spaces."""
+    return 2 * sum(bool(_PROSE.search(cell[:200])) for cell in cells) > len(cells)
 
 
 def format_yaml_list(items: Iterable[str]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
@@ -20,11 +21,14 @@ class GroupPlacement:
     """Groups that are named after neither a worker nor a site with workers."""
 
 
-def place_groups(names: Sequence[str], locations: Locations, *, per_site: bool, by: str) -> GroupPlacement | None:
+def place_groups(
+    names: Sequence[str], locations: Locations, *, per_site: bool, by: str, numeric_order: bool = False
+) -> GroupPlacement | None:
     """Assign each group to the worker or site of the same name, ignoring case.
 
     The other groups are assigned in turn to the workers that have no data yet, or to their sites if `by` is "site" or
-    there are too few groups for one per worker.
+    there are too few groups for one per worker. They are taken in the given order, or with `numeric_order` by their
+    names and the numbers in these.
 
     Returns:
         The placement, or None if no name matches and the data is not `per_site`, so that groups are assigned randomly.
@@ -58,6 +62,13 @@ def place_groups(names: Sequence[str], locations: Locations, *, per_site: bool, 
             f'{problem}; add data named {site}, remove the worker, or pool the data with "partition: iid".'
         )
     owners = list(pools.values())
+    if numeric_order:
+        unmatched.sort(key=lambda group: _pad_numbers(names[group]))
     for index, group in enumerate(unmatched):
         ranks[group] = owners[index % len(owners)]
     return GroupPlacement(ranks, unmatched)
+
+
+def _pad_numbers(name: str) -> str:
+    """Return a key that sorts `client_2` before `client_10`."""
+    return re.sub(r"[0-9]+", lambda number: number[0].zfill(30), name)

@@ -49,7 +49,13 @@ def find_placement(workload: Workload, locations: Locations) -> GroupPlacement |
     if workload.partition != "natural" or not is_user_code(workload.data):
         return None
     info = get_dataset_info(workload.data)
-    return place_groups(info.group_names, locations, per_site=info.per_site, by=workload.partition_by)
+    return place_groups(
+        info.group_names,
+        locations,
+        per_site=info.per_site,
+        by=workload.partition_by,
+        numeric_order=workload.numeric_order,
+    )
 
 
 def _place_samples(
