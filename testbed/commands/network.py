@@ -1,10 +1,11 @@
-"""`testbed network`: list, describe and validate networks."""
+"""`testbed network`: list, describe, validate and measure networks."""
 
 from __future__ import annotations
 
 import json
 import logging
 import os
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -16,6 +17,7 @@ from testbed.terminal.console import CONSOLE, echo, show
 
 if TYPE_CHECKING:
     from testbed.spec.network.topology import Topology
+    from testbed.spec.parsing.units import Quantity
     from testbed.spec.run import RunSpec
 
 log = logging.getLogger(__name__)
@@ -27,7 +29,7 @@ SetOption = Annotated[
     typer.Option("--set", metavar="KEYS", help="Network keys in YAML, such as 'units: {rtt: ms}'.", show_default=False),
 ]
 
-network = typer.Typer(no_args_is_help=True, help="List, describe and validate networks.")
+network = typer.Typer(no_args_is_help=True, help="List, describe, validate and measure networks.")
 
 
 @network.command("list")
@@ -83,6 +85,79 @@ def check_network(
     print(f"{file}: {describe_topology(topology)}{suffix}")
     for text in filter(None, (*topology.format_imports(), topology.rates_note)):
         echo(text)
+
+
+@network.command("measure")
+def measure_network(
+    hosts: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="HOST...",
+            help="Destinations for ssh. HOST=ADDRESS gives the address at which the other hosts reach one.",
+            show_default=False,
+        ),
+    ],
+    output: Annotated[Path, typer.Option(help="Network file to write.")] = Path("measured.yaml"),
+    max_traffic: Annotated[str, typer.Option(metavar="SIZE", help="Limit on the traffic of all hosts.")] = "20 GB",
+    duration: Annotated[str, typer.Option(metavar="TIME", help="Length of each test.")] = "10 s",
+    model_size: Annotated[str, typer.Option(metavar="SIZE", help="Message size of the final check.")] = "25 MB",
+    port: Annotated[int, typer.Option(min=1024, max=65000, help="First TCP port of the iperf3 servers.")] = 5201,
+    ssh_config: Annotated[
+        Path | None, typer.Option(exists=True, dir_okay=False, help="Configuration file for ssh, instead of your own.")
+    ] = None,
+    replace: Annotated[bool, typer.Option("--replace", help="Start again, and overwrite the output.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask before sending traffic.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Print the plan, and contact no host.")] = False,
+) -> None:
+    """Measure your own machines and write their network file.
+
+    Runs ping and iperf3 on Linux hosts through ssh, without root. It ends by comparing a real exchange of messages
+    with an emulated one.
+    """
+    from testbed.spec.parsing.units import DURATION, SIZE
+    from testbed.tools.measure.hosts import parse_hosts
+    from testbed.tools.measure.plan import format_plan, needs_hosts, open_measurements, require_traffic
+    from testbed.tools.measure.request import Request
+    from testbed.tools.measure.run import measure_hosts, write_checked_network
+
+    request = Request(
+        hosts=parse_hosts(hosts, ssh_config),
+        output=output,
+        duration=_parse_option("--duration", duration, DURATION, minimum="2 s"),
+        max_traffic=_parse_option("--max-traffic", max_traffic, SIZE, minimum="1 MB"),
+        model_size=round(_parse_option("--model-size", model_size, SIZE, minimum="1 MB")),
+        port=port,
+        ssh_config=ssh_config,
+    )
+    measurements = open_measurements(request, replace)
+    require_traffic(request, measurements)
+    if dry_run:
+        echo(format_plan(request, measurements))
+        return
+    if needs_hosts(request, measurements):
+        echo(format_plan(request, measurements))
+        if not yes:
+            _confirm_traffic()
+        measure_hosts(request, measurements)
+    write_checked_network(request, measurements)
+
+
+def _parse_option(option: str, text: str, kind: Quantity, minimum: str) -> float:
+    from testbed.spec.parsing.units import parse_quantity
+
+    try:
+        value = parse_quantity(text, kind)
+    except ValueError as error:
+        raise UserError(f"{option}: {error}") from None
+    if value < parse_quantity(minimum, kind):
+        raise UserError(f"{option}: must be at least {minimum}, got {text}")
+    return value
+
+
+def _confirm_traffic() -> None:
+    if not sys.stdin.isatty():
+        raise UserError("cannot ask for confirmation without a terminal; add --yes to send this traffic")
+    typer.confirm("Start?", abort=True)
 
 
 def _print_tc_commands(name: str, overrides: dict[str, Any]) -> None:

@@ -11,6 +11,7 @@
 #   bootstrap    debootstrap, for the installation tests
 #   qemu         QEMU and the tools that pack its initramfs, for the test on a distribution's kernel
 #   capture      tshark, for the tests of --pcap
+#   measure      OpenSSH, iperf3 and ping, for the tests of `testbed network measure`
 #   browser      Chromium, for the tests of the report
 # With --optional, a machine without apt or root is not an error: later steps name whatever they lack.
 # Exit status: 0 on success, 1 if the installation failed, 2 if it cannot be attempted.
@@ -37,6 +38,7 @@ list_packages() {
         sdn) echo openvswitch-switch ;;
         kernel) echo gcc libc6-dev make flex bison bc xz-utils patch ;;
         capture) echo tshark ;;
+        measure) echo openssh-server openssh-client iperf3 iputils-ping ;;
         bootstrap) echo debootstrap ;;
         qemu) echo qemu-system-x86 busybox-static kmod cpio ;;
         browser) command -v chromium >/dev/null || echo chromium ;;
@@ -53,6 +55,7 @@ list_packages() {
 
 POLICY=/usr/sbin/policy-rc.d
 APT_STATE=/var/lib/apt
+NO_SSHD=/etc/ssh/sshd_not_to_be_run
 
 find_missing() {
     # ${...} is expanded by dpkg-query
@@ -91,6 +94,15 @@ inhibit_services() {
     $sudo sh -c 'printf "#!/bin/sh\nexit 101\n" >"$1" && chmod 755 "$1"' sh "$POLICY"
 }
 
+# The tests start their own sshd in a guest. Installing it must not open this machine to logins, even after a reboot.
+inhibit_sshd() {
+    case " $missing " in *" openssh-server "*)
+        $sudo mkdir -p "$(dirname "$NO_SSHD")"
+        $sudo touch "$NO_SSHD"
+        log_info "the ssh service stays off until you remove $NO_SSHD" ;;
+    esac
+}
+
 # Wait for the dpkg lock, which unattended upgrades often hold on a freshly booted machine. Daemons that a
 # package starts must not inherit the set-up lock.
 apt_get() {
@@ -120,6 +132,7 @@ fi
 find_sudo
 log_info "installing $missing"
 inhibit_services
+inhibit_sshd
 # One broken repository is not fatal. If it was needed, the installation fails below.
 apt_get update || log_info "apt-get update failed; continuing with the existing package lists"
 # shellcheck disable=SC2086

@@ -12,6 +12,7 @@ from typing import Any
 import pandas as pd
 import pytest
 
+from testbed.engines.programs.supervisor import ProgramGuest
 from testbed.engines.virtual.guest import Guest
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network
@@ -23,9 +24,14 @@ SCRIPTS = Path(__file__).parents[1] / "virtual" / "guest_scripts"
 RunInGuest = Callable[..., Any]
 
 
-def boot(kernel: Path, directory: Path, script: Path, *arguments: str, timeout: float = 120) -> Any:
-    """Run a script in a guest and return its last line of JSON output; `timeout` is in wall-clock seconds."""
-    guest = Guest("test", kernel)
+def boot(
+    kernel: Path, directory: Path, script: Path, *arguments: str, timeout: float = 120, allow_polling: bool = False
+) -> Any:
+    """Run a script in a guest and return its last line of JSON output; `timeout` is in wall-clock seconds.
+
+    `allow_polling` lets virtual time advance while a program such as iperf3 polls in a loop.
+    """
+    guest = ProgramGuest("test", kernel, ()) if allow_polling else Guest("test", kernel)
     try:
         config = {"results": str(directory), "script": str(script), "arguments": list(arguments)}
         guest.boot("script", config, seed=1)

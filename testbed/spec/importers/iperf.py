@@ -211,6 +211,11 @@ def convert_iperf_json(path: Path, documents: Sequence[Any]) -> Table:
     return _build(path, "iperf3 JSON", tests, datagram, dict.fromkeys(errors))
 
 
+def list_reports(result: Any) -> list[Report]:
+    """Return the interval reports, summed over the streams, from the JSON output of a test in one direction."""
+    return _parse_result(result)["bandwidth"].reports
+
+
 def _join_events(events: Iterable[Any]) -> Iterator[dict[str, Any]]:
     """Assemble the results of `--json` from the events of `--json-stream`."""
     result: dict[str, Any] = {"start": {}, "intervals": []}

@@ -156,6 +156,18 @@ def _split_sessions(text: str) -> Iterator[_Session]:
     yield session
 
 
+def list_rtts(text: str) -> list[float | None]:
+    """Return the RTT of each probe in seconds, or None if it got no reply."""
+    rtts: list[float | None] = []
+    for session in _split_sessions(text):
+        if not session.probes:
+            continue
+        probes, _ = session.list_probes()
+        for probe in filter(None, probes):
+            rtts.append(None if probe.rtt is None else probe.rtt / 1e3)
+    return rtts
+
+
 def convert_ping(path: Path, text: str, interval: float | None = None) -> Table:
     """Return one row per probe, `interval` seconds apart unless the output shows the interval.
 

@@ -1,0 +1,62 @@
+"""Warnings about measurements that a network file cannot be trusted to reflect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import permutations
+
+from testbed.tools.measure import estimates
+from testbed.tools.measure.fit import FittedNetwork
+from testbed.tools.measure.records import FlowRecord, Measurements, Pair
+
+_MIN_ROUND_TRIPS = 25
+"""RTTs that a test needs, so that most of it follows slow start."""
+_MAX_LISTED = 3
+
+
+def iter_warnings(network: FittedNetwork) -> Iterator[str]:
+    """Yield each warning, with its action."""
+    yield from _check_tests(network)
+    yield from _check_tcp_settings(network)
+
+
+def _check_tests(network: FittedNetwork) -> Iterator[str]:
+    measurements = network.measurements
+    pairs = list(permutations(network.hosts, 2))
+    unsettled: dict[str, set[Pair]] = {}
+    for flows in measurements.tests:
+        tested = {flow.pair for flow in flows}
+        if tested.issubset(pairs) and not _has_settled(measurements, flows):
+            option = "--max-traffic" if any(flow.is_truncated for flow in flows) else "--duration"
+            unsettled.setdefault(option, set()).update(tested)
+    for option, affected in unsettled.items():
+        problem = f"the goodput {_format_pairs(sorted(affected))} had not settled"
+        yield f"{problem}; measure again with --replace and a larger {option}"
+    unfilled = [pair for pair in pairs if estimates.scales_with_streams(measurements, pair)]
+    if unfilled:
+        problem = f"the streams {_format_pairs(unfilled)} may not have filled the path"
+        yield f"{problem}, so its bandwidth is a lower bound; raise it in the file if you know the capacity"
+
+
+def _has_settled(measurements: Measurements, flows: Sequence[FlowRecord]) -> bool:
+    rtt = max(measurements.get_rtt(flow.pair) for flow in flows)
+    if estimates.get_duration(flows) < _MIN_ROUND_TRIPS * rtt:
+        return False
+    # On a lossy path, one stream is never steady.
+    return flows[0].num_streams == 1 or estimates.is_steady(flows, 0.25)
+
+
+def _check_tcp_settings(network: FittedNetwork) -> Iterator[str]:
+    for key in ("congestion", "slow_start_after_idle"):
+        value = getattr(network.tcp, key)
+        others = [host for host in network.hosts if getattr(network.measurements.hosts[host], key) != value]
+        if others:
+            problem = f"tcp.{key} is {str(value).lower()} for all hosts, but the setting differs on {', '.join(others)}"
+            yield f"{problem}; try other values in your experiment, or configure the hosts alike"
+
+
+def _format_pairs(pairs: Sequence[Pair]) -> str:
+    text = ", ".join(f"from {source} to {target}" for source, target in pairs[:_MAX_LISTED])
+    if len(pairs) > _MAX_LISTED:
+        text += f" and {len(pairs) - _MAX_LISTED} more"
+    return text

@@ -1,0 +1,89 @@
+"""The final check, which compares a real exchange of messages with an emulated one. The file is not fitted to it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import combinations
+from pathlib import Path
+from statistics import median
+
+from testbed.analysis.quantities import format_amount, format_volume
+from testbed.errors import EmulationUnavailableError
+from testbed.network.routes import compute_rtt
+from testbed.record.tables import read_rows
+from testbed.spec.horizon import Horizon
+from testbed.spec.network.topology import Topology, load_topology
+from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
+from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+
+TOLERANCE = 0.1
+"""Largest relative error of the emulated time that passes."""
+
+
+@dataclass(frozen=True)
+class ExchangeCheck:
+    """The seconds in which all hosts exchanged messages of `size` bytes."""
+
+    size: int
+    real_times: Sequence[float]
+    emulated_time: float
+    engine: str
+
+    @property
+    def error(self) -> float:
+        """Error of the emulated time, relative to the median real time."""
+        return self.emulated_time / median(self.real_times) - 1
+
+    def describe(self) -> str:
+        """Return a sentence with both times."""
+        spread = f"{format_amount(min(self.real_times))} to {format_amount(max(self.real_times))} s"
+        real = f"{format_amount(median(self.real_times))} s in reality ({spread})"
+        method = "simulation" if self.engine == "sim" else "emulation"
+        emulated = f"{format_amount(self.emulated_time)} s in {method} ({self.error:+.1%})"
+        return f"Exchanging {format_volume(self.size)} between all hosts at once took {real}, and {emulated}."
+
+    def list_warnings(self) -> list[str]:
+        """Return a warning if the times disagree."""
+        if abs(self.error) <= TOLERANCE:
+            return []
+        problem = f"the two times differ by more than {TOLERANCE:.0%}, so round times on this network may too"
+        return [f"{problem}; measure again with --replace and a longer --duration, while the hosts are idle"]
+
+
+def check_exchange(path: Path, size: int, real_times: Sequence[float]) -> ExchangeCheck:
+    """Emulate the exchange on a network file, or simulate it if this machine cannot run a guest.
+
+    Raises:
+        RuntimeError: If the run fails.
+    """
+    topology = load_topology(path)
+    horizon = 600 + 100 * max(real_times)
+    try:
+        return ExchangeCheck(size, real_times, _time_exchange(topology, size, horizon, "virtual"), "virtual")
+    except EmulationUnavailableError:
+        return ExchangeCheck(size, real_times, _time_exchange(topology, size, horizon, "sim"), "sim")
+
+
+def _time_exchange(topology: Topology, size: int, horizon: float, engine: str) -> float:
+    network = topology.network
+    rtts = [compute_rtt(network, a, b) for a, b in combinations(network.workers, 2)]
+    hyperparameters = {"start": 2 + 5 * max(rtts)}
+    probe = Path(__file__).with_name("exchange.py")
+    run = RunSpec(
+        experiment="exchange",
+        algorithm=AlgorithmConfig("exchange", "exchange", hyperparameters, str(probe)),
+        seed=1,
+        network=network,
+        tcp=topology.tcp,
+        workload=Workload("digits", "softmax", batch=1, lr=0.1, payload=size),
+        compute=Compute(0.0),
+        horizon=Horizon(horizon, horizon, 0.99, rounds=1),
+        engine=engine,
+        fidelity=FidelityConfig(flows=0),
+    )
+    with run_in_temp_dir(run) as run_dir:
+        messages = [row for row in read_rows(run_dir.table_path("messages")) if row["tag"] == "data"]
+    if len(messages) != 2 * len(rtts):
+        raise RuntimeError(f"only {len(messages)} of {2 * len(rtts)} messages arrived")
+    return float(max(row["arrived"] - row["sent"] for row in messages))

@@ -1,0 +1,83 @@
+"""`testbed network measure` on hosts that run sshd and iperf3 in a guest, under an unprivileged account."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from testbed.network.routes import compute_rtt, get_connection_rate
+from testbed.spec.network.topology import load_topology
+from testbed.tools.measure.records import load_measurements
+from tests.support import measured_networks
+from tests.support.guest import SCRIPTS, boot
+
+pytestmark = [
+    pytest.mark.exhaustive,
+    pytest.mark.skipif(
+        not all(map(shutil.which, ("/usr/sbin/sshd", "ssh", "iperf3", "ping"))),
+        reason="needs sshd and iperf3: testbed/setup/packages.sh measure",
+    ),
+]
+NETWORK = """
+sites:
+  a: {hosts: [ada, dan], lan: {bandwidth: 1 Gbit/s}}
+  b: {hosts: [bob]}
+  c: {hosts: [cat]}
+links:
+  - {between: [a, b], rtt: 10 ms, bandwidth: 4 Mbit/s}
+  - {between: [a, c], rtt: 10 ms, bandwidth: 4 Mbit/s}
+tcp: {buffer: default}
+"""
+MAX_TRAFFIC = 75e6
+
+
+def test_round_times_match_those_of_the_true_network(kernel: Path, tmp_path: Path) -> None:
+    network = replace(measured_networks.generate_network(0), model_size=2_000_000)
+    measured_networks.survey_network(kernel, tmp_path, network, duration=3)
+    result = measured_networks.finish_measurement(tmp_path, network)
+    assert "s in reality" in result.stdout and "s in emulation" in result.stdout
+    assert not result.stderr
+    errors = measured_networks.compare_round_times(tmp_path, network)
+    assert errors == pytest.approx({"fedavg": 0, "allreduce": 0}, abs=0.1)
+
+
+def assert_failed(result: dict[str, Any], code: int, message: str, num_lines: int) -> None:
+    assert result["code"] == code, result
+    assert result["stderr"].startswith(message), result
+    assert len(result["stderr"].strip().splitlines()) == num_lines, result
+    assert result["iperfs"] == 0, result
+
+
+def test_limits_and_failures(kernel: Path, tmp_path: Path) -> None:
+    plan = measured_networks.write_true_network(tmp_path, yaml.safe_load(NETWORK))
+    arguments = plan, str(tmp_path), str(MAX_TRAFFIC)
+    results = boot(kernel, tmp_path, SCRIPTS / "disrupt_survey.py", *arguments, timeout=400, allow_polling=True)
+
+    # Without the limit, four tests of 10 s at 1 Gbit/s would send 5 GB.
+    assert MAX_TRAFFIC / 3 < results["limit"]["sent"] <= results["limit"]["charged"] <= MAX_TRAFFIC
+
+    assert_failed(results["missing tool"], 2, "dan: cannot find iperf3; install", num_lines=1)
+    assert_failed(results["unknown key"], 2, "ada: cannot log in (Host key verification failed)", num_lines=1)
+    assert not list(tmp_path.glob("refused*"))
+
+    assert_failed(results["closed port"], 1, "ada cannot connect to cat", num_lines=2)
+    assert "TCP port 5201" in results["closed port"]["stderr"]
+    assert_failed(results["interrupt"], 130, "", num_lines=0)
+    assert results["interrupt"]["files"] == 0
+    # Nothing can reach the server on the lost host, so it must have expired.
+    assert_failed(results["lost host"], 1, "cat: the connection was lost", num_lines=2)
+
+    # Each command continued the previous one.
+    assert "ada to bob" in results["closed port"]["stdout"]
+    assert "ada to bob" not in results["interrupt"]["stdout"]
+    assert len(load_measurements(tmp_path / "kept.measurements.json").tests) == 5
+    kept = load_topology(tmp_path / "kept.yaml")
+    assert "incomplete" in kept.source
+    assert kept.network.workers == ("w1", "w2")
+    assert compute_rtt(kept.network, "w1", "w2") == pytest.approx(0.010, rel=0.05)
+    assert get_connection_rate(kept.network, "w1", "w2") == pytest.approx(4e6, rel=0.1)
