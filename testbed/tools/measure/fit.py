@@ -6,6 +6,7 @@ front of them has the shared rate.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations, permutations
@@ -65,6 +66,13 @@ class FittedLink:
     backward: Direction
 
 
+def _is_own_interface(uplink: Direction, downlink: Direction) -> bool:
+    """Return whether an access link is symmetric and makes its senders wait, whereas a router would drop packets."""
+    if not uplink.is_bottleneck or uplink.has_overflowed:
+        return False
+    return downlink.is_bottleneck and math.isclose(uplink.goodput, downlink.goodput, rel_tol=1 - _SAME_RATE)
+
+
 class FittedNetwork:
     """The network of hosts whose pairs have all been tested. Tests of several pairs at once may be missing."""
 
@@ -96,7 +104,9 @@ class FittedNetwork:
         others = [other for other in self._groups if other != group]
         uplink = self._fit_access([list_outgoing(group, other) for other in others])
         downlink = self._fit_access([list_incoming(group, other) for other in others])
-        if uplink.is_bottleneck or downlink.is_bottleneck:
+        if len(group) == 1 and _is_own_interface(uplink, downlink):
+            site.lan = uplink
+        elif uplink.is_bottleneck or downlink.is_bottleneck:
             site.access = uplink, downlink
         if len(group) > 1:
             self._fit_lan(site)
@@ -133,7 +143,7 @@ class FittedNetwork:
         pairs = list_outgoing(source.hosts, target.hosts)
         loss = fmean(estimates.estimate_loss(self.measurements, pair) for pair in pairs)
         path = replace(self._fit_bottleneck(pairs), loss=loss, connection_limit=self._fit_connection_limit(pairs))
-        access = []
+        access = [site.lan for site in (source, target) if site.lan]
         if source.access:
             access.append(source.access[0])
         if target.access:

@@ -30,6 +30,8 @@ def format_network_file(network: FittedNetwork, findings: Sequence[str]) -> str:
 
 
 def _format(value: float, kind: Quantity) -> str:
+    if kind is DURATION and not value:
+        return "0 ms"
     return format_quantity(float(f"{value:.3g}"), kind)
 
 
@@ -118,7 +120,7 @@ class _Formatter:
 
     def _iter_link(self, ends: tuple[str, str], rtt: float, directions: Sequence[Direction]) -> Iterator[str]:
         yield f'  - between: ["{ends[0]}", "{ends[1]}"]'
-        yield f"    rtt: {_format(rtt, DURATION) if rtt else '0 ms'}"
+        yield f"    rtt: {_format(rtt, DURATION)}"
         for key, direction in zip(("forward", "backward"), directions, strict=True):
             line = f"    {key}: {{{self._format_limits(direction)}, queue: {_format(direction.queue, DURATION)}}}"
             if not direction.is_bottleneck:

@@ -178,10 +178,11 @@ def _read_flow(session: Session, sender: Any, receiver: Any) -> FlowRecord:
     if error and not error.startswith("interrupt"):  # the job's timeout is the usual end
         problem = f"the test from {source} to {target} failed ({get_last_line(error)})"
         raise MeasurementError(f"{problem}; check that the path still works")
-    sender_end = list_reports(sender)[-1].end
+    writes = list_reports(sender)
+    is_truncated = round(sum(report.size for report in writes)) >= session.size
     reports = list_reports(receiver)
-    if error:  # the receiver may have waited for the news that the sender had stopped
-        reports = [report for report in reports if report.end <= sender_end]
+    if not is_truncated:  # the receiver may have waited for the news that the sender had stopped
+        reports = [report for report in reports if report.end <= writes[-1].end]
     if not any(report.size for report in reports[len(reports) // 2 :]):
         raise MeasurementError(f"the test from {source} to {target} stalled; check the path and its MTU")
     times = [round(report.end, 6) for report in reports]
@@ -194,7 +195,7 @@ def _read_flow(session: Session, sender: Any, receiver: Any) -> FlowRecord:
         pair=(source, target),
         num_streams=session.num_streams,
         mtu=_read_mtu(sender),
-        is_truncated=not error,
+        is_truncated=is_truncated,
         received=[(0, 0), *zip(times, totals, strict=True)],
         sender=samples,
     )
