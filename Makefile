@@ -213,6 +213,7 @@ test-long: bytecode long-test-tools
 	@$(call pytest,$(BY_FILE) $(LONG_TESTS))
 
 long-test-tools: setup
+	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
 	@testbed/setup/programs.sh
 	@testbed/setup/packages.sh --optional bootstrap qemu capture
 

@@ -8,7 +8,7 @@ nav:
   - Overview: index.md
   - installing.md
   - concepts.md
-  - Guides: [compare-algorithms.md, bring-a-model.md, tutorial.md, run-a-program.md, planning.md]
+  - Guides: [compare-algorithms.md, bring-a-model.md, fine-tuning.md, tutorial.md, run-a-program.md, planning.md]
   - "Reference: experiments": [experiments.md, networks.md, measuring.md, mininet.md, controllers.md, failures.md, data.md, custom.md, own-code.md, targets.md, sweeps.md, what-if.md, energy.md, cost.md, programs.md, flower.md, collectives.md]
   - "Reference: algorithms": [algorithms.md, baselines.md, stages.md, node.md, debugging.md]
   - "Reference: running": [commands.md, network-tools.md, python.md, api.md, clusters.md, results.md, bottlenecks.md, warnings.md, troubleshooting.md, compatibility.md]

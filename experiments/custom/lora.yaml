@@ -22,7 +22,7 @@ fair: true    # the same score, weighting of workers and gossip graph for all al
 algorithms:
   - nbsync
   - netmax: {period: 5}
-  - fedavg: {local_steps: 5}
+  - fedavg: {local_steps: 10}
   - adpsgd
   - ssgd
 horizon: {time: 60 s, evaluate_every: 2 s, target: 90%, until_target: true}

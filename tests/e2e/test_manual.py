@@ -22,7 +22,7 @@ RUNNABLE_PAGES = [
 def test_guides_are_run() -> None:
     guides = (ROOT / "docs" / "index.md").read_text().split("## Guides\n")[1].split("\n## ")[0]
     pages = set(re.findall(r"\(([\w-]+\.md)\)", guides))
-    assert len(pages) == 5 and pages <= {page.name for page in RUNNABLE_PAGES}
+    assert len(pages) == 6 and pages <= {page.name for page in RUNNABLE_PAGES}
 
 
 @pytest.mark.parametrize("page", RUNNABLE_PAGES, ids=lambda page: page.name)

@@ -30,7 +30,7 @@ MAX_TOTAL_FACTOR = MAX_FACTOR**3
 """Largest product of the factors that apply to one setting."""
 MAX_BUFFER = 2**30
 """Largest relaxed socket buffer in bytes."""
-Factor = Annotated[float | None, Field(gt=1, le=MAX_FACTOR, examples=["2"])]
+Factor = Annotated[float | None, Field(ge=1, le=MAX_FACTOR, examples=["2"])]
 SELECTORS = {"between": "bandwidth", "lan": "bandwidth", "workers": "compute"}
 """The keys that restrict a change, and the change that each restricts."""
 SETTINGS = ("server", "tcp", "outages")
@@ -281,6 +281,8 @@ def _parse_relaxation(value: Any, info: ValidationInfo) -> Relaxation:
     relaxation = Relaxation.model_validate(value)
     if {"network", "compute"} <= info.data.keys():  # otherwise they have errors of their own
         relaxation.check_names(info.data["network"].network)
-        if relaxation.kind not in SETTINGS and not relaxation.has_effect(info.data["network"], info.data["compute"]):
+        if relaxation.kind in SETTINGS or relaxation.settings[relaxation.kind] == 1:  # 1 is the baseline of a sweep
+            return relaxation
+        if not relaxation.has_effect(info.data["network"], info.data["compute"]):
             raise field_error("has no effect, because the experiment sets no such limit; remove it.", relaxation.kind)
     return relaxation

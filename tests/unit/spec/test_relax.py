@@ -111,3 +111,8 @@ def test_invalid_change_is_located(relax, message, tmp_path):
 @pytest.mark.parametrize("site", ["New York, NY", "12", "1e3", "09", "null", "São Paulo"])
 def test_recommendation_can_be_read_back(site):
     assert parse_yaml(format_relax([Relaxation(server=site)]), "--set").value == {"server": site}
+
+
+@pytest.mark.parametrize("kind", ["bandwidth", "latency", "loss", "compute", "buffers", "processing"])
+def test_factor_of_one_is_the_baseline(kind: str, tmp_path: Path) -> None:
+    assert read(tmp_path, f"{FILE}relax: {{{kind}: 1}}") == read(tmp_path, FILE)
