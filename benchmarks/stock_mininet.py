@@ -5,8 +5,8 @@
 Each link carries one TCP flow. Its goodput and loaded RTT must agree within 10%, or the import must mention a
 difference in that direction. The exit code is 1 otherwise. Stock Mininet needs mnexec, ethtool and brctl.
 
-With --rounds, four workers instead exchange 1 MB with a server in each round. The durations must agree within 10%, or
-the import must give a warning rather than a note.
+With --rounds, four workers instead exchange 1 MB with a server in each round. The mean durations of four trials must
+agree within 10%, or the import must give a warning rather than a note.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from testbed.spec.network.topology import load_topology
 from testbed.spec.serialisation import serialise
 
 TOLERANCE = 0.1
-TIMEOUT = 30
+TIMEOUT = 120
 """Wall-clock seconds per network."""
 PLACES = ("uplink", "core", "downlink")
 SCRIPT = """\
@@ -148,16 +148,19 @@ def compare_rounds(cases: Sequence[Case], directory: Path) -> int:
         script = case.write(directory / f"case{number}.py", num_workers=4)
         topology = load_topology(Path(f"{script}:__main__"), {"server": "h1", **case.keys})
         plan = serialise(plan_network(topology.network, topology.tcp))
-        stock, imported = (row["round"] for row in measure([script, plan], directory, 0))
+        stock, imported = measure([script, plan], directory, 0)
         assert topology.network.script is not None
-        outcome = "differs" if abs(imported / stock - 1) > TOLERANCE else "agrees"
+        outcome = "differs" if abs(imported["round"] / stock["round"] - 1) > TOLERANCE else "agrees"
         if any(caveat.is_warning for caveat in topology.network.script.caveats):
             outcome += ", warned"
         elif outcome == "differs":
             outcome = "MISSED"
             num_missed += 1
         link = case.options or "; ".join(case.commands)
-        print(f"{stock:7.2f} {imported:7.2f} s  {outcome:15}  {case.place} {link}", flush=True)
+        times = "  ".join(
+            "{round:6.2f} s ({fastest:5.2f} to {slowest:5.2f})".format(**row) for row in (stock, imported)
+        )
+        print(f"{times}  {outcome:15}  {case.place} {link}", flush=True)
     return num_missed
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import resource
 import runpy
 import select
@@ -14,7 +15,9 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from pathlib import Path
+from statistics import fmean
 from typing import Any
 
 from testbed.emulation.build import build_network
@@ -28,6 +31,9 @@ WARMUP = 3
 PING_INTERVAL = 0.2
 MESSAGE_SIZE = 1_000_000
 NUM_ROUNDS = 3
+NUM_TRIALS = 4
+MAX_START_DELAY = 1e-3
+"""The order in which flows start decides which of them leave slow start early, so trials vary it."""
 BYTES_RECEIVED = 128
 """Offset of `tcpi_bytes_received` in `struct tcp_info`."""
 
@@ -97,24 +103,40 @@ def receive_message(receiver: socket.socket) -> None:
         remaining -= len(receiver.recv(min(remaining, 2**16)))
 
 
-def measure_rounds(net: Any, server: int, workers: list[int]) -> dict[str, float]:
-    """Return the goodput of rounds in which h1 sends a message to every worker, and then receives one from each."""
-    uplinks = [connect(worker, server, (net["h1"].IP(), port), 60) for port, worker in enumerate(workers, 5001)]
+def send_message(sender: socket.socket, delay: float) -> None:
+    """Send one message after `delay` seconds."""
+    time.sleep(delay)
+    sender.sendall(bytes(MESSAGE_SIZE))
+
+
+def time_round(uplinks: list[tuple[socket.socket, socket.socket]], rng: random.Random) -> float:
+    """Return the mean duration of the first rounds on new connections."""
     downlinks = [(receiver, sender) for sender, receiver in uplinks]
     for end, _ in uplinks + downlinks:
         end.setblocking(True)
-    message = bytes(MESSAGE_SIZE)
     start = time.monotonic()
-    with ThreadPoolExecutor(2 * len(workers)) as pool:
+    with ThreadPoolExecutor(2 * len(uplinks)) as pool:
         for pairs in [downlinks, uplinks] * NUM_ROUNDS:
             tasks = [pool.submit(receive_message, receiver) for _, receiver in pairs]
             for sender, _ in pairs:
-                pool.submit(sender.sendall, message)
+                pool.submit(send_message, sender, rng.uniform(0, MAX_START_DELAY))
             for task in tasks:
                 task.result()
-    duration = (time.monotonic() - start) / NUM_ROUNDS
+    return (time.monotonic() - start) / NUM_ROUNDS
+
+
+def measure_rounds(net: Any, server: int, workers: list[int]) -> dict[str, float]:
+    """Return the goodput of rounds in which h1 sends a message to every worker, and then receives one from each."""
+    rng = random.Random(1)
+    ports = count(5001)
+    durations = []
+    for _ in range(NUM_TRIALS):
+        uplinks = [connect(worker, server, (net["h1"].IP(), next(ports)), 60) for worker in workers]
+        durations.append(time_round(uplinks, rng))
     net.stop()
-    return {"goodput": 16 * MESSAGE_SIZE * len(workers) / duration, "round": duration}
+    duration = fmean(durations)
+    goodput = 16 * MESSAGE_SIZE * len(workers) / duration
+    return {"goodput": goodput, "round": duration, "fastest": min(durations), "slowest": max(durations)}
 
 
 def measure_hosts(net: Any, namespaces: dict[str, int], duration: int) -> dict[str, float]:
