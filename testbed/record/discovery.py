@@ -10,6 +10,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.pooling import find_unpoolable, list_pooling_warnings
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import METRIC_TABLES, get_schema
@@ -59,6 +60,7 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
     Returns:
         One warning per label whose code or settings differ from the latest run.
     """
+    _extend_horizons(runs)
     finished = {
         (run.label, run.seed): run.run_dir.read_finished_run(run.spec)
         for run in runs
@@ -76,6 +78,14 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
             run.label, _ = relabelled[key]
             run.spec = replace(run.spec, algorithm=replace(run.spec.algorithm, label=run.label))
     return list_pooling_warnings(finished, relabelled)
+
+
+def _extend_horizons(runs: Sequence[StoredRun]) -> None:
+    """Give the longest horizon to the runs that stopped at their target within a shorter one."""
+    longest = max((run.spec.horizon.time for run in runs if run.spec is not None), default=0.0)
+    for run in runs:
+        if run.done and run.spec is not None:
+            run.spec = extend_horizon(run.spec, run.run_dir.path, longest)
 
 
 def _read_state(run_dir: RunDir) -> tuple[str, str, str]:
@@ -122,9 +132,14 @@ def read_table(folder: RunDir, name: str) -> pa.Table:
     """
     path, columns = folder.table_path(name), get_schema(name)
     try:
-        if name in METRIC_TABLES and path.exists():
-            columns = get_schema(name, [field.name for field in pq.read_schema(path) if field.type == pa.float64()])
-        table = pq.read_table(path, schema=columns) if path.exists() else columns.empty_table()
+        if not path.exists():
+            return columns.empty_table()
+        with pq.ParquetFile(path) as file:
+            table = file.read(use_threads=False)
+        if name in METRIC_TABLES:
+            columns = get_schema(name, [field.name for field in table.schema if field.type == pa.float64()])
+        if not table.schema.equals(columns, check_metadata=False) or table.schema.metadata:
+            table = pq.read_table(path, schema=columns)  # slower, but converts the columns of earlier versions
         if invalid := [column.name for column in columns if not column.nullable and table[column.name].null_count]:
             raise ValueError(f"column {invalid[0]} has missing values")
         return table

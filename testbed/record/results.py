@@ -347,6 +347,6 @@ def _concat_runs(parts: list[RunTable], table: str) -> pd.DataFrame:
     lengths = [rows.num_rows for rows in tables]
     merged = pa.concat_tables([get_schema(table).empty_table(), *tables], promote_options="default")
     frame: pd.DataFrame = merged.to_pandas()
-    frame.insert(0, "algorithm", pd.Series(np.repeat(np.array(labels, dtype=object), lengths), dtype="str"))
+    frame.insert(0, "algorithm", pd.Series(labels, dtype="str").repeat(lengths).reset_index(drop=True))
     frame.insert(1, "seed", np.repeat(np.array(seeds, dtype=np.int64), lengths))
     return frame

@@ -10,7 +10,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from testbed.atomic_write import write_atomically
-from testbed.record.json_file import read_json
+from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.spec_diff import diff_site_names, find_changes, is_data_change
 from testbed.spec.hidden_values import hash_hidden_values
@@ -55,7 +55,8 @@ class StoredSpec:
         user files are ignored; their contents are part of the provenance.
         """
         try:
-            changes = find_changes(self._extend(self._load(run), run.horizon.time), run)
+            stored = extend_horizon(self._load(run), self.path.parent, run.horizon.time)
+            changes = find_changes(stored, run)
         except (SpecError, UnicodeDecodeError, KeyError):  # KeyError: unknown engine or metric
             return ["spec.yaml is corrupt or incompatible"]
         same_parser = self.parser_revision == get_parser_revision()
@@ -94,30 +95,6 @@ class StoredSpec:
         if stored.network.script not in (None, run.network.script) and stored.network.sites == run.network.sites:
             network = replace(stored.network, script=run.network.script)
             write_atomically(self.path, write_spec_yaml(replace(stored, network=network)))
-
-    def extend_horizon(self, time: float) -> None:
-        """Store a later time limit, if the run would have been the same with it."""
-        section = _HORIZON.search(self.path.read_text())
-        if section is None or f"  time: {time!r}\n" in section[0]:  # avoids parsing the file
-            return
-        stored = self.read()
-        if stored and (extended := self._extend(stored, time)) is not stored:
-            write_atomically(self.path, write_spec_yaml(extended))
-
-    def _extend(self, stored: RunSpec, time: float) -> RunSpec:
-        """Return the spec with a later time limit if the run stopped before its own, and otherwise unchanged."""
-        horizon = stored.horizon
-        if time <= horizon.time or not horizon.until_target:
-            return stored
-        if stored.workload.validation:  # a search chooses the limits of its trials
-            return stored
-        if stored.failures or stored.failure_model or stored.events or stored.traffic or stored.algorithm.programs:
-            return stored  # their schedules are drawn up to the limit
-        progress = read_json(self.path.with_name("progress.json")).get("progress")
-        end = progress.get("time") if isinstance(progress, dict) else None
-        if not isinstance(end, float) or end + horizon.evaluate_every > horizon.time:
-            return stored
-        return replace(stored, horizon=replace(horizon, time=time))
 
     def _retarget(self, horizon: Horizon) -> str | None:
         """Return the file's text with the new target, or None if it is unchanged."""

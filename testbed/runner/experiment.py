@@ -22,7 +22,7 @@ from testbed.runner.captures import log_captures
 from testbed.runner.comparison import DirectoryComparison, compare, retarget_comparison, write_report
 from testbed.runner.events import Listener
 from testbed.runner.executor import Executor, complete_swaps, event_log, execute_batch, open_executor
-from testbed.runner.finished_runs import extend_horizons, update_source
+from testbed.runner.finished_runs import update_source
 from testbed.runner.forecast import build_forecast, format_timeout_warning
 from testbed.runner.loading import (
     build_no_results_error,
@@ -262,7 +262,6 @@ def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOpt
 
     record_tuning(plan.sweep, plan.searches, plan.results)
     record_seeds(plan.sweep, plan.results)
-    extend_horizons(plan.sweep, plan.results)
     store_caveats(findings, plan.results)
     update_source(plan.untuned, plan.results)
     # A command that runs nothing must not replace the one that produced the results.

@@ -39,17 +39,6 @@ def update_targets(sweep: Sweep, results: Path) -> None:
                 run_dir.spec.update_script(run)
 
 
-def extend_horizons(sweep: Sweep, results: Path) -> None:
-    """Store a raised `horizon.time` in the runs that stopped at their target, so that new runs are pooled with them."""
-    for config in sweep.configs:
-        horizon = config.experiment.horizon
-        if not horizon.until_target:
-            continue
-        for marker in (results / config.experiment.name).glob("*/seed=*/DONE"):
-            with skip_if_read_only(), suppress(FileNotFoundError, UnicodeDecodeError):
-                RunDir(marker.parent).spec.extend_horizon(horizon.time)
-
-
 def update_power_and_prices(sweep: Sweep, results: Path) -> None:
     """Store the current power parameters and prices with the results. They only affect the analysis."""
     from testbed.record.energy import write_power
