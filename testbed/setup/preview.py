@@ -1,7 +1,7 @@
 """A simulated run of one seed, which `make run-experiment` shows while the guest kernel compiles.
 
 The runs go to a temporary directory, so they can neither replace nor join stored results. Only a labelled figure is
-kept. The text names no winner, because the emulated runs that follow may give another order.
+kept. Neither it nor the text ranks the algorithms, because the emulated runs that follow may give another order.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ PREFIX = f"{'preview':12} "
 def preview(file: Path, results: Path = Path("results")) -> list[str]:
     """Simulate the first seed of the first configuration, and draw it as `NAME-preview.png` in `results`.
 
+    Controls are omitted.
+
     Returns:
         A line with each algorithm's outcome, in file order, and one with the path of the figure.
 
@@ -42,7 +44,8 @@ def preview(file: Path, results: Path = Path("results")) -> list[str]:
     path = results / f"{read_experiment(file).name}-preview.png"
     check_paths([path], results)
     sweep = read_experiment(file, "sim")
-    experiment = sweep.first.model_copy(update={"seeds": sweep.first.seeds[:1]})
+    algorithms = tuple(config for config in sweep.first.algorithms if not config.is_control) or sweep.first.algorithms
+    experiment = sweep.first.model_copy(update={"seeds": sweep.first.seeds[:1], "algorithms": algorithms})
     sweep = replace(sweep, configs=(replace(sweep.configs[0], experiment=experiment),))
     with tempfile.TemporaryDirectory(prefix="wan-testbed-preview-") as directory:
         run_experiment(sweep, Path(directory), ExecutionOptions(report=False), Listener())

@@ -108,12 +108,14 @@ def save_figure(figure: Figure, out_dir: Path, name: str, vector: str = "pdf") -
 def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = False) -> Figure:
     """Plot the network, the target metric against time, and the time to target. The figure has a `caption`.
 
-    With `preview`, the title names no winner. It says that this is a preview, and so do the panels with results.
+    With `preview`, the figure has only the curves, marked as a preview.
     """
     comparison = Comparison.of(results)
     results, summary = comparison.results, comparison.summary
     if comparison.steps.empty:
         raise ValueError(f"cannot plot {results.experiment}: no evaluated snapshot")
+    if preview:
+        return _plot_preview(comparison)
     styles, rows = get_styles(results), list_rows(comparison, MAX_DETAILED)
     slowest = summary.ranked[-1].algorithm if summary.ranked else ""
     height = max(PANEL_HEIGHT, LABEL_HEIGHT * sum(row.height for row in rows))
@@ -124,7 +126,7 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     key = ". ".join(filter(None, [*remarks, _format_key(summary, statistic)]))
     finding = f"{format_headline(summary, brief=True, advice=False)} {describe_bottleneck(comparison, slowest)}"
     culprit = _find_culprit(comparison, slowest)
-    title = PREVIEW_TITLE if preview else format_title(summary)
+    title = format_title(summary)
     fig = create_screen_figure(comparison, title, total, (), WIDTH, FONT_SCALE, key=key)
     fig.figure.set_layout_engine("none")  # labels are placed for fixed panel sizes
 
@@ -149,8 +151,6 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     for axes in (curve_axes, ranking_axes):
         style_axes(axes)
         axes.tick_params(labelsize=9.5)
-        if preview:
-            _mark_preview(axes)
     is_asymmetric = any(link.forward.rate != link.backward.rate for link in network.links)
     notes = [
         "Left: the network" + (f", with bandwidths in {unit}" if unit else "")
@@ -214,10 +214,15 @@ def _describe_early_target(comparison: Comparison) -> str:
     return ""
 
 
-def _mark_preview(axes: Axes) -> None:
-    """Draw a watermark, so that a cropped panel is still recognisable as a preview."""
+def _plot_preview(comparison: Comparison) -> Figure:
+    """Plot the curves without a ranking. The watermark keeps a cropped copy recognisable as a preview."""
+    figure = plot_plain_curves(comparison)
+    (axes,) = figure.axes
+    axes.set_title(PREVIEW_TITLE)
+    style_axes(axes)
     style: dict[str, Any] = {"size": 30, "weight": "bold", "color": RED, "alpha": 0.2, "rotation": 25}
     axes.text(0.5, 0.5, "PREVIEW", transform=axes.transAxes, ha="center", va="center", zorder=6, **style)
+    return figure
 
 
 def _find_culprit(comparison: Comparison, label: str) -> str:

@@ -117,10 +117,11 @@ def test_preview_draws_a_labelled_figure_and_leaves_results_alone(tmp_path, monk
     preview.main("x.yaml")
     lines = capsys.readouterr().out.splitlines()
     assert all(line.startswith("preview ") for line in lines)
-    expected = ["SSGD misses 99%", "Local misses 99%", "figure: results/x-preview.png"]
-    assert [line.split(maxsplit=1)[1] for line in lines[1:4]] == expected
+    expected = ["SSGD misses 99%", "figure: results/x-preview.png"]
+    assert [line.split(maxsplit=1)[1] for line in lines[1:3]] == expected
     assert any(text.startswith("Preview (simulated, one seed)") for text in texts) and "PREVIEW" in texts
-    assert any("Simulated, 1 seed" in text for text in texts)
+    assert "SSGD" in texts
+    assert not any(text.startswith(("Local", "Time to", "Final")) for text in texts)  # no control and no ranking
     files = {path.name: path.read_bytes()[:4] for path in (tmp_path / "results").rglob("*") if path.is_file()}
     assert files == {"DONE": b"mine", "x-preview.png": b"\x89PNG"}
 
