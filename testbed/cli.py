@@ -41,6 +41,7 @@ from testbed.commands.trace import trace
 from testbed.commands.watch import watch
 from testbed.commands.what_if import what_if
 from testbed.confinement.context import allow_fork
+from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.errors import DISK_FULL, DiskFullError, IncompleteError, UserError
 from testbed.terminal.console import LogLevel, configure_logging, set_log_level
 from testbed.terminal.help import Heading, SectionedCommand, SectionedGroup
@@ -108,7 +109,8 @@ def main() -> None:
         version = platform.python_version()
         print(f"warning: Python {version} is a pre-release, on which PyTorch may fail; use a release", file=sys.stderr)
     try:
-        app()
+        with throttle_gc():  # most objects come from imports, and live until the end
+            app()
     except UserError as error:
         _exit(str(error), 2)
     except PermissionError as error:

@@ -144,12 +144,12 @@ def check_network(comparison: Checked) -> Iterator[Caveat]:
 
 def _find_unused_slowdowns(results: Results, label: str, times: Mapping[int, float]) -> list[set[tuple[str, str]]]:
     """Return the links that were slowed before the target, for each seed in which no model crossed any of them."""
+    if results.changes.empty:
+        return []
+    tables = [table[table["algorithm"] == label] for table in (results.changes, results.links, results.messages)]
     unused = []
     for seed, time_to_target in times.items():
-        changes, counters, messages = (
-            table[(table["algorithm"] == label) & (table["seed"] == seed)]
-            for table in (results.changes, results.links, results.messages)
-        )
+        changes, counters, messages = (table[table["seed"] == seed] for table in tables)
         if counters.empty:
             continue
         end = min(time_to_target, counters["time"].max())

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 import numpy as np
 import numpy.typing as npt
-from scipy import special
+import scipy  # loads scipy.special on first use, which results with few seeds avoid
 
 CONFIDENCE_LEVEL = 0.95
 TAIL = (1 - CONFIDENCE_LEVEL) / 2
@@ -50,7 +50,7 @@ def compute_interval(values: Sequence[float], statistic: Statistic = median) -> 
     """
     ordered, count = np.sort(np.asarray(values, float)), len(values)
     if count > MAX_RANGE_SEEDS and statistic is median:
-        rank = int(np.sum(special.bdtr(np.arange(count), count, 0.5) <= TAIL))
+        rank = int(np.sum(scipy.special.bdtr(np.arange(count), count, 0.5) <= TAIL))
         return float(ordered[rank - 1]), float(ordered[-rank])
     if count > MAX_RANGE_SEEDS and statistic is mean and np.isfinite(ordered).all():
         margin = _t_margin(ordered)
@@ -119,10 +119,10 @@ def _t_margin(*samples: FloatArray) -> float:
     The degrees of freedom are taken from the smaller sample, which is conservative for any ratio of variances.
     """
     error = math.sqrt(sum(sample.var(ddof=1) / len(sample) for sample in samples))
-    return float(special.stdtrit(min(map(len, samples)) - 1, 1 - TAIL)) * error
+    return float(scipy.special.stdtrit(min(map(len, samples)) - 1, 1 - TAIL)) * error
 
 
 def _mann_whitney_rank(m: int, n: int) -> int:
     """Return the rank of the pairwise ratio that bounds the interval (normal approximation); below 1 if none does."""
     deviation = math.sqrt(m * n * (m + n + 1) / 12)
-    return math.floor(m * n / 2 + float(special.ndtri(TAIL)) * deviation + 0.5)
+    return math.floor(m * n / 2 + float(scipy.special.ndtri(TAIL)) * deviation + 0.5)

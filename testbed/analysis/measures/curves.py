@@ -66,6 +66,8 @@ def _score_run(run: pd.DataFrame, score: str = CONSENSUS) -> pd.DataFrame:
         else:
             later = _score_run(run[is_mean])
         return pd.concat([_score_run(run[before]), later], ignore_index=True) if before.any() else later
+    if run["node"].nunique() == 1 and (np.diff(run["time"]) > 0).all():  # the usual case needs no sorting
+        return pd.DataFrame({"time": run["time"].to_numpy(), "score": run["score"].to_numpy()})
     ordered = run.sort_values(["time", "version"], kind="stable")
     # If a node has two snapshots at the same time, keep the later version.
     last = ordered.drop_duplicates(["time", "node"], keep="last")

@@ -117,7 +117,7 @@ def count_pulls(results: Results, label: str) -> pd.DataFrame:
     expectation if a worker chose uniformly among its neighbours, as it does until the first policy.
     Bandwidths are in bit/s at full size.
     """
-    frames = []
+    counts = []
     for seed, notes in results.notes[results.notes["algorithm"] == label].groupby("seed"):
         spec, changes = results.specs[label, int(str(seed))], results.changes
         if spec.network.has_unknown_routes:
@@ -131,11 +131,9 @@ def count_pulls(results: Results, label: str) -> pd.DataFrame:
         for worker, rows in pulls[pulls["node"].isin(spec.network.workers)].groupby("node"):
             policy = policies[(policies["node"] == worker) & (policies["peer"] != worker)]
             peers = list_neighbours(spec, notes, str(worker))
-            frames += _count_worker_pulls(spec, str(worker), peers, rows, policy, by_port)
+            counts += _count_worker_pulls(spec, str(worker), peers, rows, policy, by_port)
     keys = ["worker", "peer", "bandwidth"]
-    return (
-        pd.concat(frames).groupby(keys, as_index=False).sum() if frames else pd.DataFrame(columns=[*keys, *SELECTIONS])
-    )
+    return pd.DataFrame(counts, columns=[*keys, *SELECTIONS]).groupby(keys, as_index=False).sum()
 
 
 def _count_worker_pulls(
@@ -145,20 +143,22 @@ def _count_worker_pulls(
     pulls: pd.DataFrame,
     policy: pd.DataFrame,
     changes: Mapping[str, pd.DataFrame],
-) -> list[pd.DataFrame]:
+) -> list[tuple[str | float, ...]]:
+    """Return the rows of `count_pulls` for one worker and seed."""
+    sources = pulls["peer"].to_numpy(str)
     times = pulls["time"].to_numpy(float)
     updates = policy.pivot_table(index="time", columns="peer", values="value").reindex(columns=peers).fillna(0.0)
     updates = updates[updates.sum(axis=1) > 0]
     # A pull is logged when it ends, so it precedes a policy that is adopted at the same time.
     planned = np.vstack([np.ones(len(peers)), updates.to_numpy(float)])[np.searchsorted(updates.index, times)]
     planned /= planned.sum(axis=1, keepdims=True)
-    frames = []
+    rows: list[tuple[str | float, ...]] = []
     for column, peer in enumerate(peers):
         rates, groups = np.unique(_compute_bandwidths(spec, peer, worker, times, changes), return_inverse=True)
-        weights = np.full(len(times), 1 / len(peers)), planned[:, column], (pulls["peer"] == peer).to_numpy(float)
-        counts = {name: np.bincount(groups, weight) for name, weight in zip(SELECTIONS, weights, strict=True)}
-        frames.append(pd.DataFrame({"worker": worker, "peer": peer, "bandwidth": rates, **counts}))
-    return frames
+        weights = np.full(len(times), 1 / len(peers)), planned[:, column], sources == peer
+        counts = [np.bincount(groups, weight) for weight in weights]
+        rows += [(worker, peer, *values) for values in zip(rates, *counts, strict=True)]
+    return rows
 
 
 def _compute_bandwidths(

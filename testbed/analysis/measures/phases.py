@@ -9,6 +9,7 @@ compute.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -28,6 +29,7 @@ NO_END_TIMES: EndTimes = {}
 Downtime = Mapping[tuple[str, int], Mapping[str, Intervals]]
 """Periods in which each worker was down, keyed by algorithm and seed."""
 NO_DOWNTIME: Downtime = {}
+_NO_ROWS = np.empty(0, int)
 
 
 def describe_phases(fractions: Mapping[str, float]) -> str:
@@ -56,23 +58,40 @@ def compute_worker_phases(
     Any node with a compute span is a worker. It is in the transfer phase while it is idle with an incoming or outgoing
     message in flight, and in the wait phase while it is otherwise idle.
     """
-    by_run = dict(iter(messages.groupby(RUN_KEY)))
+    # Selecting rows of arrays is much faster than selecting those of a frame.
+    steps = spans[spans["phase"] == "compute"]
+    step_starts = steps["start"].to_numpy(float)
+    step_ends = steps["end"].to_numpy(float)
+    sent = messages["sent"].to_numpy(float)
+    arrived = messages["arrived"].to_numpy(float)
+    outgoing = _index_by_node(messages, "source")
+    incoming = _index_by_node(messages, "target")
+
     rows = []
-    for (*run, worker), steps in spans[spans["phase"] == "compute"].groupby([*RUN_KEY, "node"]):
-        key = str(run[0]), int(str(run[1]))
-        end, down = ends.get(key, horizon), downtime.get(key, {}).get(str(worker), NO_INTERVALS)
-        run_messages = by_run.get(tuple(run), messages.iloc[:0])
-        transfers = run_messages[(run_messages["source"] == worker) | (run_messages["target"] == worker)]
-        starts, stops = steps["start"].to_numpy(float), steps["end"].fillna(end).clip(upper=end).to_numpy(float)
-        arrivals = transfers["arrived"].fillna(end).clip(upper=end)
+    for key, own_steps in sorted(_index_by_node(steps, "node").items()):
+        label, seed, worker = key
+        end = ends.get((label, seed), horizon)
+        down = downtime.get((label, seed), {}).get(worker, NO_INTERVALS)
         lost = union_length(*down)
-        starts, stops = np.append(starts, down[0]), np.append(stops, down[1])
+        if lost >= end:
+            continue
+        starts = np.append(step_starts[own_steps], down[0])
+        stops = np.append(np.fmin(step_ends[own_steps], end), down[1])
         compute = union_length(starts, stops) - lost
-        busy = union_length(np.append(starts, transfers["sent"]), np.append(stops, arrivals)) - lost
+
+        transfers = np.union1d(outgoing.get(key, _NO_ROWS), incoming.get(key, _NO_ROWS))
+        starts = np.append(starts, sent[transfers])
+        stops = np.append(stops, np.fmin(arrived[transfers], end))
+        busy = union_length(starts, stops) - lost
+
         seconds = (compute, max(0.0, busy - compute), max(0.0, end - lost - busy))  # clamp rounding errors
-        if lost < end:
-            rows.append([*run, worker, *(duration / (end - lost) for duration in seconds)])
+        rows.append([*key, *(duration / (end - lost) for duration in seconds)])
     return pd.DataFrame(rows, columns=[*RUN_KEY, "node", *PHASES])
+
+
+def _index_by_node(table: pd.DataFrame, column: str) -> dict[Any, Any]:
+    """Return the positions of a table's rows by algorithm, seed and the node in `column`."""
+    return dict(table.groupby([*RUN_KEY, column], observed=True).indices)
 
 
 def compute_mean_phases(

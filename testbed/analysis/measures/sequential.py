@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import cache
 
 import numpy as np
-from scipy import special
+import scipy
 
 from testbed.analysis.measures.confidence_intervals import CONFIDENCE_LEVEL, FloatArray
 from testbed.spec.sections.seeds import StoppingRule
@@ -105,6 +105,6 @@ def _find_sign_rank(count: int, alpha: float) -> int:
     """Return the smallest number of losses among `count` seeds that is too many to establish a lead."""
     losses = np.arange(count // 2 + 1)
     wins = count - losses
-    log_ratio = count * math.log(2) + special.betaln(wins + 0.5, losses + 0.5) - math.log(math.pi / 2)
-    log_ratio += np.log(special.betainc(losses + 0.5, wins + 0.5, 0.5))
+    log_ratio = count * math.log(2) + scipy.special.betaln(wins + 0.5, losses + 0.5) - math.log(math.pi / 2)
+    log_ratio += np.log(scipy.special.betainc(losses + 0.5, wins + 0.5, 0.5))
     return int(np.sum(log_ratio >= -math.log(alpha)))

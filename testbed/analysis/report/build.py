@@ -5,8 +5,10 @@ from __future__ import annotations
 import gzip
 import math
 import shlex
+import zlib
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from importlib.resources import files
@@ -48,6 +50,7 @@ from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.scores import describe_scores, format_score_note, format_score_table
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.atomic_write import write_atomically
+from testbed.paths import get_cache_dir, restore_ownership
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.results import Results
 
@@ -167,7 +170,17 @@ def read_asset(name: str) -> str:
 @cache
 def _compress_plotly() -> str:
     """Return plotly.js, gzipped and base64-encoded to under half its size. page.js decompresses it."""
-    return b64encode(gzip.compress(get_plotlyjs().encode(), 6, mtime=0)).decode()
+    script = get_plotlyjs().encode()
+    cached = get_cache_dir() / "reports" / "plotly.js.gz"
+    with suppress(OSError, EOFError, zlib.error):
+        compressed = cached.read_bytes()
+        if gzip.decompress(compressed) == script:  # ten times as fast as compressing
+            return b64encode(compressed).decode()
+    compressed = gzip.compress(script, 6, mtime=0)
+    with suppress(OSError), restore_ownership(cached.parent):
+        cached.parent.mkdir(exist_ok=True)
+        cached.write_bytes(compressed)
+    return b64encode(compressed).decode()
 
 
 def _build_comparison(comparison: Comparison) -> dict[str, Any]:
