@@ -52,6 +52,7 @@ C = TypeVar("C", bound="_Base")
 REPORT_FILE = "report.html"
 WRITE_HINT = "make the path writable, or copy the results"
 """Hint shown when a report cannot be written."""
+SEPARATE_HINT = "move the differing runs to a separate directory"
 
 
 @dataclass(frozen=True)
@@ -166,6 +167,48 @@ class SweepComparison(_Base):
 DirectoryComparison: TypeAlias = ExperimentComparison | SweepComparison
 
 
+class LoadedRuns:
+    """The tables of a results directory, whose comparison can wait until it is needed.
+
+    Raises:
+        UserError: If the runs are not comparable.
+    """
+
+    def __init__(self, path: Path, configs: ConfigResults, caveats: Sequence[Caveat] = ()) -> None:
+        from testbed.analysis.measures.run_times import get_common_horizon
+
+        self.path = path
+        self.configs = configs
+        self.caveats = caveats
+        self._times = self._read_finish_times()
+        for _, records in configs:
+            try:
+                get_common_horizon(records)
+            except ValueError as error:
+                raise UserError(f"{error}; {SEPARATE_HINT}") from None
+
+    def _read_finish_times(self) -> list[int]:
+        markers = [Path(path, "DONE") for _, records in self.configs for path in records.done["path"]]
+        return [marker.stat().st_mtime_ns for marker in markers if marker.exists()]
+
+    def compare(self) -> DirectoryComparison:
+        """Compare the runs, and add the command that would settle the result."""
+        root = self.path
+        if self._read_finish_times() != self._times:  # some checks read the runs' files
+            log.warning("%s has changed since it was loaded, so warnings may be missing; load the runs again", root)
+        axis_values, first_results = self.configs[0]
+        comparison: DirectoryComparison
+        if axis_values:
+            comparison = _analyse(SweepComparison, root, self.configs, self.caveats)
+        else:
+            comparison = _analyse(ExperimentComparison, root, self.configs)
+        top = root.parent if "=" in root.name else root  # a configuration belongs to the directory of its sweep
+        run = next(iter(first_results.specs.values()))
+        is_in_place = run.experiment.partition("/")[0] == top.name  # otherwise, its command would write elsewhere
+        arguments = read_arguments(top) if is_in_place else []
+        return replace(comparison, advice=format_settle_advice(comparison.sweep, arguments, top.parent))
+
+
 def retarget_comparison(comparison: DirectoryComparison, target: str, option: str = "--target") -> DirectoryComparison:
     """Recompute a comparison for a different target, such as "75%" or "loss 0.5". Errors name `option`.
 
@@ -269,7 +312,7 @@ def _analyse(
     try:
         sweep = summarise_sweep(root.name, _log_progress(comparisons, "compared"), caveats)
     except ValueError as error:
-        raise UserError(f"{error}; move the differing runs to a separate directory") from None
+        raise UserError(f"{error}; {SEPARATE_HINT}") from None
     return kind(root, sweep, comparisons, subdir, baseline)
 
 
@@ -311,8 +354,7 @@ def compare_experiment(
     Raises:
         UserError: If the runs are not comparable.
     """
-    if (root / "sweep.csv").is_file():
-        log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", root)
+    _warn_about_sweep(root)
     records = load_runs(root.parent, root.name, expected, power, rule)
     if pricing is not None:
         records = replace(records, pricing=pricing)
@@ -320,6 +362,11 @@ def compare_experiment(
     if records.done.empty:
         return None
     return _analyse(ExperimentComparison, root, [({}, records)])
+
+
+def _warn_about_sweep(root: Path) -> None:
+    if (root / "sweep.csv").is_file():
+        log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", root)
 
 
 def load_runs(
@@ -355,26 +402,25 @@ def _apply_target(records: Results, goal: Horizon) -> Results:
     return replace(records, specs=specs)
 
 
+def load_directory(root: Path) -> LoadedRuns | None:
+    """Load the finished runs in an experiment or sweep directory, or return None if there are none."""
+    if any(root.glob("*/seed=*")):
+        _warn_about_sweep(root)
+        records = load_runs(root.parent, root.name)
+        log_incomplete_runs(records)
+        return None if records.done.empty else LoadedRuns(root, [({}, records)])
+    names = {run.parents[1].name for run in root.glob("*/*/seed=*") if "=" in run.parents[1].name}
+    if not names:
+        return None
+    check_symlinks(root)
+    configs = [(axes, load_runs(root, name)) for name, axes in find_axis_values(root, names).items()]
+    return _select_finished(root, configs)
+
+
 def compare_directory(root: Path) -> DirectoryComparison | None:
     """Compare the finished runs in an experiment or sweep directory, or return None if there are none."""
-    comparison: DirectoryComparison | None
-    if any(root.glob("*/seed=*")):
-        comparison = compare_experiment(root)
-    else:
-        names = {run.parents[1].name for run in root.glob("*/*/seed=*") if "=" in run.parents[1].name}
-        if not names:
-            return None
-        check_symlinks(root)
-        configs = [(axes, load_runs(root, name)) for name, axes in find_axis_values(root, names).items()]
-        comparison = _compare_configs(root, configs)
-    if comparison is None:
-        return None
-    top = root.parent if "=" in root.name else root  # a configuration belongs to the directory of its sweep
-    _, first_results = comparison.configs[0]
-    run = next(iter(first_results.specs.values()))
-    is_in_place = run.experiment.partition("/")[0] == top.name  # otherwise, its command would write elsewhere
-    arguments = read_arguments(top) if is_in_place else []
-    return replace(comparison, advice=format_settle_advice(comparison.sweep, arguments, top.parent))
+    loaded = load_directory(root)
+    return None if loaded is None else loaded.compare()
 
 
 def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
@@ -394,7 +440,10 @@ def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
             missing.append(name)
     if missing:
         log.warning("%d of %d combinations have no results, e.g. %s", len(missing), len(sweep.configs), missing[0])
-    return _compare_configs(results / sweep.name, configs, missing)
+    loaded = _select_finished(results / sweep.name, configs, missing)
+    if loaded is None:
+        return None
+    return _analyse(SweepComparison, loaded.path, loaded.configs, loaded.caveats)
 
 
 def _log_progress(items: Sequence[T], verb: str) -> Iterator[T]:
@@ -407,8 +456,8 @@ def _log_progress(items: Sequence[T], verb: str) -> Iterator[T]:
         yield item
 
 
-def _compare_configs(root: Path, configs: ConfigResults, missing: Sequence[str] = ()) -> SweepComparison | None:
-    """Compare the configurations that have a finished run. `missing` names those that have no directory."""
+def _select_finished(root: Path, configs: ConfigResults, missing: Sequence[str] = ()) -> LoadedRuns | None:
+    """Return the configurations that have a finished run. `missing` names those that have no directory."""
     all_records = [records for _, records in configs]
     log_incomplete_runs(*all_records)
 
@@ -432,7 +481,7 @@ def _compare_configs(root: Path, configs: ConfigResults, missing: Sequence[str] 
     if empty:
         text = f"Not shown: {len(empty)} of {len(done) + len(empty)} configurations have no finished run"
         caveats.append(Caveat("excluded", "error", f"{text}, e.g. {empty[0]}"))
-    return _analyse(SweepComparison, root, done, caveats)
+    return LoadedRuns(root, done, caveats)
 
 
 def write_report(comparison: DirectoryComparison, sections: Sequence[SectionBuilder] = ()) -> Iterator[Path]:

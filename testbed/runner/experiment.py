@@ -34,6 +34,7 @@ from testbed.runner.loading import (
 from testbed.runner.output import format_debug_hint, show_output
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
+from testbed.runner.report_cache import record_report, restore_report
 from testbed.runner.seeds import log_added_seeds, record_seeds, restore_rule, restore_seeds
 from testbed.runner.settle import is_seeds_setting
 from testbed.runner.smoke_test import run_smoke_tests
@@ -397,13 +398,21 @@ def report_experiment(
 ) -> DirectoryComparison | None:
     """Compare the finished runs and write the report, or return None if there are none.
 
-    A non-empty `target`, such as "75%", overrides the experiment's target.
+    An unchanged report is kept. A non-empty `target`, such as "75%", overrides the experiment's target.
     """
     log.debug("comparing the runs of %s", sweep.name)
     comparison = compare(sweep, results)
     if comparison is None:
         return None
-    return report_comparison(comparison, listener, target, sections)
+    if target:
+        comparison = retarget_comparison(comparison, target)
+    paths = restore_report(comparison, sections)
+    listener.compared(comparison)
+    if not paths:
+        paths = list(write_report(comparison, sections))
+        record_report(comparison, sections, paths)
+    listener.reported(comparison, paths)
+    return comparison
 
 
 def report_comparison(

@@ -28,7 +28,7 @@ from testbed.analysis.text.failures import format_stall
 from testbed.errors import UserError
 from testbed.record.results import Results as Records
 from testbed.record.saved_model import list_saved_models
-from testbed.runner.comparison import find_label, retarget_comparison, split_configurations
+from testbed.runner.comparison import LoadedRuns, find_label, retarget_comparison, split_configurations
 from testbed.scripting.frames import build_lead_frame, build_time_frame
 from testbed.scripting.plots import Plots
 from testbed.scripting.what_if import WhatIf, what_if
@@ -72,10 +72,17 @@ class Results(Plots):
     axes, if any, then `algorithm` and `seed`. Jupyter renders the object as a headline, a table and a figure.
     """
 
-    def __init__(self, comparison: DirectoryComparison) -> None:
+    def __init__(self, comparison: DirectoryComparison | LoadedRuns) -> None:
         self.folder = comparison.path
         """Directory that contains the results and `report.html`."""
-        self._configs, self._comparison = comparison.configs, comparison
+        self._configs = comparison.configs
+        self._source = comparison
+
+    @cached_property
+    def _comparison(self) -> DirectoryComparison:
+        if isinstance(self._source, LoadedRuns):
+            return self._source.compare()
+        return self._source
 
     def _get_table(self, name: str) -> pd.DataFrame:
         return self._concat(attrgetter(name))
@@ -97,7 +104,7 @@ class Results(Plots):
         for values, records in self._configs:
             frame = table(records)
             axes = {get_axis_column(axis, frame.columns): value for axis, value in values.items()}
-            aliases = self._comparison.sweep.axis_aliases
+            aliases = self._comparison.sweep.axis_aliases if values else {}
             frame = frame.assign(**{get_axis_column(aliases[axis], frame.columns): values[axis] for axis in aliases})
             frames.append(pd.DataFrame(axes, index=frame.index).join(frame) if axes else frame)
         return pd.concat([frame for frame in frames if len(frame)] or frames[:1], ignore_index=True)

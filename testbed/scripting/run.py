@@ -89,7 +89,7 @@ def run(
 
 
 def load(folder: Path | str) -> Results:
-    """Load and compare finished runs without executing anything.
+    """Load finished runs without executing anything. They are compared when a result is first used.
 
     Args:
         folder: Directory of an experiment or a sweep, such as "results/quickstart".
@@ -100,14 +100,14 @@ def load(folder: Path | str) -> Results:
     Raises:
         UserError: If the directory does not exist, contains no finished run, or its runs are not comparable.
     """
-    from testbed.runner.comparison import compare_directory
+    from testbed.runner.comparison import load_directory
 
     path = Path(folder).resolve()
     if not path.is_dir():
         raise UserError(f"no such directory: {path}; pass an experiment directory, e.g. results/quickstart")
-    if (comparison := compare_directory(path)) is None:
+    if (runs := load_directory(path)) is None:
         raise UserError(f"no finished runs in {folder}; pass an experiment directory, e.g. results/quickstart")
-    return Results(comparison)
+    return Results(runs)
 
 
 def load_or_run(experiment: Path | str, *, results: Path | str | None = None) -> Results:
