@@ -26,7 +26,7 @@ should_build_kernel() {
     ! "$python" -m testbed.engines.virtual.kernel --ready 2>/dev/null
 }
 
-# list_required KIND: print the packages, extras or datasets that the experiment needs.
+# list_required KIND: print the packages, extras, datasets or bytecode that the experiment needs.
 list_required() {
     printf '%s\n' "$requirements" | sed -n "s/^requires $1: *//p"
 }
@@ -36,7 +36,7 @@ install_requirements() {
     packages=$(list_required packages) extras=$(list_required extras | tr ' ' ,) datasets=$(list_required datasets)
     # shellcheck disable=SC2086
     [ -z "$packages" ] || testbed/setup/packages.sh --optional $packages
-    [ -z "$extras" ] || TESTBED_EXTRAS=$extras testbed/setup/environment.sh
+    [ -z "$extras$(list_required bytecode)" ] || TESTBED_EXTRAS=$extras testbed/setup/environment.sh
     # shellcheck disable=SC2086
     [ -z "$datasets" ] || testbed/setup/data.sh $datasets
 }
@@ -101,7 +101,7 @@ if [ -n "$build_kernel" ]; then
     kernel_pid=$!
 fi
 if [ -n "$experiment" ]; then
-    TESTBED_EXTRAS=${TESTBED_EXTRAS:-} testbed/setup/environment.sh
+    TESTBED_EXTRAS=${TESTBED_EXTRAS:-} testbed/setup/environment.sh --defer-torch
     install_requirements
 else
     testbed/setup/environment.sh

@@ -10,6 +10,8 @@
 #   TESTBED_VENV    environment directory (default: .venv)
 #   TESTBED_EXTRAS  extras to install in addition to those already installed (default: test; may be empty)
 #
+# With --defer-torch, PyTorch's bytecode is left to the next call without that option.
+#
 # Exit status: 0 on success, 1 if the installation failed, 2 if there is no suitable Python.
 set -eu
 step=environment
@@ -23,6 +25,8 @@ STAMP=$VENV/wan-testbed.key
 BASE=$VENV/wan-testbed.base
 CONSTRAINTS=testbed/setup/constraints.txt
 EXTRAS=${TESTBED_EXTRAS-test}
+DEFERRED=$VENV/wan-testbed.deferred
+option=${1:-}
 
 # The key includes the directory, because scripts in a virtual environment contain absolute paths.
 make_key() {
@@ -115,6 +119,16 @@ merge_extras() {
     extras=${extras%,}
 }
 
+compile_bytecode() {
+    if [ "$option" = --defer-torch ]; then
+        : >"$DEFERRED"
+        compile_packages "$VENV" 'torch|torchgen|sympy'
+    else
+        compile_packages "$VENV"
+        rm -f "$DEFERRED"
+    fi
+}
+
 case ${TORCH_BUILD:-cpu} in
     cpu | cuda) ;;
     *) fail 2 "unknown TORCH_BUILD '$TORCH_BUILD'" "Specify cpu or cuda: make setup TORCH_BUILD=cuda" ;;
@@ -125,6 +139,9 @@ make_key
 read_stamp
 merge_extras
 if [ -x "$VENV/bin/testbed" ] && [ "$old_key" = "$key" ] && [ "$extras" = "$old_extras" ]; then
+    if [ -e "$DEFERRED" ] && [ "$option" != --defer-torch ]; then
+        compile_bytecode
+    fi
     report_status "up to date"
     exit 0
 fi
@@ -133,6 +150,6 @@ printf '%s\n' incomplete "$old_extras," >"$STAMP"
 install_torch
 log_info "installing the project and its dependencies"
 pip_install -e ".${extras:+[$extras]}" || pip_failed "the dependencies in pyproject.toml"
-compile_packages "$VENV"
+compile_bytecode
 printf '%s\n' "$key" "$extras," >"$STAMP"
 report_status installed

@@ -257,8 +257,10 @@ report_missing_venv() {
 
 # compile_packages DIRECTORY: compile the bytecode of an environment, which guests need. pip would use one core, and
 # include the packages' own tests. Like pip, ignore the files that are not valid in this Python version.
+# A second argument, such as 'torch|sympy', names packages to omit.
 compile_packages() {
     tests='site-packages/(matplotlib|networkx|numpy|pandas|pyarrow|scipy|sklearn|sympy)/(.*/)?tests/'
+    [ -z "${2:-}" ] || tests="$tests|site-packages/($2)/"
     # Worker processes need POSIX semaphores, which some containers lack.
     jobs=0
     "$1/bin/python" -c 'import multiprocessing; multiprocessing.Lock()' 2>/dev/null || jobs=1
