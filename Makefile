@@ -13,6 +13,12 @@ PYTEST ?=
 
 export PYTHON TORCH
 
+ifeq ($(EXPERIMENT),experiments/default.yaml)
+NEXT_STEP := describe your own network: $(BIN)/testbed new experiment first.yaml
+else
+NEXT_STEP := write tables and figures for a paper: $(BIN)/testbed report $(EXPERIMENT) --paper
+endif
+
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
 .PHONY: studies check-published update-notebook
 .PHONY: bytecode clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
@@ -80,9 +86,12 @@ dist: environment
 	@testbed/setup/packages.sh --optional kernel
 	@$(BIN)/python -m testbed.setup.dist
 
+# PyTorch's bytecode is compiled last, unless the experiment needs it.
 run-experiment:
 	@testbed/setup/build.sh $(EXPERIMENT)
 	@$(BIN)/testbed run $(EXPERIMENT)
+	@[ ! -e .venv/wan-testbed.deferred ] || TESTBED_EXTRAS= testbed/setup/environment.sh
+	@echo 'Next, $(NEXT_STEP)'
 
 # If torchrun, mpi4py or Flower is already in the active environment, `testbed run` is sufficient.
 programs: setup
@@ -148,27 +157,15 @@ check: environment
 # $(call pytest,ARGUMENTS). pytest exits with 5 if $(PYTEST) selects no tests.
 pytest = $(BIN)/pytest $(1) $(PYTEST) || [ $$? -eq 5 ]
 # Most files share guests or finished runs through module-scoped fixtures, so they are distributed whole.
-# tests/conftest.py puts the longest first.
+# tests/conftest.py puts the longest first, and pyproject.toml describes the markers.
 BY_FILE := -n auto --dist loadfile --no-loadscope-reorder
 BY_TEST := -n auto --dist worksteal
 HOST_TESTS := tests/unit tests/sim tests/regression tests/browser
 LONG_TESTS := tests/distributions tests/e2e
-# Tests that compare real time with virtual time, or need all CPUs.
-EXCLUSIVE_TESTS := tests/virtual/test_real_time.py tests/virtual/test_cluster.py tests/virtual/test_doctor.py
-EXCLUSIVE_TESTS += tests/live/test_programs.py
-# The other real-time tests mostly wait. They tolerate other processes at idle priority.
-WAITING_TESTS := $(filter-out $(EXCLUSIVE_TESTS),$(sort $(wildcard tests/live/test_*.py)))
-SERIAL_TESTS := $(EXCLUSIVE_TESTS) $(WAITING_TESTS)
-# Tests that only compute, so that a delay cannot affect them. Their exhaustive tests run beside WAITING_TESTS.
-BACKGROUND_TESTS := tests/distributions/test_stock_kernel.py tests/regression/test_reference_runs.py
-BACKGROUND_TESTS += tests/sim/algorithms tests/unit/analysis
-IDLE_PRIORITY = $(shell chrt --idle 0 true 2>/dev/null && echo chrt --idle 0 || echo nice -n 19)
-GUEST_TESTS := tests/virtual $(SERIAL_TESTS:%=--ignore=%)
 # With DOCKER_TESTS=1, test-parallel, -overlapped and -alone include the container tests. They need a Docker daemon.
-ifdef DOCKER_TESTS
-SERIAL_CONTAINER_TESTS := tests/containers/test_workers.py tests/containers/test_cleanup.py
-PARALLEL_CONTAINER_TESTS := tests/containers $(SERIAL_CONTAINER_TESTS:%=--ignore=%)
-endif
+CONTAINER_TESTS := $(if $(DOCKER_TESTS),tests/containers)
+REAL_TIME_TESTS := tests/virtual tests/live $(CONTAINER_TESTS)
+IDLE_PRIORITY = $(shell chrt --idle 0 true 2>/dev/null && echo chrt --idle 0 || echo nice -n 19)
 test test-exhaustive test-parallel test-overlapped test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
 
 # With PYTHONDONTWRITEBYTECODE set, each of the hundreds of test subprocesses would compile the project.
@@ -178,36 +175,37 @@ bytecode: setup
 # The static checks use one core, so they run in parallel with the tests.
 test: bytecode
 	@log=$$(mktemp) && trap 'rm -f "$$log"' EXIT && { testbed/setup/check.sh >"$$log" 2>&1 & check=$$!; } && \
-		{ $(call pytest,$(BY_FILE) -m 'not exhaustive' $(HOST_TESTS) $(GUEST_TESTS)); }; status=$$?; \
+		{ $(call pytest,$(BY_FILE) -m 'not exhaustive and not serial' $(HOST_TESTS) tests/virtual); }; status=$$?; \
 		wait $$check || status=1; cat "$$log"; exit $$status
 
 test-all: test test-parallel test-overlapped
 
 # The tests of test-exhaustive and test-long in one queue, so that no core waits for the end of a suite.
-# BACKGROUND_TESTS are left to test-overlapped.
+# Background tests are left to test-overlapped.
 test-parallel: bytecode long-test-tools
-	@$(call pytest,$(BY_FILE) -m exhaustive $(LONG_TESTS) $(PARALLEL_CONTAINER_TESTS) $(GUEST_TESTS) $(HOST_TESTS) \
-		$(BACKGROUND_TESTS:%=--ignore=%))
+	@$(call pytest,$(BY_FILE) -m 'exhaustive and not serial and not background' \
+		$(LONG_TESTS) $(CONTAINER_TESTS) tests/virtual $(HOST_TESTS))
 
-# The tests of test-alone, with BACKGROUND_TESTS in the CPU time that they leave unused.
+# The tests of test-alone, with the background tests in the CPU time that they leave unused.
 test-overlapped: bytecode long-test-tools
 	@status=0; log=$$(mktemp) || exit 1; trap 'rm -f "$$log"' EXIT; \
-		$(call pytest,$(EXCLUSIVE_TESTS)) || status=1; \
-		{ $(IDLE_PRIORITY) $(call pytest,$(BY_FILE) -m exhaustive $(BACKGROUND_TESTS)); } >"$$log" 2>&1 & background=$$!; \
-		$(call pytest,$(WAITING_TESTS) $(SERIAL_CONTAINER_TESTS)) || status=1; \
+		$(call pytest,-m exclusive $(REAL_TIME_TESTS)) || status=1; \
+		{ $(IDLE_PRIORITY) $(call pytest,$(BY_FILE) -m 'exhaustive and background' $(LONG_TESTS) $(HOST_TESTS)); } \
+			>"$$log" 2>&1 & background=$$!; \
+		$(call pytest,-m 'serial and not exclusive' $(REAL_TIME_TESTS)) || status=1; \
 		wait $$background || status=1; cat "$$log"; exit $$status
 
 test-exhaustive: bytecode
-	@$(call pytest,$(BY_FILE) -m exhaustive $(GUEST_TESTS) $(HOST_TESTS))
+	@$(call pytest,$(BY_FILE) -m 'exhaustive and not serial' tests/virtual $(HOST_TESTS))
 
 test-fast: bytecode check
 	@$(call pytest,$(BY_TEST) $(HOST_TESTS))
 
 test-guests: setup
-	@$(call pytest,$(BY_FILE) $(GUEST_TESTS))
+	@$(call pytest,$(BY_FILE) -m 'not serial' tests/virtual)
 
 test-alone: setup
-	@$(call pytest,$(SERIAL_TESTS) $(SERIAL_CONTAINER_TESTS))
+	@$(call pytest,-m serial $(REAL_TIME_TESTS))
 
 test-long: bytecode long-test-tools
 	@$(call pytest,$(BY_FILE) $(LONG_TESTS))

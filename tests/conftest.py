@@ -14,7 +14,11 @@ from testbed.confinement.context import allow_fork
 from testbed.engines.sim.gc_tuning import throttle_gc
 
 TESTS = Path(__file__).parent
-EXHAUSTIVE_DIRECTORIES = ("containers", "distributions", "e2e")
+DIRECTORY_MARKERS = {
+    "exhaustive": ("tests/containers/", "tests/distributions/", "tests/e2e/"),
+    "serial": ("tests/live/",),
+    "background": ("tests/sim/algorithms/", "tests/unit/analysis/"),
+}
 LONGEST_FILES = (
     "containers/test_compose.py",
     "e2e/test_example_programs.py",
@@ -61,10 +65,11 @@ def pytest_collection():
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects by marker
 def pytest_collection_modifyitems(items):
-    """Mark the long suites as exhaustive, and move the longest files to the front."""
+    """Apply the markers of directories, and move the longest files to the front."""
     for item in items:
-        if item.nodeid.startswith(tuple(f"tests/{name}/" for name in EXHAUSTIVE_DIRECTORIES)):
-            item.add_marker(pytest.mark.exhaustive)
+        for marker, directories in DIRECTORY_MARKERS.items():
+            if item.nodeid.startswith(directories):
+                item.add_marker(marker)
     ranks = {TESTS / name: rank for rank, name in enumerate(LONGEST_FILES)}
     items.sort(key=lambda item: ranks.get(item.path, len(ranks)))
 

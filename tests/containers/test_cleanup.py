@@ -19,6 +19,8 @@ from testbed.engines.live.containers import LABEL
 from tests.containers.daemon import Daemon, start_daemon
 from tests.support.orphans import Command, assert_no_leaks, clean, find_processes, wait_until
 
+pytestmark = pytest.mark.serial
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 0 ms}}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}

@@ -25,6 +25,8 @@ from testbed.spec.run import AlgorithmConfig, Compute, Container, RunSpec, Workl
 from tests.containers.daemon import Daemon
 from tests.support.live_run import execute_run, make_run
 
+pytestmark = pytest.mark.serial
+
 RATES = (20e6, 10e6, 5e6, 5e6)
 """Bandwidth of each worker's link, in bit/s."""
 

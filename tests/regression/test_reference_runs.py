@@ -14,6 +14,8 @@ from tests.regression.cases import CASES, UNGUARDED, build_run
 from tests.regression.update import update_references
 from tests.support.marks import mark_exhaustive
 
+pytestmark = pytest.mark.background
+
 QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(("virtual.", "model.resnet"))}
 QUICK_CASES.add("virtual.fedavg")
 """Cases that `make test` runs: every algorithm and most features, but not their variants, and one emulated run."""

@@ -11,6 +11,8 @@ import pytest
 
 from testbed.engines.virtual import benchmark
 
+pytestmark = [pytest.mark.serial, pytest.mark.exclusive]
+
 
 def test_reports_working_engine_and_throughput(kernel: Path) -> None:
     command = [sys.executable, "-m", "testbed", "doctor", "virtual", "--json"]
