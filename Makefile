@@ -213,7 +213,7 @@ test-long: bytecode long-test-tools
 long-test-tools: setup
 	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
 	@testbed/setup/programs.sh
-	@testbed/setup/packages.sh --optional bootstrap qemu capture
+	@testbed/setup/packages.sh --optional bootstrap qemu capture measure
 
 # These tests are skipped if Docker is unavailable.
 test-containers: setup
