@@ -8,6 +8,7 @@ request pipes, so the first idle one takes the next job.
 
 from __future__ import annotations
 
+import gc
 import importlib
 import json
 import os
@@ -264,8 +265,11 @@ def serve(control: socket.socket) -> None:
 def main() -> None:
     """Fork one process per inherited socket, serving the first socket in this process."""
     fds = [int(arg) for arg in sys.argv[1:] if arg.isdigit()]
+    gc.disable()  # collections would take a quarter of the time of these imports
     for module in sys.argv[1 : -len(fds)]:
         importlib.import_module(module)
+    gc.freeze()
+    gc.enable()
     if MONITOR_VARIABLE in os.environ:
         attach(int(os.environ.pop(MONITOR_VARIABLE)))
     first, *others = (socket.socket(fileno=fd) for fd in fds)

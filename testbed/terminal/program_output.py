@@ -30,7 +30,9 @@ def create_printer(names: Sequence[str]) -> Callable[[OutputLine], None]:
 
     def show(line: OutputLine) -> None:
         prefix = f"{line.name:{width}} | " if width else ""
-        print(prefix + line.text, file=sys.stderr if line.is_stderr else sys.stdout, flush=True)
+        stream = sys.stderr if line.is_stderr else sys.stdout
+        stream.write(f"{prefix}{line.text}\n")
+        stream.flush()
 
     return show
 

@@ -26,7 +26,8 @@ PRELOAD_MODULES = ("testbed.engines.sim.process", "testbed.engines.sim.simulate"
 def start_server(runs: Iterable[RunSpec]) -> None:
     """Start the fork server unless it is running. It loads in the background, in about half a second."""
     enable_determinism()
-    MP_CONTEXT.set_forkserver_preload([*PRELOAD_MODULES, *list_slow_imports(runs), "testbed.engines.sim.freeze_heap"])
+    modules = [*PRELOAD_MODULES, *list_slow_imports(runs)]
+    MP_CONTEXT.set_forkserver_preload(["testbed.engines.sim.pause_gc", *modules, "testbed.engines.sim.freeze_heap"])
     resource_tracker.ensure_running()  # start it first, because doing so unblocks SIGINT
     with defer_signals():  # children inherit a blocked SIGINT, so it cannot kill them before they ignore it
         _lock_socket_dir(_create_socket_dir())

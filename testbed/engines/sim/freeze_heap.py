@@ -6,3 +6,4 @@ Otherwise, the server would spend a fifth of its CPU time on the collections at 
 import gc
 
 gc.freeze()
+gc.enable()

@@ -22,6 +22,7 @@ from testbed.compute.determinism import enable_determinism
 from testbed.compute.device import select_gpu
 from testbed.engines.host.resources import get_free_memory
 from testbed.engines.sim.debugger import Debugger
+from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.node.debugging import NodeLocator
 from testbed.node.tasks import format_task_error
 from testbed.record.output import OutputLog, capture_output
@@ -60,6 +61,7 @@ class Allocation:
         return indices
 
 
+@throttle_gc()
 def execute_run(
     run: RunSpec, run_dir: RunDir, pipe: Connection, allocation: Allocation | None = None,
     answers: Connection | None = None, post_mortem: bool = False, variables: Mapping[str, str] | None = None,
