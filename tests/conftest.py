@@ -77,3 +77,10 @@ def pytest_collection_modifyitems(items):
 def pytest_collection_finish():
     """Exclude the imported modules and thousands of collected tests from every later garbage collection."""
     gc.freeze()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtestloop():
+    """Collect garbage as rarely as the command line does."""
+    with throttle_gc():
+        return (yield)

@@ -36,7 +36,7 @@ def run_target(target: str, environment: Mapping[str, str]) -> Outcome:
 
 
 def main() -> int:
-    outcomes = [run_target(target, os.environ) for target in ("setup", "test")]
+    outcomes = [run_target("setup", os.environ)]
     with ExitStack() as stack:
         try:
             daemon = stack.enter_context(ensure_daemon())
@@ -45,6 +45,10 @@ def main() -> int:
             print(f"the container tests cannot run: {error}", flush=True)
             outcomes.append(Outcome("test-containers", 1, 0))
             environment = dict(os.environ)
+        # Installations leave the cores partly idle, so the image is built meanwhile. Its tests report any failure.
+        with subprocess.Popen([".venv/bin/python", "-m", "tests.containers.image"], env=environment):
+            subprocess.call(["testbed/setup/programs.sh"])
+            outcomes.append(run_target("test", os.environ))
         outcomes += [run_target(target, environment) for target in ("test-parallel", "test-overlapped")]
     print()
     for outcome in outcomes:

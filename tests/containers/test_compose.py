@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.containers.conftest import BUILD_TIMEOUT
+from tests.containers.image import BUILD_TIMEOUT
 from tests.containers.project import Project
 from tests.containers.wheels import forward_pip_settings
 

@@ -116,7 +116,8 @@ def test_wheel_reproduces_host_times_on_debian_13(debian_13, wheel, tmp_path):
         shutil.copy(file, debian_13.home)
     debian_13.run("python3", "-m", "venv", "env")
     with forward_pip_settings() as settings:
-        debian_13.run("env/bin/pip", "install", "-q", "-c", "constraints.txt", *dependencies, **settings)
+        options = ("-q", "--no-compile", "-c", "constraints.txt")  # most modules are never imported
+        debian_13.run("env/bin/pip", "install", *options, *dependencies, **settings)
     debian_13.run("env/bin/pip", "install", "-q", "--no-deps", Path(wheel.filename).name)
     assert (debian_13.root / "etc/debian_version").read_text().startswith("13.")
     debian_13.remove_programs()
