@@ -240,7 +240,15 @@ def _build_score_columns(result: AlgorithmSummary, summary: Summary) -> dict[str
 
 def _build_timing_columns(timing: StepTiming) -> dict[str, object]:
     parts = timing.compute, timing.exposed, timing.utilisation, timing.within_bytes, timing.between_bytes, timing.port
-    return dict(zip(TIMING_COLUMNS, parts, strict=True))
+    columns: dict[str, object] = dict(zip(TIMING_COLUMNS, parts, strict=True))
+    if ddp := timing.ddp:
+        columns["ddp_step_time"] = ddp.seconds
+        columns["ddp_is_lower_bound"] = ddp.may_overflow
+        columns["ddp_tuned_step_time"] = ddp.tuned_seconds
+        columns["ddp_bucket_cap_mb"] = ddp.bucket >> 20
+        columns["ddp_nccl_buffsize"] = ddp.buffer
+        columns["ddp_needs_socket_buffers"] = ddp.needs_socket_buffers
+    return columns
 
 
 def _build_failure_columns(result: AlgorithmSummary) -> dict[str, object]:

@@ -62,7 +62,7 @@ def execute(
         raise typer.BadParameter("expected a positive duration, such as 10min", param_hint="'--time'")
     run, choices = read_programs(file, time_limit, timing_only)
     run = replace(run, compute=_override_compute(run.compute, step, flops, device))
-    pricing = read_file_pricing(file)
+    pricing = read_file_pricing(file, run.network)
     if run.container is not None:
         unpack_image(run.container.image)
     if command:

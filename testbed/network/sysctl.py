@@ -16,6 +16,8 @@ from testbed.network.plan import Sysctl
 
 DEFAULT_RMEM_MAX, DEFAULT_WMEM_MAX = 6 * 2**20, 4 * 2**20
 """Default maxima of `tcp_rmem` and `tcp_wmem` in Linux 6.1, in bytes."""
+SEND_BUFFER_IN_FLIGHT = 2 / 3
+"""Fraction of a send buffer that is always in use, as a writer resumes when a third is free."""
 TCP_MEMORY_FRACTION = 3 / 4
 """Fraction of a guest's memory that all TCP sockets together may use without memory pressure."""
 _MAX_BUFFER = 2**31 - 1
@@ -73,6 +75,16 @@ def compute_buffer_size(tcp: Tcp, bdp: float) -> int:
     """Return the maximum size of a socket buffer, given the largest bandwidth-delay product; both in bytes."""
     # The window is half the buffer and must cover one BDP in flight plus one in the queue.
     return min(_MAX_BUFFER, tcp.buffer or max(DEFAULT_RMEM_MAX, math.ceil(4 * bdp)))
+
+
+def compute_max_window(tcp: Tcp) -> float:
+    """Return the bytes per round trip that `tcp.buffer` allows a connection; infinite if the buffers are tuned."""
+    if tcp.buffer is None:
+        return math.inf
+    window = tcp.buffer / 2
+    if tcp.send_buffer:
+        window = min(window, SEND_BUFFER_IN_FLIGHT * tcp.send_buffer)
+    return max(MSS, window)
 
 
 def compute_send_limit(tcp: Tcp, gso_size: int) -> int | None:

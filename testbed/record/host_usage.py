@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -29,6 +29,26 @@ USAGE_NOTES = {
 
 
 @dataclass(frozen=True)
+class DdpEstimate:
+    """The step that a job without a dataset would have as a DDP script on NCCL."""
+
+    seconds: float
+    """Step time with the default bucket size and NCCL_BUFFSIZE."""
+    between_bytes: float
+    """Payload per step between sites. The ring passes through every device, so it has more shards."""
+    tuned_seconds: float
+    """Step time with the following three settings."""
+    bucket: int
+    """Recommended bucket size in bytes."""
+    buffer: int
+    """Recommended NCCL_BUFFSIZE."""
+    needs_socket_buffers: bool = False
+    """Whether the socket buffers must be raised too."""
+    may_overflow: bool = False
+    """Whether NCCL's bursts exceed a queue, which makes `seconds` a lower bound."""
+
+
+@dataclass(frozen=True)
 class StepTiming:
     """The mean training step of timing-only programs, or of an algorithm without a dataset."""
 
@@ -49,6 +69,8 @@ class StepTiming:
     """Bandwidth of `port` in bit/s."""
     port_seconds: float = 0.0
     """Seconds that `port` needs at that bandwidth."""
+    ddp: DdpEstimate | None = field(default=None, metadata={"omit_default": True})
+    """The same job under DDP, for an algorithm that reduces the whole model in every step."""
 
     @property
     def exposed(self) -> float:

@@ -79,6 +79,9 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.sim.packets", "pacing, buffers, timers and loss recovery follow documented or simpler rules"),
     ("algorithm.guest_arithmetic", "an algorithm's own NumPy code uses AVX2 kernels on CPUs with AVX-512 too"),
     ("algorithm.netmax", "the policy minimises the total convergence time, and starts once the links are measured"),
+    ("engine.sim.flows.window", "the flow model honours tcp.buffer, and large plans use it with that key too"),
+    ("engine.sim.flows.plans", "a plan's streams advance together, and its transfers within a site skip slow start"),
+    ("engine.programs.timing_only", "NCCL has two channels, each with its own sockets and two slices in flight"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -123,6 +126,12 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "flow_model": lambda run: ENGINES[run.engine].simulated,
     "engine.sim.packets": lambda run: ENGINES[run.engine].simulated and run.simulates_packets,
     "engine.sim.flows": lambda run: ENGINES[run.engine].simulated and not run.simulates_packets,
+    "engine.sim.flows.window": lambda run: FEATURES["engine.sim.flows"](run) and run.tcp.buffer,
+    "engine.sim.flows.plans": lambda run: (
+        FEATURES["engine.sim.flows"](run)
+        and run.workload.parameters
+        and (run.bundles_streams or any(len(site.hosts) > 1 for site in run.network.sites))
+    ),
     "engine.sim.large_payload.buffer": lambda run: (
         ENGINES[run.engine].simulated
         and run.sim.model == "auto"

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 if TYPE_CHECKING:
+    from testbed.network.model import Network
     from testbed.spec.pricing import Pricing
     from testbed.spec.run import AlgorithmConfig, RunSpec
 
@@ -41,6 +42,8 @@ def read_programs(
         if has_parameter_count(sections):  # the program builds its own model
             omitted += ["workload", "horizon"]
         relevant = {key: value for key, value in sections.items() if key not in omitted}
+        if has_parameter_count(sections) and isinstance(compute := relevant.get("compute"), dict):
+            relevant["compute"] = {key: value for key, value in compute.items() if key != "tokens_per_step"}
         placeholders = {} if mentions_timing_only(sections.get("programs")) else PLACEHOLDER_SECTIONS
         document = replace(document, value={**placeholders, **relevant})
     sweep = read_document(document, file, "virtual")
@@ -64,11 +67,11 @@ def read_programs(
     return run, [*experiment.algorithms] if "programs" in sections else []
 
 
-def read_file_pricing(file: Path) -> Pricing:
-    """Return the prices and the total steps of a file that `read_programs` has accepted."""
+def read_file_pricing(file: Path, network: Network | None = None) -> Pricing:
+    """Return the prices and the total steps of a file that `read_programs` has accepted, for its `network`."""
     from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
     from testbed.spec.sections.prices import PricingKeys
 
     document = read_yaml(file)
     keys = {key: value for key, value in document.value.items() if key in PricingKeys.model_fields}
-    return validate_document(document, lambda: PricingKeys.model_validate(keys)).to_pricing()
+    return validate_document(document, lambda: PricingKeys.model_validate(keys, context=network)).to_pricing()

@@ -75,7 +75,7 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
         if small > (1 + TOLERANCE) * scaled.workload.scale * large:
             return ScaleEstimate(unknown="tcp.buffer limits the window, and cannot shrink below 20 packets")
         if estimate.magnitude <= TOLERANCE:
-            return ScaleEstimate(unknown="tcp.buffer limits the window, which the flow model ignores")
+            return ScaleEstimate(unknown="tcp.buffer limits the window, which the flow model only approximates")
     if estimate.magnitude <= TOLERANCE and ENGINES[scaled.engine].emulated:
         window = min(full.workload.payload or 0, compute_max_bdp(full.network, full.changes))
         if window > LARGE_WINDOW:

@@ -223,6 +223,13 @@ class Experiment(Section):
             raise_issues(compute.check_workers(info.data["network"].network.workers))
         return compute
 
+    @field_validator("prices")
+    @classmethod
+    def _check_prices(cls, prices: PricesSection | None, info: ValidationInfo) -> PricesSection | None:
+        if prices and "network" in info.data:
+            prices.check_sites(info.data["network"].network)
+        return prices
+
     @field_validator("energy")
     @classmethod
     def _check_energy(cls, energy: Energy | None, info: ValidationInfo) -> Energy | None:
@@ -446,7 +453,8 @@ def parse_experiment(document: Document, path: Path, catalogue: Catalogue, netwo
     context = Context(catalogue, tuple(networks), path.parent)
     name = {} if "name" in content else {"name": derive_name(path)}
     experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
-    if not programs_only:
+    _report_issues(document, without_dataset.iter_token_issues(experiment.compute, lacks_dataset))
+    if not programs_only and not lacks_dataset:
         validate_document(document, lambda: _PROGRAM_SETTINGS.validate_python(experiment))
     for relaxation in experiment.relax:
         experiment = experiment.apply_relaxation(relaxation)
@@ -482,7 +490,9 @@ def _convert_to_timing(experiment: Experiment, document: Document) -> Experiment
     content = _require_mapping(document)
     issues = list(without_dataset.iter_algorithm_issues(experiment.algorithms, content))
     assert experiment.compute is not None
-    compute = experiment.compute.to_compute(experiment.network.network.workers, experiment.workload.batch)
+    workers = experiment.network.network.workers
+    section = experiment.compute.derive_step(experiment.workload.parameters or 0, workers)
+    compute = section.to_compute(workers, experiment.workload.batch)
     if compute.measured:
         issues.append((("compute", "step"), 'there is no model to measure; give a duration such as "2 s".'))
     elif not isinstance(experiment.compute.step, float) and not without_dataset.has_batch_size(content):
@@ -493,7 +503,7 @@ def _convert_to_timing(experiment: Experiment, document: Document) -> Experiment
         issues.append((("horizon",), f'{problem}; give the period to average over, e.g. "horizon: {{time: 1 h}}".'))
     _report_issues(document, issues)
     horizon = experiment.horizon.model_copy(update={"target": (STEP_TIME.name, 0.0)})
-    return experiment.model_copy(update={"horizon": horizon})
+    return experiment.model_copy(update={"horizon": horizon, "compute": section})
 
 
 def validate_timing_only(document: Document, entries: Sequence[AlgorithmConfig]) -> None:

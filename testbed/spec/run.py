@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.network.capture import Capture
 from testbed.network.dynamics import Event, expand_events, number_streams
+from testbed.network.gso import has_random_loss
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, generate_transfers
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
@@ -571,9 +572,9 @@ class RunSpec:
         return (self.workload.payload or 0) * self.workload.scale > MAX_PACKET_PAYLOAD
 
     def list_packet_settings(self) -> list[str]:
-        """Return the keys in use that the packet model of `sim` honours and its flow model ignores."""
+        """Return the keys in use for which `sim` prefers its packet model at any payload."""
         keys = self.network.list_packet_settings()
-        if self.tcp.buffer is not None:
+        if self.tcp.buffer is not None and not self.workload.parameters:  # a plan must take seconds at any size
             keys.append("tcp.buffer")
         return keys
 
@@ -583,6 +584,16 @@ class RunSpec:
         if self.sim.model == "auto" and self.has_large_payload and not self.list_packet_settings():
             return False
         return self.sim.model != "flow" and self.sim.slow_start and self.tcp.congestion != "bbr"
+
+    @cached_property
+    def bundles_streams(self) -> bool:
+        """Whether `sim` models the parallel streams of a plan as one flow, which costs no more than one stream.
+
+        Random loss sets streams apart, and background flows compete with each of them.
+        """
+        if self.tcp.streams == 1 or self.simulates_packets or not self.workload.parameters:
+            return False
+        return not (self.traffic or has_random_loss(self.network, self.changes))
 
     @cached_property
     def detects_failures(self) -> bool:

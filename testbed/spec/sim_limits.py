@@ -28,9 +28,9 @@ DISPLAY_NAMES = {
 
 def list_unsupported(run: RunSpec) -> list[str]:
     """Return the labels of the settings that a simulated run ignores, such as ["jitter", "red"]."""
-    labels = list_packet_level_settings(run)
+    labels = [label for label in list_packet_level_settings(run) if label != BUFFER]
     if run.simulates_packets:
-        return [label for label in labels if label not in (LOSS, BUFFER)]
+        return [label for label in labels if label != LOSS]
     labels += run.network.list_packet_settings()
     if not run.sim.slow_start:
         return labels

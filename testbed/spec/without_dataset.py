@@ -9,6 +9,7 @@ from testbed.spec.model_size import STAND_IN
 from testbed.spec.parsing.diagnostics import Issue, find_intended_key
 from testbed.spec.parsing.units import DURATION, parse_quantity
 from testbed.spec.run import AlgorithmConfig
+from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.horizon import HorizonSection
 from testbed.spec.sections.workload import WorkloadSection
 
@@ -90,6 +91,20 @@ def iter_algorithm_issues(entries: Sequence[AlgorithmConfig], content: dict[str,
             yield location, f"{warm_up} would be timed instead of the rounds that follow it; remove it."
         elif "activation_bytes" in entry.hyper and not has_batch_size(content):
             yield location, 'activations grow with the batch; add e.g. "batch_size: 32" to the workload.'
+
+
+def iter_token_issues(compute: ComputeSection | None, lacks_dataset: bool) -> Iterator[Issue]:
+    """Yield an issue unless `tokens_per_step` comes with a parameter count and a device, which need it in turn."""
+    if compute is None:
+        return
+    has_device = bool(compute.device or compute.flops)
+    if compute.tokens_per_step and not lacks_dataset:
+        yield ("compute", "tokens_per_step"), 'applies only with "workload.parameters"; remove it.'
+    elif compute.tokens_per_step and not has_device:
+        yield ("compute", "tokens_per_step"), 'replaces the step time; use e.g. "device: h100" instead of "step".'
+    elif lacks_dataset and has_device and not compute.tokens_per_step:
+        key = "device" if compute.device else "flops"
+        yield ("compute", key), 'needs the global batch size; add e.g. "tokens_per_step: 4M" to compute.'
 
 
 def _get_section(content: dict[str, Any], key: str) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_resu
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.formatting import capitalise, format_count
 from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.job_cost import list_job_rows
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import Caveat, limit_problems, select_caveats
@@ -62,7 +63,8 @@ def format_sweep_answer(sweep: SweepSummary, verbose: bool = False, max_caveats:
     """Yield the paragraphs and tables of a sweep's result. `verbose` adds the times per epoch and all caveats."""
     yield format_sweep_headline(sweep, brief=True)
     yield from fit_sweep_tables(sweep, CONSOLE.width)
-    if sweep.has_costs or sweep.bandwidth_curves:  # otherwise, the table above has the step times
+    has_ddp = any(row.ddp for row in list_job_rows(sweep.configs))
+    if sweep.has_costs or sweep.bandwidth_curves or has_ddp:  # otherwise, the table above has the step times
         yield from format_costs(sweep.configs)
     averaged = (summary for _, summary in sweep.configs if summary.score == AVERAGE)
     yield from filter(None, dict.fromkeys(map(name_score, averaged)))

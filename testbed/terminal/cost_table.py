@@ -10,14 +10,15 @@ from testbed.analysis.quantities import MISSING
 from testbed.analysis.text.job_cost import (
     Configs,
     describe_assumptions,
+    describe_ddp,
     format_job_cells,
     format_job_title,
     list_job_rows,
 )
 from testbed.terminal.console import Block, create_table
 
-EXPERIMENT_COLUMNS = ("Duration", "Between sites", "Device cost", "Traffic cost", "Cost")
-SWEEP_COLUMNS = ("Step", "Duration", "Between sites", "Cost")
+EXPERIMENT_COLUMNS = ("DDP step", "Duration", "As DDP", "Between sites", "Device cost", "Traffic cost", "Cost")
+SWEEP_COLUMNS = ("Step", "DDP step", "Duration", "As DDP", "Between sites", "Cost")
 
 
 def format_costs(configs: Configs) -> Iterator[Block]:
@@ -35,5 +36,7 @@ def format_costs(configs: Configs) -> Iterator[Block]:
         texts = [own[heading][0] if heading in own else MISSING for heading in headings]
         table.add_row(*map(Text, [row.name, *row.values.values(), *texts]))
     yield table
+    if ddp := describe_ddp(configs):
+        yield ddp
     if assumptions := describe_assumptions(configs):
         yield assumptions

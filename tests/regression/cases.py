@@ -232,6 +232,13 @@ CASES: dict[str, Case] = {
     "network.streams": {"network": {"tcp": {"streams": 3}}},
     "network.reno": {"network": {"tcp": {"congestion": "reno"}, "links": LINK | {"loss": "3%"}}},
     "network.flow_model": {"sim": {"model": "flow"}},
+    "network.flow_model.window": {"sim": {"model": "flow"}, "network": {"tcp": {"buffer": "16 kB"}}},
+    "network.flow_model.plan": {
+        "network": {"tcp": {"buffer": "default", "streams": 4}},
+        "workload": {"data": None, "model": None, "lr": None, "parameters": "1B", "precision": "bf16"},
+        "horizon": None,
+        "torch": None,
+    },
     "network.no_slow_start": {"sim": {"slow_start": False}},
     "virtual.fedavg": VIRTUAL,
     "virtual.arithmetic": VIRTUAL | use_algorithm("powersgd"),

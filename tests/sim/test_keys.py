@@ -69,6 +69,7 @@ TESTED_ELSEWHERE = {
     "workload.parameters", "workload.precision", "prices", "total_steps", "fair",
     "workload.data", "compute.flops", "horizon.target", "horizon.until_target", "horizon.score", "horizon.sustain",
     "horizon.evaluation", "compute.device", "compute.utilisation", "compute.devices", "compute.interconnect",
+    "compute.tokens_per_step",
 }  # fmt: skip
 """Sections, and keys that concern evaluation, other data or another engine."""
 

@@ -85,4 +85,5 @@ def test_memory_and_warnings(observed: tuple[dict[str, Any], str]) -> None:
     assert report["queued memory"] <= 0  # FSDP would otherwise appear to hold the whole model
     assert "GB of device memory, but the Test GPU has 10.0 GB" in messages
     assert "large operators is not charged: linalg_qr;" in messages
+    assert messages.count("fusion of torch.compile is not modelled") == 1
     assert "skipped values" not in messages  # `trunc_normal_` tests its samples

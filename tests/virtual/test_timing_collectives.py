@@ -46,8 +46,8 @@ def test_small_all_reduce_takes_one_round_trip(report: dict[str, Any]) -> None:
     assert report["small"] == pytest.approx(2 * DELAY, rel=0.01)
 
 
-def test_ring_moves_three_slices_per_hop(report: dict[str, Any]) -> None:
-    assert report["ring"] == pytest.approx(48 / 3 * (DELAY + 2**20 / GOODPUT), rel=0.05)
+def test_ring_moves_two_slices_per_channel_and_hop(report: dict[str, Any]) -> None:
+    assert report["ring"] == pytest.approx(48 / 4 * (DELAY + 2 * 2**20 / GOODPUT), rel=0.05)
 
 
 def test_tree_is_faster_than_any_ring(report: dict[str, Any]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 import pandas as pd
 
 from testbed.analysis.checks.checked import Checked
+from testbed.analysis.checks.simulation import list_ignored_settings
 from testbed.analysis.measures.program_usage import get_active_ends, read_usage
 from testbed.analysis.measures.stock_buffers import (
     BufferEffect,
@@ -20,9 +21,9 @@ from testbed.network.model import Tcp
 from testbed.network.sysctl import compute_buffer_size
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
-from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.units import RATE, format_quantity
 from testbed.spec.run import RunSpec
+from testbed.spec.sim_limits import BUFFER
 
 MIN_NOTED_DELAY = 0.01
 """Added transfer time, as a fraction of a run, from which an algorithm gets a note."""
@@ -31,15 +32,15 @@ MIN_DELAY = 0.1
 MEBIBYTE = 2**20
 
 
-def has_tuned_buffers(run: RunSpec) -> bool:
-    """Return whether a run's buffers never limit it, because it sets no size or because the simulator ignores it."""
-    return run.tcp.buffer is None or (ENGINES[run.engine].simulated and not run.simulates_packets)
+def has_tuned_buffers(run: RunSpec, results: Results | None = None) -> bool:
+    """Return whether a run's buffers never limit it: it sets no size, or `results` record that it was ignored."""
+    return run.tcp.buffer is None or (results is not None and BUFFER in list_ignored_settings(results))
 
 
 def may_need_tuned_buffers(results: Results) -> bool:
     """Return whether `find_buffer_caveats` may find anything, without reading the spans and messages."""
     run = next(iter(results.specs.values()), None)
-    return run is not None and has_tuned_buffers(run) and has_limited_path(run)
+    return run is not None and has_tuned_buffers(run, results) and has_limited_path(run)
 
 
 def find_buffer_caveats(results: Results, names: Mapping[str, str]) -> Iterator[Caveat]:
@@ -54,7 +55,7 @@ def find_buffer_caveats(results: Results, names: Mapping[str, str]) -> Iterator[
 
 def _estimate(results: Results, label: str, seed: int) -> BufferEffect | None:
     run = results.specs[label, seed]
-    if not has_tuned_buffers(run):
+    if not has_tuned_buffers(run, results):
         return None
 
     def select(frame: pd.DataFrame) -> pd.DataFrame:
@@ -105,11 +106,7 @@ def _suggest_buffers(run: RunSpec, effects: Mapping[str, BufferEffect]) -> str:
     bdp = max(effect.path.bandwidth * effect.path.rtt / 8 for effect in effects.values()) / run.workload.scale
     size = compute_buffer_size(Tcp(), math.ceil(bdp / MEBIBYTE) * MEBIBYTE)
     command = f'sysctl -w net.ipv4.tcp_rmem="4096 131072 {size}" net.ipv4.tcp_wmem="4096 16384 {size}"'
-    action = f'run `{command}` on real hosts, or add "tcp: {{buffer: default}}" to network'
-    needs_flow_model = run.tcp.congestion == "bbr" or run.sim.model == "flow" or not run.sim.slow_start
-    if ENGINES[run.engine].simulated and needs_flow_model:
-        action += " and use --engine virtual"
-    return action
+    return f'run `{command}` on real hosts, or add "tcp: {{buffer: default}}" to network'
 
 
 def _format_percent(fraction: float) -> str:

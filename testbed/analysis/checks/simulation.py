@@ -19,6 +19,7 @@ from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import (
+    BUFFER,
     DISPLAY_NAMES,
     PACKETS,
     UNSUPPORTED_KEY,
@@ -115,6 +116,8 @@ def find_sim_caveats(
     error, source = _estimate_error(results, run, ignored)
     text = f"Simulated times. {source}"
     action = _suggest_emulation(run, CONFIRM_ACTION)
+    if not run.sim.slow_start and run.tcp.buffer:  # the other engines have only TCP
+        action = "treat the times as lower bounds"
     if results.calibration_doubt:
         yield Caveat("simulation", "warning", text, action="run testbed calibrate again")
     elif math.isinf(error):
@@ -154,6 +157,8 @@ def _estimate_error(results: Results, run: RunSpec, ignored: Sequence[str]) -> t
     if calibration and not results.calibration_doubt:
         labels = results.algorithms
         return _get_calibrated_error(calibration, labels), _describe_calibration(calibration, labels)
+    if not run.sim.slow_start and run.tcp.buffer and BUFFER not in ignored:
+        return math.inf, "The transport is lossless with a fixed window: a stand-in for RDMA, without DCQCN or PFC"
     if not run.sim.slow_start:
         return math.inf, "The simulation omits TCP (sim.slow_start is false), so transfers can be much too fast"
     error, text = describe_benchmark_error(uses_flows=PACKETS in ignored or not run.simulates_packets)

@@ -10,7 +10,9 @@ from testbed.analysis.measures.delivery import find_oversized
 from testbed.analysis.measures.round_timing import MIN_ROUNDS, measure_rounds
 from testbed.record.caveat import Caveat
 from testbed.record.scale_error import find_scale_caveats
+from testbed.spec.gpu import Gpu
 from testbed.spec.run import RunSpec
+from testbed.spec.sections.profiles import load_builtin_profiles
 
 MAX_DRIFT = 0.1
 
@@ -56,6 +58,19 @@ def check_timed_rounds(comparison: Checked) -> Iterator[Caveat]:
     if labels := tuple(sorted(shaped)):
         text = f"The message sizes of {name_algorithms(comparison, *labels)} assume the tensor shapes of a transformer"
         yield Caveat("payload", "note", text, labels)
+    gpu = next(iter(runs.values())).compute.device
+    if gpu and _is_built_in(gpu):
+        text = (
+            f"The step time assumes 6 FLOPs per parameter and token at {gpu.utilisation:.0%} of the GPU's peak, but "
+            "published steps took 1.3 to 2.2 times as long"
+        )
+        yield Caveat("timing", "warning", text, action="set compute.utilisation to your model's MFU, or time a step")
+
+
+def _is_built_in(gpu: Gpu) -> bool:
+    """Return whether a GPU has the utilisation of a built-in profile, which is that of single operators."""
+    profiles = load_builtin_profiles().values()
+    return any(profile.gpu.to_gpu(profile.device) == gpu for profile in profiles if profile.gpu)
 
 
 def _is_brief_sample(run: RunSpec) -> bool:

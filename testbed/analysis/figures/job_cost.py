@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from matplotlib.axes import Axes
@@ -16,7 +17,7 @@ from testbed.analysis.figures.styles import Style, assign_styles
 from testbed.analysis.quantities import format_job_duration, format_time, format_volume
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.amounts import ACCURACY_NOTE, format_money
-from testbed.analysis.text.job_cost import JobRow, describe_assumptions, format_job_title, list_job_rows
+from testbed.analysis.text.job_cost import JobRow, describe_assumptions, format_job_title, list_job_rows, mark_bound
 
 MAX_ROWS = 40
 
@@ -26,6 +27,7 @@ class _Bar(NamedTuple):
     solid: float
     """The part that is drawn in full colour."""
     text: str
+    is_estimate: bool = False
 
 
 def list_plotted_jobs(sweep: SweepSummary) -> list[JobRow]:
@@ -41,17 +43,27 @@ def plot_job_cost(sweep: SweepSummary, setup: Comparison) -> Figure:
     if len(rows) > MAX_ROWS:
         title += f" (first {MAX_ROWS} of {len(rows)} rows)"
         rows = rows[:MAX_ROWS]
-    bars = [_list_bars(row) for row in rows]
+    bars = []
+    titles = []
+    owners = []
+    for row in rows:
+        bars.append(_list_bars(row))
+        titles.append(row.title)
+        owners.append(row)
+        if row.ddp:
+            bars.append(_list_ddp_bars(row))
+            titles.append("as DDP with stock NCCL")
+            owners.append(row)
     headings = list(dict.fromkeys(heading for own in bars for heading in own))
     key = ACCURACY_NOTE if rows[0].result.timing else ""
-    fig = create_screen_figure(setup, title, 0.45 + 0.22 * len(rows), [describe_assumptions(sweep.configs)], key=key)
+    fig = create_screen_figure(setup, title, 0.45 + 0.22 * len(bars), [describe_assumptions(sweep.configs)], key=key)
     panels = fig.subplots(1, len(headings), sharey=True, squeeze=False)[0]
     styles = assign_styles(sweep.algorithms, sweep.controls)
     for panel, heading in zip(panels, headings, strict=True):
         panel.set_title(heading, loc="left", size=LABEL_SIZE)
-        _draw_bars(panel, rows, [own.get(heading) for own in bars], styles)
-    panels[0].set_yticks(range(len(rows)), [row.title for row in rows], size=LABEL_SIZE)
-    panels[0].set_ylim(len(rows) - 0.5, -0.5)
+        _draw_bars(panel, owners, [own.get(heading) for own in bars], styles)
+    panels[0].set_yticks(range(len(bars)), titles, size=LABEL_SIZE)
+    panels[0].set_ylim(len(bars) - 0.5, -0.5)
     return fig.figure
 
 
@@ -79,11 +91,34 @@ def _list_bars(row: JobRow) -> dict[str, _Bar]:
     return bars
 
 
+def _list_ddp_bars(row: JobRow) -> dict[str, _Bar]:
+    """Return the bars of the same job under DDP."""
+    cost = row.cost
+    timing = row.result.timing
+    assert timing is not None and timing.ddp is not None
+    ddp = timing.ddp
+    timing = replace(timing, utilisation=timing.compute / ddp.seconds, between_bytes=ddp.between_bytes)
+    if cost and cost.ddp_seconds:
+        cost = replace(
+            cost,
+            seconds=cost.ddp_seconds,
+            between_bytes=ddp.between_bytes * cost.ddp_seconds / ddp.seconds,
+            device_cost=cost.device_cost * cost.ddp_seconds / cost.seconds,
+            total=cost.ddp_total or 0.0,
+        )
+    result = replace(row.result, time=replace(row.result.time, value=ddp.seconds), timing=timing, cost=cost)
+    bars = {}
+    for heading, bar in _list_bars(row._replace(result=result)).items():
+        text = bar.text if heading.startswith("Traffic") else mark_bound(bar.text, ddp)
+        bars[heading] = bar._replace(text=text, is_estimate=True)
+    return bars
+
+
 def _draw_bars(axes: Axes, rows: Sequence[JobRow], bars: Sequence[_Bar | None], styles: Mapping[str, Style]) -> None:
     for position, (row, bar) in enumerate(zip(rows, bars, strict=True)):
         if bar is None:
             continue
-        colour = styles[row.result.algorithm].colour
+        colour = "dimgrey" if bar.is_estimate else styles[row.result.algorithm].colour
         axes.barh(position, bar.total, 0.65, color=colour, alpha=0.35, linewidth=0)
         axes.barh(position, bar.solid, 0.65, color=colour, linewidth=0)
         axes.annotate(bar.text, (bar.total, position), (3, 0), textcoords="offset points", va="center", size=LABEL_SIZE)

@@ -130,6 +130,16 @@ def compute_lost_work(run: RunView, stall: Stall | None) -> pd.DataFrame:
     return pd.DataFrame(rows, pd.Index(run.spec.network.workers, name="worker"), ["compute", "lost_work"])
 
 
+def find_dropped_spans(run: RunView, compute: pd.DataFrame) -> np.ndarray:
+    """Return whether each compute span belongs to an update that was dropped. That is the next one of its worker."""
+    dropped = np.zeros(len(compute), bool)
+    for worker, updates in _classify_updates(run, stalled=False).groupby("source"):
+        is_own = (compute["node"] == worker).to_numpy()
+        following = updates["sent"].searchsorted(compute["start"][is_own], side="right")
+        dropped[is_own] = np.append(updates["dropped"], False)[following]
+    return dropped
+
+
 def _classify_updates(run: RunView, stalled: bool) -> pd.DataFrame:
     """Return the updates that workers delivered, with columns source, sent and dropped."""
     messages = run.messages[run.messages["source"].isin(run.spec.network.workers)]

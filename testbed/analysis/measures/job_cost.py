@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
-from statistics import median
+from dataclasses import dataclass, field, replace
+from statistics import fmean, median
 
 import numpy as np
 import pandas as pd
@@ -39,6 +39,9 @@ class JobCost:
     low: float = math.inf
     """Lower end of the range or confidence interval of `total` over seeds."""
     high: float = math.inf
+    ddp_seconds: float | None = field(default=None, metadata={"omit_default": True})
+    """Duration of the same job under DDP, if its step was estimated."""
+    ddp_total: float | None = field(default=None, metadata={"omit_default": True})
 
     @property
     def device_hours(self) -> float:
@@ -50,28 +53,41 @@ class JobCost:
         values: list[object] = [self.seconds, self.devices, self.device_hours, self.between_bytes / 1e9]
         if prices := self.pricing.prices:
             values += [self.device_cost, self.traffic_cost, self.total, self.low, self.high, prices.currency]
-        return dict(zip(COST_COLUMNS, values, strict=False))
+        columns: dict[str, object] = dict(zip(COST_COLUMNS, values, strict=False))
+        if self.ddp_seconds is not None:
+            columns["ddp_duration"] = self.ddp_seconds
+            if prices:
+                columns["ddp_cost"] = self.ddp_total
+        return columns
 
 
 def count_devices(run: RunSpec) -> int:
     """Return the number of devices that are paid for: those of the workers, or of the workers that run a program."""
+    launched = [int(count) for program in run.algorithm.programs for count in _PROCESS_COUNT.findall(program.run)]
+    return len(_list_paid_sites(run)) * (run.compute.devices or max(launched, default=1))
+
+
+def _list_paid_sites(run: RunSpec) -> list[str]:
+    """Return the site of each worker that is paid for."""
     hosts = set(run.network.workers)
-    if programs := run.algorithm.programs:
+    if run.algorithm.programs:
         hosts &= _get_program_hosts(run)
-    launched = [int(count) for program in programs for count in _PROCESS_COUNT.findall(program.run)]
-    return len(hosts) * (run.compute.devices or max(launched, default=1))
+    return [run.network.get_site(host).name for host in sorted(hosts)]
 
 
 def _get_program_hosts(run: RunSpec) -> set[str]:
     return {host for program in run.algorithm.programs for host in program.on or run.network.workers}
 
 
-def price_job(pricing: Pricing, devices: int, seconds: float, between_bytes: float) -> JobCost:
-    """Apply the prices to one run."""
+def price_job(
+    pricing: Pricing, devices: int, seconds: float, between_bytes: float, sites: Sequence[str] = ("",)
+) -> JobCost:
+    """Apply the prices to one run. Prices per site need `sites`, the site of each worker."""
     device_cost = 0.0
     traffic_cost = 0.0
     if prices := pricing.prices:
-        device_cost = devices * seconds / 3600 * prices.device_hour
+        if devices:
+            device_cost = devices * seconds / 3600 * fmean(map(prices.get_device_hour, sites))
         traffic_cost = between_bytes / 1e9 * prices.gb_between_sites
     total = device_cost + traffic_cost
     return JobCost(pricing, devices, seconds, between_bytes, device_cost, traffic_cost, total, total, total)
@@ -81,7 +97,12 @@ def extrapolate_step(run: RunSpec, step: StepTiming, pricing: Pricing) -> JobCos
     """Return the cost of the total steps, which `pricing` must have."""
     steps = pricing.total_steps
     assert steps is not None
-    return price_job(pricing, count_devices(run), steps * step.seconds, steps * step.between_bytes)
+    sites = _list_paid_sites(run)
+    cost = price_job(pricing, count_devices(run), steps * step.seconds, steps * step.between_bytes, sites)
+    if step.ddp is None:
+        return cost
+    ddp = price_job(pricing, cost.devices, steps * step.ddp.seconds, steps * step.ddp.between_bytes, sites)
+    return replace(cost, ddp_seconds=ddp.seconds, ddp_total=ddp.total)
 
 
 def compute_job_cost(results: Results, label: str, seed: int, time: float, step: StepTiming | None = None) -> JobCost:
@@ -99,7 +120,7 @@ def compute_job_cost(results: Results, label: str, seed: int, time: float, step:
         sent = _count_egress(run, rows, time)
     else:
         sent = float(select_inter_site(rows[rows["sent"] <= time], run.network)["bytes"].sum())
-    return price_job(pricing, devices, time, sent / run.workload.scale)
+    return price_job(pricing, devices, time, sent / run.workload.scale, _list_paid_sites(run))
 
 
 def _count_egress(run: RunSpec, links: pd.DataFrame, time: float) -> float:
@@ -126,4 +147,6 @@ def summarise_job_costs(costs: Sequence[JobCost]) -> JobCost:
         total=median(cost.total for cost in costs),
         low=low,
         high=high,
+        ddp_seconds=costs[0].ddp_seconds,  # the estimate does not depend on the seed
+        ddp_total=costs[0].ddp_total,
     )

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
-from testbed.analysis.measures.round_timing import measure_rounds
+from testbed.analysis.measures.ddp_estimate import estimate_ddp, resembles_ddp
 from testbed.record.host_usage import TIMING_NOTES, USAGE_NOTES, HostUsage, StepTiming
 from testbed.record.results import Results
 from testbed.spec.run import DEFAULT_INTERCONNECT, RunSpec
@@ -30,7 +31,7 @@ def read_usage(results: Results) -> dict[tuple[str, int], dict[str, HostUsage]]:
 
 def describe_timing_model(run: RunSpec) -> str:
     """State how a timing-only run was modelled."""
-    connections = f"{run.tcp.streams} TCP connection{'' if run.tcp.streams == 1 else 's'} per peer"
+    connections = f"{run.tcp.streams} TCP connection{'' if run.tcp.streams == 1 else 's'} per peer on each channel,"
     rate = (run.compute.interconnect or DEFAULT_INTERCONNECT) / 8e9
     return (
         "Timing only: losses are placeholders, and collectives follow NCCL's ring (its tree on two multi-GPU hosts) "
@@ -40,9 +41,15 @@ def describe_timing_model(run: RunSpec) -> str:
 
 def read_timings(results: Results) -> dict[tuple[str, int], StepTiming]:
     """Return the mean step of each run that only times steps, by label and seed."""
+    from testbed.analysis.measures.round_timing import measure_rounds  # it depends on `get_active_ends`
+
     keys = [key for key, run in results.specs.items() if run.algorithm.is_timing_only]
     notes = results.notes
-    timings = {key: rounds.step for key, rounds in measure_rounds(results).items()}
+    timings = {}
+    for key, rounds in measure_rounds(results).items():
+        timings[key] = rounds.step
+        if resembles_ddp(results.specs[key], rounds.step):
+            timings[key] = replace(rounds.step, ddp=estimate_ddp(results.specs[key]))
     for key in keys:
         rows = notes[(notes["algorithm"] == key[0]) & (notes["seed"] == key[1])]
         if len(rows := rows[rows["name"].isin(TIMING_NOTES.values())]):

@@ -1,6 +1,7 @@
 """The mean step of algorithms that run without a dataset, measured over whole rounds.
 
 A step is one mini-batch on every worker. If workers proceed at their own pace, it is that many mini-batches in total.
+Mini-batches whose update is dropped do not count.
 """
 
 from __future__ import annotations
@@ -10,11 +11,13 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.measures.contributions import find_dropped_spans, list_counted_runs
 from testbed.analysis.measures.network_bytes import get_hosts, select_inter_host, select_inter_site
+from testbed.analysis.measures.outages import iter_runs
 from testbed.network.busiest_port import find_busiest_port
 from testbed.record.host_usage import StepTiming
 from testbed.record.results import Results
-from testbed.spec.note_names import ROUND_ENDED, STEP_RATE
+from testbed.spec.note_names import ACCEPTED, ROUND_ENDED, STEP_RATE
 from testbed.spec.run import RunSpec
 
 MIN_ROUNDS = 3
@@ -37,7 +40,10 @@ class TimedRounds:
 
 def measure_rounds(results: Results) -> dict[tuple[str, int], TimedRounds]:
     """Measure each run without a dataset, by label and seed. Runs that stall or have too few rounds are omitted."""
-    measured = {}
+    measured: dict[tuple[str, int], TimedRounds] = {}
+    if not results.lacks_dataset:
+        return measured
+    selective = {view.key: view for view in iter_runs(results, list_counted_runs(results, [ACCEPTED]))}
     for (label, seed), run in results.specs.items():
         if not run.workload.parameters:
             continue
@@ -46,7 +52,12 @@ def measure_rounds(results: Results) -> dict[tuple[str, int], TimedRounds]:
         if spans.empty:
             continue
         boundaries = _select_rounds(run, notes, float(spans["end"].max()))
-        if boundaries and (rounds := _measure_run(run, boundaries, _add_step_rates(spans, notes), messages)):
+        if not boundaries:
+            continue
+        compute = _add_step_rates(spans, notes)
+        if view := selective.get((label, seed)):
+            compute.loc[find_dropped_spans(view, compute), "value"] = 0.0
+        if rounds := _measure_run(run, boundaries, compute, messages):
             measured[label, seed] = rounds
     return measured
 

@@ -17,6 +17,7 @@ from testbed.analysis.measures.outages import get_host
 from testbed.analysis.measures.time_intervals import FloatArray, compute_coverage, merge_intervals
 from testbed.network.link_state import with_peak_links
 from testbed.network.model import MSS
+from testbed.network.nccl import CHANNELS
 from testbed.network.routes import get_channels
 from testbed.record.host_usage import HostUsage
 from testbed.spec.run import RunSpec
@@ -179,7 +180,7 @@ def estimate_from_totals(
     for path in iter_limited_paths(run, permutations(usage, 2)):
         totals = usage[path.source]
         size = link_bytes if totals.sent_bytes is None else min(totals.sent_bytes, link_bytes)
-        streams = run.tcp.streams if run.algorithm.is_timing_only else 1
+        streams = CHANNELS * run.tcp.streams if run.algorithm.is_timing_only else 1
         if size <= 2 * streams * path.window or streams * path.limit >= path.bandwidth or not duration:
             continue
         needed = 8 * size / run.network.framing.overhead / (streams * path.limit)

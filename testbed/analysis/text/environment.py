@@ -179,6 +179,8 @@ def describe_compute(compute: Compute) -> str:
     else:
         text = f"modelled compute {_format_number(1e3 * compute.step)} ms/step"
     notes = []
+    if compute.flops and compute.step:
+        notes.append(f"{_format_number(1e3 * compute.step)} ms/step")
     if compute.profile:
         notes.append(compute.profile)
     if compute.base:

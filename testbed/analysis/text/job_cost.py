@@ -11,6 +11,9 @@ from testbed.analysis.measures.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_amount, format_job_duration, format_time, format_volume
 from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job, format_money
+from testbed.analysis.text.formatting import list_names
+from testbed.network.nccl import DEFAULT_BUCKET, DEFAULT_BUFFER
+from testbed.record.host_usage import DdpEstimate
 
 Configs: TypeAlias = Sequence[tuple[Mapping[str, str], Summary]]
 """The axis values and the summary of each configuration."""
@@ -35,6 +38,11 @@ class JobRow(NamedTuple):
         cost = self.result.cost
         return cost if cost and math.isfinite(cost.seconds) else None
 
+    @property
+    def ddp(self) -> DdpEstimate | None:
+        """The estimate for DDP, if this is the ideal ring of a plan."""
+        return self.result.timing.ddp if self.result.timing else None
+
 
 def list_job_rows(configs: Configs) -> list[JobRow]:
     """Return the rows that have a cost or a step time, grouped by algorithm."""
@@ -54,20 +62,57 @@ def format_job_cells(row: JobRow) -> dict[str, tuple[str, float]]:
         cells["Step"] = format_time(row.result.time.value), row.result.time.value
     cost = row.cost
     if cost is None:
+        if row.ddp:
+            cells["DDP step"] = mark_bound(format_time(row.ddp.seconds), row.ddp), row.ddp.seconds
         return cells
     cells["Duration"] = format_job_duration(cost.seconds), cost.seconds
+    if row.ddp and cost.ddp_seconds:
+        cells["As DDP"] = mark_bound(format_job_duration(cost.ddp_seconds), row.ddp), cost.ddp_seconds
     if not row.values:  # the axes of a sweep need the space
         cells["Device-hours"] = format_amount(cost.device_hours), cost.device_hours
     cells["Between sites"] = format_volume(cost.between_bytes), cost.between_bytes
     if cost.pricing.prices:
         amounts = {"Cost": cost.total, "Device cost": cost.device_cost, "Traffic cost": cost.traffic_cost}
         cells |= {heading: (format_money(amount, cost), amount) for heading, amount in amounts.items()}
+        if row.ddp and cost.ddp_total is not None:
+            cells["Cost as DDP"] = mark_bound(format_money(cost.ddp_total, cost), row.ddp), cost.ddp_total
         low = format_money(cost.low, cost)
         if math.isinf(cost.high):
             cells["Cost over seeds"] = f"{low} or more", cost.low
         elif low != format_money(cost.high, cost):
             cells["Cost over seeds"] = f"{low} to {format_money(cost.high, cost)}", cost.low
     return cells
+
+
+def mark_bound(text: str, ddp: DdpEstimate) -> str:
+    """Mark an amount for DDP that is only a lower bound."""
+    return f"> {text}" if ddp.may_overflow else text
+
+
+def describe_ddp(configs: Configs) -> str:
+    """Explain the estimates for DDP, and give the settings for the row that gains most; "" if there are none."""
+    estimates = [(row, row.ddp) for row in list_job_rows(configs) if row.ddp]
+    if not estimates:
+        return ""
+    row, ddp = max(estimates, key=lambda item: item[1].seconds / item[1].tuned_seconds)
+    bound = "at least" if ddp.may_overflow else "about"
+    text = f"As DDP with stock NCCL, a step takes {bound} {format_time(ddp.seconds)}"
+    text += f" instead of {format_time(row.result.time.value)} ({row.title})"
+    if row.cost and row.cost.ddp_total:
+        text += f", and the job costs {format_money(row.cost.ddp_total, row.cost)}"
+    sentences = [text]
+    settings = []
+    if ddp.bucket != DEFAULT_BUCKET:
+        settings.append(f"bucket_cap_mb={ddp.bucket >> 20}")
+    if ddp.buffer != DEFAULT_BUFFER:
+        settings.append(f"NCCL_BUFFSIZE={ddp.buffer}")
+    if ddp.needs_socket_buffers:
+        settings.append("tuned socket buffers")
+    if settings:
+        sentences.append(f"With {list_names(settings, 3)}, it takes {format_time(ddp.tuned_seconds)} at best")
+    if any(estimate.may_overflow for _, estimate in estimates):
+        sentences.append("\">\": NCCL's bursts can overflow a link's queue, and the drops add time; enlarge the queue")
+    return " ".join(f"{sentence}." for sentence in sentences)
 
 
 def format_job_title(configs: Configs) -> str:
@@ -92,7 +137,11 @@ def describe_assumptions(configs: Configs) -> str:
     prices = {cost.pricing.prices for cost in costs if cost.pricing.prices}
     if len(prices) == 1:
         (given,) = prices
-        hourly = f"{given.device_hour:,.10g} {given.currency}".strip()
+        if isinstance(given.device_hour, dict):
+            amounts = {site: f"{price:,.10g} {given.currency}".strip() for site, price in given.device_hour.items()}
+            hourly = ", ".join(f"{amount} ({site})" for site, amount in amounts.items())
+        else:
+            hourly = f"{given.device_hour:,.10g} {given.currency}".strip()
         per_gb = f"{given.gb_between_sites:,.10g} {given.currency}".strip()
         sentences.append(f"Your prices: {hourly} per hour for each of {devices}, and {per_gb} per GB between sites")
     elif prices:
@@ -100,7 +149,7 @@ def describe_assumptions(configs: Configs) -> str:
     if configs[0][1].is_timing_only:
         sentences += [RING_NOTE, ACCURACY_NOTE]
         if not any(summary.program_usage for _, summary in configs):
-            sentences.append("At a 100 ms RTT, stock NCCL can take twice as long as the built-in ring, or longer")
+            sentences.append("The built-in ring is ideal: on long paths, stock NCCL can take several times as long")
     elif any(summary.program_usage for _, summary in configs):
         sentences.append("The traffic of programs is all that leaves their sites, including headers and transit")
     return " ".join(f"{sentence}." for sentence in sentences)

@@ -56,6 +56,8 @@ class PortRecorder:
         self._host_updates = deque(plan.host_updates)
         self.sent_bytes = 0
         """Total bytes sent by the WAN ports."""
+        self.drops: dict[str, int] = {}
+        """Packets that each port had dropped at the last sample."""
 
     def change_link(self, link: Link, time: float = 0.0) -> None:
         """Apply and record the link change that is due at `time`, after any update of the hosts."""
@@ -72,10 +74,11 @@ class PortRecorder:
             baseline = self._baseline[port]
             size = counters.bytes - baseline.bytes
             sent_bytes += size if port in self._wan else 0
+            self.drops[port] = counters.drops - baseline.drops
             utilisations.append(self._meters[port].sample(timestamp, size))
             self._journal.write(
                 "links", time=timestamp, port=port, bytes=size, packets=counters.packets - baseline.packets,
-                drops=counters.drops - baseline.drops, queue=counters.backlog, utilisation=utilisations[-1],
+                drops=self.drops[port], queue=counters.backlog, utilisation=utilisations[-1],
             )  # fmt: skip
         self.sent_bytes = sent_bytes
         return utilisations

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import shutil
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple
 
 from testbed.engines.programs.host_setup import HOOKS_DIR, SCRATCH_DIR, ensure_dir, is_virtual_time
 from testbed.engines.programs.launch_env import CHARGE_COMMAND
+from testbed.network import nccl
 from testbed.record.host_usage import HostUsage
 from testbed.spec.run import DEFAULT_INTERCONNECT, PAUSE, RunSpec
 from testbed.spec.serialisation import serialise
@@ -59,7 +61,8 @@ def set_up_charging(run: RunSpec, hosts: Sequence[str], schedules: Mapping[str, 
     if run.algorithm.is_timing_only:
         of_profile = compute.device.interconnect if compute.device else None
         settings["interconnect"] = compute.interconnect or of_profile or DEFAULT_INTERCONNECT
-        settings["streams"] = run.tcp.streams
+        settings["streams"] = nccl.CHANNELS * run.tcp.streams
+        shutil.copyfile(nccl.__file__, CHARGING_DIR / "nccl.py")
         Path("/proc/sys/vm/overcommit_memory").write_text("1")  # a tensor may be larger than the guest
     pauses = [(item.host, item.time, item.end) for item in run.failures if item.kind == PAUSE and item.duration]
     settings |= {"pauses": pauses} if pauses else {}

@@ -50,6 +50,7 @@ from testbed.engines.programs.launch_env import METRIC_PREFIX, Process, Program
 from testbed.engines.programs.launcher import start_processes
 from testbed.engines.programs.outages import Outages
 from testbed.engines.programs.overlay import export_files, protect_files
+from testbed.engines.programs.timing_limits import explain_slowdown
 from testbed.engines.programs.timing_logs import describe_dependence, read_logs, summarise_job
 from testbed.engines.programs.timing_traffic import find_timed_job
 from testbed.engines.programs.timing_warnings import find_timing_warnings
@@ -144,7 +145,10 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         report_status("files", notices=export_files(Path(config["diverted_dir"]), has_arrays))
         job = find_timed_job(logs, counters)
         timing = serialise(summarise_job(job, run.network)) if job else None
-        warnings = serialise(find_timing_warnings(logs, job, run))
+        caveats = find_timing_warnings(logs, job, run)
+        if job:
+            caveats += explain_slowdown(job, run, ports.drops)
+        warnings = serialise(caveats)
         report_status("timed", timing=timing, dependence=describe_dependence(logs), warnings=warnings)
     not_started = session.list_pending()
     report_status("done", time=end, running=running, not_started=not_started, sent_bytes=ports.sent_bytes, usage=usage)

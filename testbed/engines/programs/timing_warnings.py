@@ -114,6 +114,9 @@ def find_timing_warnings(logs: Logs, job: TimedJob | None, run: RunSpec) -> list
     """Return the warnings of a timing-only run, given its logs and its timed steps, if any."""
     settings = {(event[2], event[3]) for _, events in logs for event in select_events(events, "setting")}
     warnings = [_warn(text, action) for text, action in sorted(settings)]
+    if run.compute.flops and any(select_events(events, "compile") for _, events in logs):
+        text = "the operator fusion of torch.compile is not modelled, so compute times can be about 65% too long"
+        warnings.append(_warn(text, "time one step on your GPU, and set compute.step or compute.utilisation to match"))
     if job is not None:
         warnings += _check_rounds(logs, job, run.network)
         warnings += _check_destinations(job, run.network)

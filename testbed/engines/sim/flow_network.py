@@ -29,9 +29,17 @@ class FlowNetwork(MonitoredFlowScheduler):
     def __init__(self, run: RunSpec, rng: np.random.Generator) -> None:
         super().__init__(run.network)
         self._tcp, self._slow_start, self._rng = run.tcp, run.sim.slow_start, rng
+        self._streams = run.tcp.streams if run.bundles_streams else 1
+        # A plan's gigabytes would take thousands of a LAN's round trips, and its window is open after a few.
+        self._has_ideal_lans = bool(run.workload.parameters) and not any(site.lan.loss for site in run.network.sites)
+        self._get_site = run.network.get_site
 
     def open(self, source: str, target: str, is_control: bool) -> FlowConnection:
-        return FlowConnection(self, source, target, self._tcp, self._rng, is_control, self._slow_start)
+        streams = 1 if is_control else self._streams
+        slow_start = self._slow_start
+        if self._has_ideal_lans and self._get_site(source) is self._get_site(target):
+            slow_start = False
+        return FlowConnection(self, source, target, self._tcp, self._rng, is_control, slow_start, streams)
 
     def open_background(self, source: str, target: str) -> Callable[[int], None]:
         return _BackgroundFlow(self, source, target).write
@@ -47,15 +55,16 @@ class FlowNetwork(MonitoredFlowScheduler):
 class FlowConnection(Connection):
     """Implementation of `testbed.engines.sim.protocols.Connection`. It is reserved until a message is transmitted."""
 
-    __slots__ = ("_is_blocked", "_is_control", "_is_stalled", "_slow_start")
+    __slots__ = ("_is_blocked", "_is_control", "_is_stalled", "_released", "_slow_start")
 
     def __init__(
         self, scheduler: FlowScheduler, source: str, target: str, tcp: Tcp, rng: np.random.Generator, is_control: bool,
-        slow_start: bool,
+        slow_start: bool, streams: int = 1,
     ) -> None:  # fmt: skip
-        super().__init__(scheduler, source, target, tcp, LossModel(rng, slow_start))
+        super().__init__(scheduler, source, target, tcp, LossModel(rng, slow_start), streams)
         self._is_control, self._slow_start = is_control, slow_start
         self._is_stalled = self._is_blocked = False
+        self._released: asyncio.Event | None = None
 
     async def shake_hands(self) -> None:
         await asyncio.sleep(self.rtt + self.losses.sample_handshake_delay(self.reverse.loss))
@@ -72,6 +81,9 @@ class FlowConnection(Connection):
 
     def release(self) -> None:
         self.outgoing, self._is_blocked = None, False
+        if self._released is not None:
+            self._released.set()
+            self._released = None
         self.send_lock.release()
 
     async def send(self, size: int, on_arrival: OnArrival) -> None:
@@ -80,6 +92,9 @@ class FlowConnection(Connection):
         else:
             on_sent = partial(self._on_sent, on_arrival)
             self.outgoing = MessageSender(self, size, self._is_control, self._slow_start, on_sent)
+        if size > 2 * self.streams * self.window.max_size:  # the socket buffers cannot hold it, so the call blocks
+            self._released = asyncio.Event()
+            await self._released.wait()
 
     def _on_sent(self, on_arrival: OnArrival, queue_delay: float) -> None:
         """Schedule the arrival of a fully transmitted message."""

@@ -77,15 +77,27 @@ class FlowScheduler:
         """Return the ratio of the bottleneck capacity recorded in `path` to its current capacity."""
         return 1.0 if path.bottleneck is None else path.capacity / self.paths.capacities[path.bottleneck]
 
-    def start(self, path: Path, payload: float, on_sent: Callable[[], None], sender: Sender | None = None) -> Flow:
-        """Start a flow of `payload` bytes and call `on_sent` once it has passed all ports."""
+    def start(
+        self,
+        path: Path,
+        payload: float,
+        on_sent: Callable[[], None],
+        sender: Sender | None = None,
+        max_rate: float = math.inf,
+    ) -> Flow:
+        """Start a flow of `payload` bytes at up to `max_rate` bytes/s, and call `on_sent` once it is sent."""
         size = to_wire_bytes(payload)
-        flow = self._fluid.start(self._loop.time(), path.ports, size)
+        flow = self._fluid.start(self._loop.time(), path.ports, size, to_wire_bytes(max_rate))
         self._active[flow] = _Transfer(path, size, on_sent)
         if sender is not None and path.bottleneck is not None:
             self._port_flows[path.bottleneck][flow] = sender
         self._schedule_update()
         return flow
+
+    def set_max_rate(self, flow: Flow, max_rate: float) -> None:
+        """Change the limit of an active flow, in payload bytes/s."""
+        self._fluid.set_max_rate(self._loop.time(), flow, to_wire_bytes(max_rate))
+        self._schedule_update()
 
     def stop(self, flow: Flow) -> None:
         """Abort a flow and discard its remaining bytes."""

@@ -7,7 +7,7 @@ connected to a change through shared ports.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush
 
 EPSILON = 1e-9
@@ -17,10 +17,14 @@ EPSILON = 1e-9
 class Flow:
     """A transfer along a fixed path. Only `FluidModel` may modify it."""
 
-    __slots__ = ("flow_id", "generation", "path", "rate", "remaining", "updated_at")
+    __slots__ = ("flow_id", "generation", "max_rate", "path", "rate", "remaining", "updated_at")
 
-    def __init__(self, flow_id: int, path: tuple[int, ...], size: float, now: float) -> None:
+    def __init__(
+        self, flow_id: int, path: tuple[int, ...], size: float, now: float, max_rate: float = math.inf
+    ) -> None:
         self.flow_id, self.path = flow_id, path
+        self.max_rate = max_rate
+        """The sender's own limit in bytes/s."""
         self.remaining = size
         """Unsent bytes as of `updated_at`."""
         self.updated_at = now
@@ -45,11 +49,11 @@ class FluidModel:
         self.num_rate_updates = 0
         """Total number of flow rates computed."""
 
-    def start(self, now: float, path: tuple[int, ...], size: float) -> Flow:
-        """Start a flow of `size` bytes."""
+    def start(self, now: float, path: tuple[int, ...], size: float, max_rate: float = math.inf) -> Flow:
+        """Start a flow of `size` bytes at up to `max_rate` bytes/s."""
         self._now = now
         self._last_id += 1
-        flow = Flow(self._last_id, path, size, now)
+        flow = Flow(self._last_id, path, size, now, max_rate)
         self._new_flows[flow.flow_id] = flow
         for port in path:
             port_flows = self._flows[port]
@@ -70,6 +74,13 @@ class FluidModel:
         self._now = now
         self._capacities[port] = capacity
         self._dirty_ports[port] = None
+
+    def set_max_rate(self, now: float, flow: Flow, max_rate: float) -> None:
+        """Change the limit of an active flow."""
+        self._now = now
+        flow.max_rate = max_rate
+        self._new_flows[flow.flow_id] = flow
+        self._dirty_ports.update(dict.fromkeys(flow.path))
 
     def get_rate(self, flow: Flow) -> float:
         """Return the current rate of a flow in bytes/s."""
@@ -158,8 +169,8 @@ class FluidModel:
             heappush(self._completions, (self._now + flow.remaining / rate, flow.flow_id, flow.generation, flow))
 
     def _get_capacity(self, flow: Flow) -> float:
-        """Return the bottleneck capacity of a flow's path."""
-        return min([self._capacities[port] for port in flow.path], default=math.inf)
+        """Return the rate of a flow that has its path to itself."""
+        return min([flow.max_rate] + [self._capacities[port] for port in flow.path])
 
     def _water_fill(self, flows: list[Flow], ports: list[int]) -> list[tuple[Flow, float]]:
         """Compute max-min fair rates by water-filling, starting at the port with the smallest fair share."""
@@ -169,7 +180,8 @@ class FluidModel:
         num_flows = {port: len(self._flows[port]) for port in ports}
         heap = sorted((residual[port] / num_flows[port], port) for port in ports if num_flows[port])
         unassigned = {flow.flow_id for flow in flows if flow.path}
-        rates = [(flow, math.inf) for flow in flows if not flow.path]
+        rates = [(flow, flow.max_rate) for flow in flows if not flow.path]
+        limited = sorted((flow for flow in flows if flow.max_rate < math.inf), key=lambda flow: -flow.max_rate)
         while heap:
             level, port = heappop(heap)
             if not num_flows[port]:
@@ -178,9 +190,14 @@ class FluidModel:
             if fair_share > level:  # some of its flows are bottlenecked elsewhere
                 heappush(heap, (fair_share, port))
                 continue
-            for flow_id, flow in self._flows[port].items():
-                if flow_id in unassigned:
-                    unassigned.discard(flow_id)
+            bottlenecked: Iterable[Flow] = self._flows[port].values()
+            if limited and limited[-1].max_rate < level:  # a flow reaches its own limit before any port is full
+                heappush(heap, (level, port))
+                level = limited[-1].max_rate
+                bottlenecked = [limited.pop()]
+            for flow in bottlenecked:
+                if flow.flow_id in unassigned:
+                    unassigned.discard(flow.flow_id)
                     rates.append((flow, level))
                     for hop in flow.path:
                         residual[hop] -= level

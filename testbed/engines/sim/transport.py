@@ -40,6 +40,7 @@ class SimTransport:
         self._senders: dict[str, SimTransport] = {}
         """The incarnation of each peer from which the last message came."""
         self._lost_peers: dict[SimTransport, str] = {}
+        self._bundles_streams = run.bundles_streams
         self._dead = False
         self._silent: asyncio.Event | None = None
         """While the host is silent, an event that is set when it recovers."""
@@ -84,6 +85,9 @@ class SimTransport:
             return
         stripes = split_frame(frame, self._tcp.streams)
         arrivals, total_size = count(1), sum(stripe.size for stripe in stripes)
+        if self._bundles_streams:
+            await self._transmit(target, 1, total_size, partial(deliver, frame, total_size))
+            return
 
         def on_arrival() -> None:
             if next(arrivals) == len(stripes):

@@ -9,6 +9,7 @@
       flops: 10 TFLOP/s                            or, for programs, the device throughput
       device: h100                                 or, for programs, a GPU profile
       utilisation: 40%                             instead of the profile's
+      tokens_per_step: 4M                          global batch of a plan, whose step then follows from the device
       devices: 8                                   GPUs in each worker
       interconnect: 300 GB/s                       their NVLink or PCIe rate, for timing-only programs
       slowdown: {w3: 2}                            constant factor per worker
@@ -35,6 +36,7 @@ from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, TypeAdapt
 from testbed.spec.catalogue import Context
 from testbed.spec.gpu import Gpu
 from testbed.spec.importers.step_trace import read_step_trace
+from testbed.spec.parsing.counts import parse_count
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section, accepts
@@ -50,6 +52,8 @@ MAX_ROUND_RATIO = 100
 """Maximum ratio of a round's compute time to the horizon. Sweeps may include rounds that never finish."""
 MIN_STEP_TIME = 1e-6
 """Minimum step time in seconds; with shorter steps, virtual time would barely advance."""
+FLOPS_PER_PARAMETER = 6
+"""Operations per token of a dense model: a multiply-add in the forward pass, and two in the backward pass."""
 MEASURED: Literal["measured"] = "measured"
 """Value of `step` that selects the actual compute time on this machine."""
 Step: TypeAlias = float | StepModel | Profile | Literal["measured"]
@@ -99,6 +103,11 @@ def load_gpu(value: Any, base_dir: Path) -> Gpu:
 @accepts(str)
 def _parse_device(value: Any, info: ValidationInfo) -> Gpu:
     return load_gpu(value, Context.get(info).base_dir)
+
+
+@accepts(float, str)
+def _parse_tokens(value: Any) -> int:
+    return parse_count(value, 1, 10**10, "a positive whole number of tokens such as 524288 or 4M")
 
 
 def _load_trace(value: Any, info: ValidationInfo) -> tuple[float, ...]:
@@ -185,7 +194,9 @@ class ComputeSection(Section):
     flops: Annotated[float | None, PlainValidator(parse_flops), Field(examples=["10 TFLOP/s"])] = None
     """Device throughput at slowdown 1, for programs."""
     device: Annotated[Gpu | None, PlainValidator(_parse_device), Field(examples=["h100"])] = None
-    """GPU profile, for programs."""
+    """GPU profile, for programs or with `tokens_per_step`."""
+    tokens_per_step: Annotated[int | None, PlainValidator(_parse_tokens), Field(examples=["4M"])] = None
+    """Tokens that all workers together process in a step, for a workload without a dataset."""
     utilisation: UtilisationKey = None
     slowdown: Annotated[
         float | tuple[float, ...] | dict[str, float], PlainValidator(_parse_slowdown), Field(examples=["1"])
@@ -212,6 +223,8 @@ class ComputeSection(Section):
         keys = [key for key in ("step", "flops", "device") if key in value]
         if len(keys) > 1:
             raise field_error(f'"{keys[0]}" and "{keys[1]}" are alternatives; remove one of them.', keys[1])
+        if "tokens_per_step" in value and not keys:
+            raise field_error('needs a GPU profile; add e.g. "device: h100".', "tokens_per_step")
         if keys in ([], ["step"]):
             return handler(value)
         return handler({**value, "step": "1 s"}).model_copy(update={"step": 0.0})
@@ -226,6 +239,15 @@ class ComputeSection(Section):
             problem = f"expected one factor per worker ({len(workers)}), got {len(self.slowdown)}"
             issues.append((("slowdown",), f'{problem}; to slow down selected workers, use e.g. "{{w3: 2}}".'))
         return issues
+
+    def derive_step(self, parameters: int, workers: Sequence[str]) -> Self:
+        """Return a copy whose step time follows from `tokens_per_step`, if that is given."""
+        flops = self.to_compute(workers, batch_size=1).flops
+        if not (self.tokens_per_step and flops):
+            return self
+        devices = len(workers) * (self.devices or 1)
+        step = FLOPS_PER_PARAMETER * parameters * self.tokens_per_step / (devices * flops)
+        return self.model_copy(update={"step": max(step, MIN_STEP_TIME)})
 
     def to_compute(self, workers: Sequence[str], batch_size: int) -> Compute:
         """Build the compute model for `workers`, given in rank order."""

@@ -7,6 +7,7 @@ total_steps: 100k
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Annotated, Any, Self
 
 from pydantic import (
@@ -14,17 +15,20 @@ from pydantic import (
     Field,
     ModelWrapValidatorHandler,
     PlainValidator,
+    TypeAdapter,
     ValidationInfo,
     field_validator,
     model_validator,
 )
 
+from testbed.network.model import Network
 from testbed.spec.parsing.counts import parse_count
 from testbed.spec.parsing.diagnostics import field_error, quote, value_error
 from testbed.spec.parsing.locale_numbers import parse_number
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.pricing import Prices, Pricing
 
+_Amount = Annotated[float, Field(ge=0, le=1e12, strict=True)]
 _CURRENCY = r"[$€£¥₹]|[A-Z]{3}"
 _PRICE = re.compile(
     rf"(?P<prefix>{_CURRENCY})? ?(?P<number>[\d.,]+) ?(?P<suffix>{_CURRENCY})?(?:(?: ?/ ?| per )(?P<unit>.+))?"
@@ -53,11 +57,27 @@ def _parse_price(value: Any, info: ValidationInfo) -> Any:
     return float(parse_number(match["number"], separators))
 
 
+@accepts(_Amount, str, dict[str, _Amount | str])
+def _parse_device_hour(value: Any, info: ValidationInfo) -> float | dict[str, float]:
+    if isinstance(value, dict):
+        amounts = {site: _parse_price(price, info) for site, price in value.items()}
+        return TypeAdapter(dict[str, _Amount]).validate_python(amounts)
+    amount: float = TypeAdapter(_Amount).validate_python(_parse_price(value, info))
+    return amount
+
+
+def _iter_currencies(value: Any) -> Iterator[str]:
+    """Yield the currencies that a price, or the price of each site, names."""
+    prices = value.values() if isinstance(value, dict) else [value]
+    for match in filter(None, map(_match_price, prices)):
+        yield from filter(None, match.group("suffix", "prefix"))
+
+
 class PricesSection(Section):
     """The user's prices. There are no defaults."""
 
-    device_hour: Annotated[float, Field(ge=0, le=1e12, examples=["2.5"]), BeforeValidator(_parse_price)]
-    """Price of one worker device for an hour, whether it computes or not."""
+    device_hour: Annotated[float | dict[str, float], PlainValidator(_parse_device_hour), Field(examples=["2.5"])]
+    """Price of one worker device for an hour, whether it computes or not; or such a price for each site."""
     gb_between_sites: Annotated[float, Field(ge=0, le=1e12, examples=["0.02"]), BeforeValidator(_parse_price)]
     """Price of 10^9 bytes sent from one site to another."""
     currency: Annotated[str, Field(examples=["USD"])] = ""
@@ -69,10 +89,7 @@ class PricesSection(Section):
         section = handler(value)
         currency = section.currency
         for key in _UNITS:
-            match = _match_price(dict(value)[key])
-            if match is None:
-                continue
-            for name in filter(None, match.group("suffix", "prefix")):
+            for name in _iter_currencies(dict(value)[key]):
                 if not currency or currency == _SYMBOLS.get(name):
                     currency = name
                 elif name not in (currency.upper(), _SYMBOLS.get(currency.upper())):
@@ -86,6 +103,15 @@ class PricesSection(Section):
             raise value_error('a name of at most 12 characters, such as "USD"', currency)
         return currency
 
+    def check_sites(self, network: Network) -> None:
+        """Require a price for each site with workers. Other names are allowed, since a sweep may vary the sites."""
+        if not isinstance(self.device_hour, dict):
+            return
+        sites = dict.fromkeys(network.get_site(worker).name for worker in network.workers)
+        if missing := [site for site in sites if site not in self.device_hour]:
+            problem = f"no price for the workers in {', '.join(missing)}"
+            raise field_error(f'{problem}; add e.g. "{missing[0]}: 2.5", or give one price for all.', "device_hour")
+
 
 @accepts(float, str)
 def parse_total_steps(value: Any) -> int:
@@ -98,6 +124,13 @@ class PricingKeys(Section):
 
     prices: PricesSection | None = None
     total_steps: Annotated[int | None, PlainValidator(parse_total_steps)] = None
+
+    @field_validator("prices")
+    @classmethod
+    def _check_sites(cls, prices: PricesSection | None, info: ValidationInfo) -> PricesSection | None:
+        if prices and isinstance(info.context, Network):
+            prices.check_sites(info.context)
+        return prices
 
     def to_pricing(self) -> Pricing:
         """Convert the keys to a `Pricing`."""

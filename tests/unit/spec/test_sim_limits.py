@@ -62,9 +62,10 @@ def test_sdn_rerouting_requires_alternative_path() -> None:
         assert list_packet_level_settings(with_event(replace(star_net, forwarding="sdn"), **params)) == []
 
 
-def test_all_settings_are_unsupported_without_slow_start() -> None:
+def test_only_the_window_is_supported_without_slow_start() -> None:
     run = replace(with_link(loss=0.01, jitter=0.001), sim=FlowModel(slow_start=False), tcp=Tcp(buffer=100_000))
-    assert list_unsupported(run) == list_packet_level_settings(run) == ["loss", "jitter", "tcp buffer"]
+    assert list_unsupported(run) == ["loss", "jitter"]
+    assert list_packet_level_settings(run) == ["loss", "jitter", "tcp buffer"]
 
 
 def test_loss_is_supported_except_with_bbr() -> None:
@@ -76,7 +77,7 @@ def test_loss_is_supported_except_with_bbr() -> None:
 @pytest.mark.parametrize(
     ("model", "payload", "expected"),
     [("auto", 10**9, []), ("auto", 10**9 + 1, []), ("packet", 10**10, []),
-     ("flow", None, ["tcp buffer", "packets"])],
+     ("flow", None, ["packets"])],
 )  # fmt: skip
 def test_reports_use_of_the_flow_model(model: str, payload: int | None, expected: list[str]) -> None:
     run = replace(with_link(), sim=FlowModel(model=model), tcp=Tcp(buffer=100_000))

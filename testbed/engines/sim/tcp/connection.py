@@ -11,6 +11,7 @@ from testbed.engines.sim.tcp.cwnd import CongestionWindow
 from testbed.engines.sim.tcp.in_flight import InFlightQueue
 from testbed.engines.sim.tcp.losses import LossModel
 from testbed.network.model import FRAME_SIZE, MSS, Tcp
+from testbed.network.sysctl import compute_max_window
 
 
 class OutgoingMessage(Protocol):
@@ -28,18 +29,26 @@ class OutgoingMessage(Protocol):
 
 
 class Connection:
-    """A connection that transmits messages sequentially."""
+    """A connection that transmits messages sequentially.
+
+    It can stand for several parallel `streams`, which advance in lockstep. `window` is then that of each.
+    """
 
     __slots__ = (
         "_endpoints", "_loop", "_round_delay", "delay", "established", "in_flight", "last_used", "losses", "outgoing",
-        "path", "pending_bytes", "reverse", "rtt", "scheduler", "send_lock", "window",
+        "path", "pending_bytes", "reverse", "rtt", "scheduler", "send_lock", "streams", "window",
     )  # fmt: skip
 
-    def __init__(self, scheduler: FlowScheduler, source: str, target: str, tcp: Tcp, losses: LossModel) -> None:
+    def __init__(
+        self, scheduler: FlowScheduler, source: str, target: str, tcp: Tcp, losses: LossModel, streams: int = 1
+    ) -> None:
+        self.streams = streams
         self.scheduler, self._endpoints, self.losses = scheduler, (source, target), losses
         self._loop = asyncio.get_running_loop()
         congestion = "reno" if tcp.congestion == "dctcp" else tcp.congestion  # no queue of this model marks packets
-        self.window = CongestionWindow(*self._refresh_path(), congestion, tcp.slow_start_after_idle)
+        self.window = CongestionWindow(
+            *self._refresh_path(), congestion, tcp.slow_start_after_idle, compute_max_window(tcp)
+        )
         scheduler.subscribe(self._on_link_change)
         self._round_delay = self.delay
         """One-way propagation delay at the start of the current round, in seconds."""
@@ -61,7 +70,7 @@ class Connection:
         self.delay = self.path.delay
         self.rtt = self.delay + self.reverse.delay
         self.losses.set_probability(self.path.loss)
-        capacity, queue = (size * MSS / FRAME_SIZE for size in (self.path.capacity, self.path.queue))
+        capacity, queue = (size * MSS / FRAME_SIZE / self.streams for size in (self.path.capacity, self.path.queue))
         return self.rtt, capacity, math.inf if self.path.has_backpressure else queue
 
     def _on_link_change(self) -> None:
@@ -83,9 +92,14 @@ class Connection:
 
     def start_round(self, now: float, queue_delay: float, saturated: bool, cross_traffic: float) -> None:
         """Start a round; see `CongestionWindow.start_round`."""
-        self.window.start_round(now, queue_delay, saturated, cross_traffic)
+        self.window.start_round(now, queue_delay, saturated, cross_traffic / self.streams)
         self._round_delay = self.delay
         self._loop.call_at(self.first_arrival, self._acknowledge, now)
+
+    @property
+    def max_rate(self) -> float:
+        """Payload bytes/s that the socket buffers allow."""
+        return self.streams * self.window.max_size / self.rtt if self.rtt else math.inf
 
     @property
     def is_bursty(self) -> bool:
@@ -104,9 +118,9 @@ class Connection:
         queued. Backpressure keeps most of the rest in the socket.
         """
         if self.window.saturated:
-            backlog = max(0.0, min(remaining, to_wire_bytes(self.window.size) - rate * self.rtt))
+            backlog = max(0.0, min(remaining, to_wire_bytes(self.streams * self.window.size) - rate * self.rtt))
         else:
-            backlog = remaining + to_wire_bytes(min(self.window.available, self.pending_bytes))
+            backlog = remaining + to_wire_bytes(min(self.streams * self.window.available, self.pending_bytes))
         return min(backlog, self.path.queue) if self.path.has_backpressure else backlog
 
     def _acknowledge(self, round_start: float) -> None:

@@ -36,9 +36,13 @@ def rescale_deadline(deadline: float, propagation: float, now: float, factor: fl
 class CongestionWindow:
     """Sender-side congestion window for one connection."""
 
-    def __init__(self, rtt: float, capacity: float, queue: float, congestion: str, restart: bool) -> None:
+    def __init__(
+        self, rtt: float, capacity: float, queue: float, congestion: str, restart: bool, max_size: float = math.inf
+    ) -> None:
         """Initialise the window for a path (see `set_path`). `restart` enables slow start after idle."""
-        self.size = float(INITIAL_WINDOW)
+        self.max_size = max_size
+        """Bytes in flight that the socket buffers allow."""
+        self.size = min(float(INITIAL_WINDOW), max_size)
         """Congestion window in bytes."""
         self.round_start = -math.inf
         """Start time of the current round."""
@@ -111,6 +115,11 @@ class CongestionWindow:
         return max(0.0, usable - self._bytes_sent)
 
     @property
+    def is_steady(self) -> bool:
+        """Whether this round is unused, and every later one would carry `max_size` bytes too."""
+        return self.available == self.max_size and self._drop_offset == math.inf and not self._recovery_rounds
+
+    @property
     def ack_due(self) -> float:
         """Current estimate of the arrival time of the round's first ACK."""
         return self.round_start + self.queue_delay + self._propagation + self.ack_delay
@@ -137,6 +146,7 @@ class CongestionWindow:
         self.round_start, self.queue_delay, self.ack_delay, self.saturated = now, queue_delay, 0.0, saturated
         self._bytes_sent, self._drop_offset, self._propagation = 0.0, math.inf, self._rtt + delayed_ack
         self._drained = 0.0
+        self.size = min(self.size, self.max_size)
         self._max_in_flight = max(0.0, self._queue - cross_traffic) + min(in_flight, self._bdp)
         if self.size > self._max_in_flight and not self._recovery_rounds and self._congestion in DECREASE_FACTOR:
             self._drop_offset = self._find_drop_offset(in_flight)
@@ -196,6 +206,7 @@ class CongestionWindow:
             self.size = cwnd * MSS
         elif self._bytes_sent >= self.size:
             self.size += self._compute_increase(delay)
+        self.size = min(self.size, self.max_size)
         if self._congestion not in DECREASE_FACTOR:
             self.size = min(self.size, max(INITIAL_WINDOW, self._bdp + self._queue))
 

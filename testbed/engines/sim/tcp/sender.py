@@ -29,7 +29,9 @@ class MessageSender:
     )  # fmt: skip
 
     def __init__(self, conn: Connection, size: float, is_control: bool, slow_start: bool, on_sent: OnSent) -> None:
-        self._conn, self._size, self._is_control, self._on_sent = conn, size, is_control, on_sent
+        self._conn, self._is_control, self._on_sent = conn, is_control, on_sent
+        self._size = size / conn.streams
+        """Bytes on each stream."""
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._flow: Flow | None = None
@@ -41,12 +43,12 @@ class MessageSender:
         self._chunk_start = 0.0
         """Start time of the current chunk."""
         if slow_start:
-            self._remaining = size
+            self._remaining = self._size
             conn.window.resume(self._loop.time(), conn.last_used)
             self._send_more()
         else:
             self._remaining = 0.0
-            self._flow = conn.scheduler.start(conn.path, size, self._on_chunk_sent)
+            self._flow = conn.scheduler.start(conn.path, size, self._on_chunk_sent, max_rate=conn.max_rate)
 
     @property
     def is_sending(self) -> bool:
@@ -61,7 +63,9 @@ class MessageSender:
             self._timer.cancel()
 
     def reschedule(self) -> None:
-        """Rearm the timer after a link change."""
+        """Rearm the timer, and apply the new RTT to the window's rate, after a link change."""
+        if self._flow is not None and self._flow.max_rate < math.inf:
+            self._conn.scheduler.set_max_rate(self._flow, self._conn.max_rate)
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -70,18 +74,33 @@ class MessageSender:
     def _send_more(self) -> None:
         window = self._conn.window
         if window.available:
-            coalesce = window.saturated and not self._conn.losses.probability
-            limit = max(window.available, self._size / MAX_CHUNKS) if coalesce else window.available
-            chunk = min(self._remaining, limit)
+            chunk = self._choose_chunk()
+            max_rate = math.inf
+            if chunk > window.available:
+                window.saturated = True  # ACKs clock the data, so it is not a burst
+                max_rate = self._conn.max_rate
             self._chunk_start = self._loop.time()
             window.consume(chunk)
             self._remaining -= chunk
-            self._flow = self._conn.scheduler.start(self._conn.path, chunk, self._on_chunk_sent, self._conn)
+            conn = self._conn
+            self._flow = conn.scheduler.start(conn.path, conn.streams * chunk, self._on_chunk_sent, conn, max_rate)
         elif window.round_start == -math.inf:
             self._start_round()
         else:
             self._awaiting_ack = False
             self._wait_for_ack()
+
+    def _choose_chunk(self) -> float:
+        """Return the bytes to send as one flow. Rounds that would all be alike are coalesced."""
+        window = self._conn.window
+        limit = window.available
+        if self._conn.losses.probability:
+            return min(self._remaining, limit)
+        if window.is_steady:  # the last window is separate, because it waits for no ACK
+            limit *= max(1, math.ceil(self._remaining / limit) - 1)
+        elif window.saturated and window.size < window.max_size:
+            limit = max(limit, self._size / MAX_CHUNKS)
+        return min(self._remaining, limit)
 
     def _wait_for_ack(self) -> None:
         """Wait for the first byte to arrive and then for its ACK, whose delay is unknown until then."""

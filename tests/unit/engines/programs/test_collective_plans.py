@@ -9,12 +9,12 @@ import sys
 
 import pytest
 
-from testbed.engines.programs.hooks.testbed_timing.plans import Plan, Planner
+from testbed.network.nccl import Plan, Planner
 
 ON_SOCKETS = """
 from concurrent.futures import ThreadPoolExecutor
 from testbed.engines.programs.hooks.testbed_timing.endpoint import Endpoint
-from testbed.engines.programs.hooks.testbed_timing.plans import Planner
+from testbed.network.nccl import Planner
 from testbed.engines.programs.hooks.testbed_timing.transport import Transport
 
 endpoints = [Endpoint(".", "127.0.0.1") for _ in range(5)]

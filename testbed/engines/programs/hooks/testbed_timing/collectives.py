@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from datetime import timedelta
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import torch
 import torch.distributed as dist
@@ -20,9 +20,11 @@ from torch._C._distributed_c10d import _create_work_from_future  # type: ignore[
 from . import communicator, log
 from .communicator import Communicator, get_communicator
 from .payloads import Routing, untimed
-from .plans import Plan, Planner
 from .transport import FAILURES, raise_failure
 from .values import LARGE, fill, is_inexact, is_placeholder, is_skipped, list_tensors, mark
+
+if TYPE_CHECKING:
+    from testbed.network.nccl import Plan, Planner
 
 ALL_REDUCE = ("allreduce_", "allreduce_coalesced_")
 ALL_GATHER = ("allgather_", "_allgather_base_", "allgather_coalesced_", "allgather_into_tensor_coalesced_")
@@ -163,6 +165,8 @@ def _prepare(call: _Call, peers: Communicator) -> Callable[[], Future[Any]]:
     if call.name == "barrier":
         return partial(peers.start, plan, None)
     log.write("send", [(peers.ranks[peer], size) for peer, size in plan.sent])
+    if plan.transfers and call.name in (*ALL_REDUCE, *ALL_GATHER, *REDUCE_SCATTER):
+        log.write("ring", peers.hosts, plan.transfers[0])
     if is_large:
         return partial(peers.start, plan, None)
     routing = call.route()

@@ -5,6 +5,7 @@ As in NCCL, the collectives of a group run one after another. Messages have a qu
 
 from __future__ import annotations
 
+import importlib.util
 import inspect
 import os
 import pickle
@@ -17,7 +18,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import cache, wraps
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import torch
 import torch.distributed as dist
@@ -26,8 +27,10 @@ from testbed_compute.device import DIRECTORY, SETTINGS  # type: ignore[import-no
 from . import log, payloads
 from .endpoint import Address, Endpoint, make_key
 from .payloads import Payload, Routing
-from .plans import DEFAULT_BUFFER, Plan, Planner
 from .transport import Transport, Worker
+
+if TYPE_CHECKING:
+    from testbed.network.nccl import Plan, Planner
 
 SHARED_DIR = Path(DIRECTORY, "collectives")
 IGNORED_VARIABLES = {
@@ -65,6 +68,16 @@ _communicators: weakref.WeakKeyDictionary[Any, Communicator] = weakref.WeakKeyDi
 
 
 @cache
+def _load_model() -> Any:
+    """Load the copy of `testbed.network.nccl`, since the program's Python may lack the testbed."""
+    spec = importlib.util.spec_from_file_location("testbed_nccl", Path(DIRECTORY, "nccl.py"))
+    assert spec is not None and spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+@cache
 def _get_endpoint(pid: int) -> Endpoint:
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))  # an all-to-all opens every stream to every rank
@@ -99,7 +112,11 @@ class Communicator:
         """The latest unfinished receive for each source and tag."""
         self._idle: list[Worker] = []
         hosts = [peer.host for peer in self._peers]
-        self.planner = Planner(hosts, self._rank, SETTINGS["streams"], _members[0].buffer, _members[0].allows_tree)
+        self.hosts = list(dict.fromkeys(hosts))
+        """The hosts of the group, in the order of its ring."""
+        self.planner: Planner = _load_model().Planner(
+            hosts, self._rank, SETTINGS["streams"], _members[0].buffer, _members[0].allows_tree
+        )
 
     def _get_lane(self, name: str) -> _Lane:
         with self._lock:
@@ -183,9 +200,10 @@ def get_communicator(group: Any) -> Communicator | None:
 
 
 def _describe_self() -> _Member:
-    buffer = os.environ.get("NCCL_BUFFSIZE") or str(DEFAULT_BUFFER)
+    default = _load_model().DEFAULT_BUFFER
+    buffer = os.environ.get("NCCL_BUFFSIZE") or str(default)
     if not buffer.isdecimal() or int(buffer) < 1024:
-        raise ValueError(f"NCCL_BUFFSIZE={buffer}: expected at least 1024 bytes, such as {DEFAULT_BUFFER}")
+        raise ValueError(f"NCCL_BUFFSIZE={buffer}: expected at least 1024 bytes, such as {default}")
     algorithms = os.environ.get("NCCL_ALGO", "").lower() or "tree"
     is_exclusion = "^" in algorithms
     return _Member(_get_endpoint(os.getpid()).address, int(buffer), ("tree" in algorithms) != is_exclusion)

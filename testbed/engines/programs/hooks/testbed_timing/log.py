@@ -118,10 +118,26 @@ def watch_offloading() -> None:
             _watch_policy(getattr(module, name))
 
 
+def _watch_compilation() -> None:
+    """Log any use of `torch.compile` outside PyTorch itself, since its fusion is not modelled."""
+    compile_model = torch.compile
+
+    @wraps(compile_model)
+    def compile_and_log(*args: Any, **kwargs: Any) -> Any:
+        caller = sys._getframe(1).f_code
+        is_own = caller is torch.nn.Module.compile.__code__ or not caller.co_filename.startswith(LIBRARY_DIRS)
+        if is_own and not kwargs.get("disable"):
+            write_once("compile")
+        return compile_model(*args, **kwargs)
+
+    torch.compile = compile_and_log
+
+
 def install() -> None:
     """Log the start of each forward pass of training, and the end of each backward pass and optimiser step."""
     torch.nn.modules.module.register_module_forward_pre_hook(log_forward)
     STEP_CALLBACKS.append(lambda _: _log_end("backward"))
     register_optimizer_step_post_hook(lambda *_: _log_end("update"))
+    _watch_compilation()
     atexit.register(_log_exit)
     os.register_at_fork(after_in_child=_progress.reset)

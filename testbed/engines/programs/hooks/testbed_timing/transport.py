@@ -1,4 +1,4 @@
-"""Execution of plans: padding crosses `tcp.streams` connections between hosts, and time elapses within a host.
+"""Execution of plans: padding crosses TCP connections between hosts, and time elapses within a host.
 
 This module does not use PyTorch. See `testbed.padding` for the buffers.
 """
@@ -16,10 +16,12 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .endpoint import Address, Endpoint, connect, make_key, start_thread
-from .plans import Plan, Transfer
+
+if TYPE_CHECKING:
+    from testbed.network.nccl import Plan, Transfer
 
 ZEROS = memoryview(mmap.mmap(-1, 16 << 20, flags=mmap.MAP_PRIVATE, prot=mmap.PROT_READ))
 SINK = mmap.mmap(-1, 16 << 20, flags=mmap.MAP_PRIVATE)

@@ -1,7 +1,9 @@
-"""What each rank sends and receives in a collective. This module uses neither PyTorch nor sockets.
+"""What each rank sends and receives in a collective of NCCL, for both plans and timing-only programs.
 
 NCCL's ring visits all devices of a host before it moves to the next. The lowest rank of each host, its leader,
 therefore sends and receives for all of them. See docs/collectives.md for the model and its sources.
+
+Programs load a copy of this file, so it imports only the standard library.
 """
 
 from __future__ import annotations
@@ -12,10 +14,17 @@ from typing import NamedTuple
 
 DEFAULT_BUFFER = 4 << 20
 """The default of NCCL_BUFFSIZE."""
+DEFAULT_BUCKET = 25 << 20
+"""The default of DDP's `bucket_cap_mb`, in bytes."""
+CHANNELS = 2
+"""NCCL's minimum. Each channel has its own buffer and `tcp.streams` sockets. They share a path, so they advance in
+step, and one slice of a `Transfer` stands for a slice of each."""
+AWS_STREAMS = 16
+"""The default of NCCL_SOCKET_NTHREADS times NCCL_NSOCKS_PERTHREAD on AWS."""
 SLICES_PER_BUFFER = 4
-SLICES_IN_FLIGHT = 3
-"""Slices that a rank of a ring sends ahead of those that it has received. Fitted to four machines at a 100 ms RTT."""
-MIN_PIECE = 32 << 10
+SLICES_IN_FLIGHT = 2
+"""Slices that a rank of a ring sends on each channel ahead of those that it has received: one chunk."""
+MIN_PIECE = 64 << 10
 """Bytes below which data is not divided further."""
 
 
@@ -61,7 +70,7 @@ class Plan(NamedTuple):
 
 
 class Planner:
-    """The plans of one rank, given the host of each rank of its process group."""
+    """The plans of one rank, given the host of each rank of its process group, and the streams of all channels."""
 
     def __init__(
         self, hosts: Sequence[str], rank: int, streams: int, buffer: int = DEFAULT_BUFFER, allows_tree: bool = True
@@ -81,9 +90,9 @@ class Planner:
         """Plan an all-gather or a reduce-scatter of `size` bytes in all, or an all-reduce with two passes."""
         shard = max(1, math.ceil(size / len(self._hosts)))
         total = passes * (len(self._hosts) - 1) * shard
-        window = min(shard, SLICES_IN_FLIGHT * self._max_slice)
+        window = min(shard, CHANNELS * SLICES_IN_FLIGHT * self._max_slice)
         slices = _count_parts(window, SLICES_IN_FLIGHT)
-        piece, step = self._divide(math.ceil(window / slices), slices)
+        piece, step = self._divide(math.ceil(window / slices))
         initial = len(self._local) * slices * step
         return self._plan_for_host(Transfer(self._left, self._right, total, piece, step, initial), total)
 
@@ -93,7 +102,7 @@ class Planner:
             return self.plan_ring(size, passes=2)
         half = max(1, math.ceil(size / 2))
         slices = math.ceil(half / self._max_slice)
-        piece, step = self._divide(math.ceil(half / slices), slices)
+        piece, step = self._divide(math.ceil(half / slices))
         transfer = Transfer(self._left, self._right, 2 * half, piece, step, initial=slices * step)
         return self._plan_for_host(transfer, 2 * size)
 
@@ -107,7 +116,7 @@ class Planner:
         source = self._left if position > 0 else None
         target = self._right if position < len(self._leaders) - 1 else None
         slices = max(math.ceil(size / self._max_slice), _count_parts(size, SLICES_PER_BUFFER))
-        piece, step = self._divide(math.ceil(size / slices), slices)
+        piece, step = self._divide(math.ceil(size / slices))
         return self._plan_for_host(Transfer(source, target, size, piece, step, initial=0), size)
 
     def plan_direct(self, sends: Mapping[int, int], receives: Mapping[int, int]) -> Plan:
@@ -122,12 +131,12 @@ class Planner:
         return Plan(targets, sources, transfers, local_bytes, sent=list(sends.items()))
 
     def _make_message(self, source: int | None, target: int | None, size: int) -> Transfer:
-        piece, step = self._divide(size, slices=1)
+        piece, step = self._divide(size)
         return Transfer(source, target, size, piece, step, initial=size)
 
-    def _divide(self, size: int, slices: int) -> tuple[int, int]:
-        """Return the bytes of a piece and of a slice of at least `size`, such that `slices` occupy all streams."""
-        pieces = _count_parts(size, math.ceil(self._streams / slices))
+    def _divide(self, size: int) -> tuple[int, int]:
+        """Return the bytes of a piece and of a slice of at least `size`, which is spread over the streams."""
+        pieces = _count_parts(size, self._streams)
         piece = math.ceil(size / pieces)
         return piece, piece * pieces
 
