@@ -28,6 +28,7 @@ from checkpoint import Checkpoint, make_parser
 
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.network.model import FRAME_SIZE, MSS
+from testbed.network.nccl import AWS_STREAMS
 from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
 from testbed.runner.loading import read_single
@@ -39,7 +40,7 @@ DATA = yaml.safe_load((REFERENCE / "measurements.yaml").read_text())
 STOCK = {"buffer": "default"}
 WINDOW = 3 * 2**20
 """Bytes in flight per connection with stock buffers: half of Linux's limit for receive buffers."""
-AWS_MTU, NCCL_STREAMS = 9001, 16
+AWS_MTU, NCCL_STREAMS = 9001, AWS_STREAMS
 """Defaults between AWS machines."""
 MICRO_BATCHES = 64
 ZONE = DATA["cloud"]["zone"]

@@ -70,6 +70,16 @@ def check_engine(sweep: Sweep) -> Iterator[Caveat]:
         yield from ineffective_settings.check_engine_sections(config.experiment)
 
 
+def check_plan_cost(sweep: Sweep) -> Iterator[Caveat]:
+    """Find large plans whose network needs the packet model, which costs CPU time for each byte."""
+    for run in sweep.runs:
+        is_large_plan = run.workload.parameters and run.has_large_payload
+        if is_large_plan and run.engine == "sim" and run.sim.model == "auto" and run.simulates_packets:
+            keys = ", ".join(run.list_packet_settings())
+            text = f"Every packet is simulated because of {keys}, which can take minutes per billion parameters"
+            yield Caveat("input", "note", text, action="to save time, remove that setting or set workload.scale")
+
+
 def check_outages(sweep: Sweep) -> Iterator[Caveat]:
     """Find outages that do not occur, are detected wrongly, or cannot be recovered from."""
     yield from ineffective_settings.check_failures(sweep.runs)
@@ -89,6 +99,7 @@ SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (
     check_lr_override,
     check_training,
     check_engine,
+    check_plan_cost,
     check_outages,
     ineffective_settings.check_keys,
 )

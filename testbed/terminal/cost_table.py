@@ -28,6 +28,8 @@ def format_costs(configs: Configs) -> Iterator[Block]:
     axes = list(configs[0][0])
     wanted = SWEEP_COLUMNS if axes else EXPERIMENT_COLUMNS
     headings = [heading for heading in wanted if any(heading in own for own in cells)]
+    if "As DDP" in headings:  # both do not fit into 80 columns
+        headings.remove("Between sites")
     if not headings:
         return
     table = create_table(["Algorithm", *axes], headings)

@@ -14,6 +14,7 @@ from testbed.engines.sim.fluid import FluidModel
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document
+from testbed.runner.settings_checks import check_plan_cost
 from testbed.runner.smoke_test_main import SyntheticObjective
 from testbed.spec.note_names import ROUND_ENDED
 from testbed.spec.parsing.diagnostics import SpecError
@@ -77,6 +78,12 @@ def test_window_agrees_with_the_packet_model(buffer: str) -> None:
     run = read({"network": {"tcp": {"buffer": buffer}}, "workload": {"parameters": "100M"}, "horizon": {"rounds": 4}})
     flows, packets = (time_round(replace(run, sim=FlowModel(model=model))) for model in ("flow", "packet"))
     assert flows == pytest.approx(packets, rel=0.05)
+
+
+def test_a_plan_that_needs_packets_says_so() -> None:
+    for change, count in (({}, 0), ({"network": {"mtu": 9000}}, 1)):
+        sweep = read_document(Document("x.yaml", merge(PLAN, change)), Path("x.yaml"))
+        assert len(list(check_plan_cost(sweep))) == count
 
 
 def test_rdma_example_has_the_lesser_of_the_link_rate_and_the_window_per_round_trip() -> None:

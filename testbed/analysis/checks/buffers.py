@@ -83,6 +83,8 @@ def describe_effects(run: RunSpec, effects: Mapping[str, BufferEffect], names: M
     limit = f"limits a connection from {path.source} to {path.target} to about {bandwidth}"
     if changes := _list_utilisation_changes(large, names):
         limit += f", which lowers compute utilisation roughly {list_names(changes, 3)}"
+        if run.workload.parameters and run.tcp.streams == 1:
+            limit += ", unless there are several tcp.streams"
 
     if run.tcp.buffer is not None:
         text = f"These times ignore tcp.buffer. It {limit}"

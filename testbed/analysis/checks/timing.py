@@ -8,6 +8,8 @@ from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.checks.lineup import describe_unknown_trait
 from testbed.analysis.measures.delivery import find_oversized
 from testbed.analysis.measures.round_timing import MIN_ROUNDS, measure_rounds
+from testbed.analysis.measures.stock_buffers import has_limited_path
+from testbed.network.nccl import AWS_STREAMS
 from testbed.record.caveat import Caveat
 from testbed.record.scale_error import find_scale_caveats
 from testbed.spec.gpu import Gpu
@@ -58,7 +60,16 @@ def check_timed_rounds(comparison: Checked) -> Iterator[Caveat]:
     if labels := tuple(sorted(shaped)):
         text = f"The message sizes of {name_algorithms(comparison, *labels)} assume the tensor shapes of a transformer"
         yield Caveat("payload", "note", text, labels)
-    gpu = next(iter(runs.values())).compute.device
+    yield from _check_assumptions(next(iter(runs.values())))
+
+
+def _check_assumptions(run: RunSpec) -> Iterator[Caveat]:
+    """Find defaults that decide a plan's answer."""
+    if run.tcp.send_buffer and run.tcp.streams == 1 and run.has_large_payload and has_limited_path(run):
+        text = "Stock socket buffers limit each connection, and the algorithms use only one per peer"
+        action = f'add "streams: {AWS_STREAMS}" to network.tcp, which is the default of NCCL on AWS and needs no root'
+        yield Caveat("timing", "warning", text, action=action)
+    gpu = run.compute.device
     if gpu and _is_built_in(gpu):
         text = (
             f"The step time assumes 6 FLOPs per parameter and token at {gpu.utilisation:.0%} of the GPU's peak, but "
