@@ -2,7 +2,7 @@
 
     python benchmarks/timing_only.py real [ROW ...]
     python benchmarks/timing_only.py nccl
-    python benchmarks/timing_only.py long-paths [--machines N] [--rtt MS]
+    python benchmarks/timing_only.py long-paths [--machines N] [--rtt MS] [--operation NAME ...]
     python benchmarks/timing_only.py 7b [--runs N]
     python benchmarks/timing_only.py 8b
 
@@ -176,7 +176,8 @@ def check_long_paths(args: argparse.Namespace) -> bool:
     """Print three ways to synchronise beside NCCL's times, which are too noisy for a tolerance."""
     for machines, delay, rate, operations in DATA["nccl_long_paths"]:
         if args.machines in (None, machines) and args.rtt in (None, 2 * delay):
-            compare_synchronisations(machines, delay, rate, operations)
+            selected = {name: operations[name] for name in args.operation or operations}
+            compare_synchronisations(machines, delay, rate, selected)
     return True
 
 
@@ -234,6 +235,8 @@ def main() -> None:
     parser.add_argument("--delay", type=float, default=0.1, help="for real, one way in ms")
     parser.add_argument("--machines", type=int, choices=(4, 8), help="for long-paths; default: both")
     parser.add_argument("--rtt", type=int, choices=(2, 10, 20, 100), help="for long-paths, in ms; default: all")
+    operations = ("all_reduce", "reduce_broadcast", "sharded")
+    parser.add_argument("--operation", nargs="+", choices=operations, help="for long-paths; default: all")
     parser.add_argument("--runs", type=int, default=2)
     args = parser.parse_args()
     if unknown := set(args.rows) - set(ROWS):

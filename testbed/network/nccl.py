@@ -40,6 +40,8 @@ class Transfer(NamedTuple):
     """Bytes that must arrive before they are forwarded; a multiple of `piece`."""
     initial: int
     """Bytes that are sent before any have arrived; a multiple of `slice`, or at least `size`."""
+    streams: int | None = None
+    """Number of streams that it uses; None for those of all channels."""
 
     def count_sendable(self, received: int) -> int:
         """Return the bytes that may have been sent once `received` bytes have arrived."""
@@ -131,8 +133,10 @@ class Planner:
         return Plan(targets, sources, transfers, local_bytes, sent=list(sends.items()))
 
     def _make_message(self, source: int | None, target: int | None, size: int) -> Transfer:
-        piece, step = self._divide(size)
-        return Transfer(source, target, size, piece, step, initial=size)
+        streams = math.ceil(self._streams / CHANNELS)  # a direct message uses one channel
+        pieces = _count_parts(size, streams)
+        piece = math.ceil(size / pieces)
+        return Transfer(source, target, size, piece, piece * pieces, initial=size, streams=streams)
 
     def _divide(self, size: int) -> tuple[int, int]:
         """Return the bytes of a piece and of a slice of at least `size`, which is spread over the streams."""

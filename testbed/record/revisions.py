@@ -80,7 +80,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("algorithm.guest_arithmetic", "an algorithm's own NumPy code uses AVX2 kernels on CPUs with AVX-512 too"),
     ("algorithm.netmax", "the policy minimises the total convergence time, and starts once the links are measured"),
     ("engine.sim.flows.window", "the flow model honours tcp.buffer, and large plans use it with that key too"),
-    ("engine.sim.flows.plans", "a plan's streams advance together, and its transfers within a site skip slow start"),
+    ("engine.sim.flows.plans", "a plan's streams advance together, and its LANs and full links are shared fairly"),
     ("engine.programs.timing_only", "NCCL has two channels, each with its own sockets and two slices in flight"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
@@ -128,9 +128,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "engine.sim.flows": lambda run: ENGINES[run.engine].simulated and not run.simulates_packets,
     "engine.sim.flows.window": lambda run: FEATURES["engine.sim.flows"](run) and run.tcp.buffer,
     "engine.sim.flows.plans": lambda run: (
-        FEATURES["engine.sim.flows"](run)
-        and run.workload.parameters
-        and (run.bundles_streams or any(len(site.hosts) > 1 for site in run.network.sites))
+        FEATURES["engine.sim.flows"](run) and (run.bundles_streams or run.has_coarse_flows)
     ),
     "engine.sim.large_payload.buffer": lambda run: (
         ENGINES[run.engine].simulated

@@ -585,6 +585,16 @@ class RunSpec:
             return False
         return self.sim.model != "flow" and self.sim.slow_start and self.tcp.congestion != "bbr"
 
+    @property
+    def has_coarse_flows(self) -> bool:
+        """Whether this is a plan with too many round trips for the flow model to follow each.
+
+        Transfers within a site then skip slow start, and those that share a full link proceed at their fair share.
+        """
+        has_lans = any(len(site.hosts) > 1 for site in self.network.sites)
+        is_large = has_lans or len(self.network.workers) > 3
+        return bool(self.workload.parameters) and self.has_large_payload and is_large
+
     @cached_property
     def bundles_streams(self) -> bool:
         """Whether `sim` models the parallel streams of a plan as one flow, which costs no more than one stream.

@@ -30,8 +30,8 @@ class FlowNetwork(MonitoredFlowScheduler):
         super().__init__(run.network)
         self._tcp, self._slow_start, self._rng = run.tcp, run.sim.slow_start, rng
         self._streams = run.tcp.streams if run.bundles_streams else 1
-        # A plan's gigabytes would take thousands of a LAN's round trips, and its window is open after a few.
-        self._has_ideal_lans = bool(run.workload.parameters) and not any(site.lan.loss for site in run.network.sites)
+        self.is_coarse = run.has_coarse_flows
+        self._has_ideal_lans = self.is_coarse and not any(site.lan.loss for site in run.network.sites)
         self._get_site = run.network.get_site
 
     def open(self, source: str, target: str, is_control: bool) -> FlowConnection:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections import defaultdict
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
@@ -43,6 +44,10 @@ class FlowScheduler:
         """Wire bytes of finished flows, by port."""
         self.num_completed = 0
         """Number of completed flows."""
+        self.is_coarse = False
+        """See `RunSpec.has_coarse_flows`."""
+        self.senders: dict[int | None, set[Sender]] = defaultdict(set)
+        """The connections with a message in progress, by their bottleneck port when it started."""
         self._fluid = FluidModel(self.paths.capacities)
         self._loop = asyncio.get_running_loop()
         self._active: dict[Flow, _Transfer] = {}

@@ -15,6 +15,8 @@ from testbed.network.model import MSS
 
 MAX_CHUNKS = 16
 """Maximum chunks per message on a saturated path, which bounds the cost of simulating large messages."""
+MIN_FAIR_WINDOW = 0.7
+"""Fraction of its fair share at which a window counts as open. CUBIC falls this far after a loss (RFC 9438)."""
 
 OnSent = Callable[[float], None]
 """Callback invoked after the last byte is sent, with its queueing delay due to other connections in seconds."""
@@ -25,7 +27,7 @@ class MessageSender:
 
     __slots__ = (
         "_awaiting_ack", "_chunk_start", "_conn", "_flow", "_is_control", "_loop", "_num_checked", "_on_sent",
-        "_remaining", "_saturated", "_size", "_timer",
+        "_remaining", "_rivals", "_saturated", "_size", "_timer",
     )  # fmt: skip
 
     def __init__(self, conn: Connection, size: float, is_control: bool, slow_start: bool, on_sent: OnSent) -> None:
@@ -42,6 +44,8 @@ class MessageSender:
         """Number of segments already checked for random loss."""
         self._chunk_start = 0.0
         """Start time of the current chunk."""
+        self._rivals = conn.scheduler.senders[conn.path.bottleneck]
+        self._rivals.add(conn)
         if slow_start:
             self._remaining = self._size
             conn.window.resume(self._loop.time(), conn.last_used)
@@ -57,6 +61,7 @@ class MessageSender:
 
     def cancel(self) -> None:
         """Drop the rest of the message."""
+        self._rivals.discard(self._conn)
         if self._flow is not None:
             self._conn.scheduler.stop(self._flow)
         if self._timer is not None:
@@ -98,9 +103,19 @@ class MessageSender:
             return min(self._remaining, limit)
         if window.is_steady:  # the last window is separate, because it waits for no ACK
             limit *= max(1, math.ceil(self._remaining / limit) - 1)
+        elif self._conn.scheduler.is_coarse and self._has_fair_share():
+            limit = self._remaining
         elif window.saturated and window.size < window.max_size:
             limit = max(limit, self._size / MAX_CHUNKS)
         return min(self._remaining, limit)
+
+    def _has_fair_share(self) -> bool:
+        """Return whether a long message shares its bottleneck, and the window has reached its part of that."""
+        conn = self._conn
+        if len(self._rivals) < 2 or self._remaining < MAX_CHUNKS * conn.window.size:
+            return False
+        fair_window = conn.path.capacity * conn.rtt / len(self._rivals)
+        return conn.streams * conn.window.size >= MIN_FAIR_WINDOW * fair_window
 
     def _wait_for_ack(self) -> None:
         """Wait for the first byte to arrive and then for its ACK, whose delay is unknown until then."""
@@ -116,6 +131,7 @@ class MessageSender:
         if self._remaining > 0:
             self._send_more()
         else:
+            self._rivals.discard(self._conn)
             self._on_sent(self._conn.window.queue_delay)
 
     def _sample_losses(self) -> None:

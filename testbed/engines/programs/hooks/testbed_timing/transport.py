@@ -204,7 +204,7 @@ class Transport:
         for receipt in receipts:
             receipt.result()
         for transfer in plan.transfers:
-            for connection in self._get_link(self._rank, transfer.target):
+            for connection in self._get_link(self._rank, transfer.target, transfer.streams):
                 connection.flush()
         if plan.local_bytes:
             time.sleep(max(0.0, local_end - time.monotonic()))
@@ -215,22 +215,23 @@ class Transport:
             self._endpoint.post(self._peers[peer], (self._name, self._rank), error)
 
     def _start(self, transfer: Transfer) -> list[Future[None]]:
-        relay = _Relay(transfer, self._get_link(self._rank, transfer.target))
+        relay = _Relay(transfer, self._get_link(self._rank, transfer.target, transfer.streams))
         relay.advance(0)
         piece = transfer.size if transfer.target is None else transfer.piece
         receipts = []
-        for stream, connection in enumerate(self._get_link(transfer.source, self._rank)):
-            if size := transfer.count_on_stream(transfer.size, stream, self._streams):
+        inbound = self._get_link(transfer.source, self._rank, transfer.streams)
+        for stream, connection in enumerate(inbound):
+            if size := transfer.count_on_stream(transfer.size, stream, len(inbound)):
                 receipts.append(connection.receive(size, piece, relay.advance))
         return receipts
 
-    def _get_link(self, source: int | None, target: int | None) -> list[_Connection]:
+    def _get_link(self, source: int | None, target: int | None, streams: int | None) -> list[_Connection]:
         if source is None or target is None:
             return []
-        if (source, target) not in self._links:
-            openers = (partial(self._open, source, target, stream) for stream in range(self._streams))
-            self._links[source, target] = [_Connection(opener, self._timeout) for opener in openers]
-        return self._links[source, target]
+        link = self._links.setdefault((source, target), [])
+        for stream in range(len(link), streams or self._streams):
+            link.append(_Connection(partial(self._open, source, target, stream), self._timeout))
+        return link[:streams]
 
     def _open(self, source: int, target: int, stream: int) -> socket.socket:
         key = make_key(self._name, source, stream)
