@@ -1,12 +1,14 @@
 """Tests that warnings appear only where they apply, and that following their advice has the stated effect."""
 
 import re
+from dataclasses import replace
 
 import numpy as np
 import pandas as pd
 import pytest
 
 import testbed as tb
+from testbed.analysis.checks.buffers import find_buffer_caveats
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.stock_buffers import estimate_from_messages
 from testbed.engines.programs.supervisor import ProgramResult
@@ -75,9 +77,20 @@ def test_enough_streams_need_no_tuned_buffers(tmp_path):
     assert not find(simulate(tmp_path, network=FAR | {"tcp": {"streams": 16}}, **BULK), "buffers")
 
 
-def test_buffer_that_no_model_honours_is_an_error(tmp_path):
+def test_flow_model_honours_the_buffer(tmp_path):
     results = simulate(tmp_path, network=FAR | {"tcp": {"buffer": "2 MB", "congestion": "bbr"}}, **BULK)
-    (caveat,) = find(results, "buffers")
+    assert not find(results, "buffers")
+    messages = results.records.messages
+    assert (messages["arrived"] - messages["sent"]).median() == pytest.approx(10, rel=0.05)  # 1 MB per 100 ms
+
+
+def test_stored_run_that_ignored_its_buffer_is_an_error(tmp_path):
+    records = simulate(tmp_path, network=FAR | {"tcp": {"congestion": "bbr"}}, **BULK).records
+    run = records.specs["fedavg", 1]
+    records.specs["fedavg", 1] = replace(run, tcp=replace(run.tcp, buffer=2_000_000))
+    (environment,) = tmp_path.glob("x/fedavg/*/env.json")
+    environment.write_text('{"left_out": ["tcp buffer"]}')
+    (caveat,) = find_buffer_caveats(records, {})
     assert caveat.severity == "error" and "about 80 Mbit/s" in caveat.text  # 1 MB per 100 ms
 
 
