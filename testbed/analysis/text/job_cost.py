@@ -101,6 +101,8 @@ def describe_ddp(configs: Configs) -> str:
     if row.cost and row.cost.ddp_total:
         text += f", and the job costs {format_money(row.cost.ddp_total, row.cost)}"
     sentences = [text]
+    if ddp.seconds < row.result.time.value:
+        sentences.append("DDP gains from overlap with the backward pass, and from NCCL's two channels")
     settings = []
     if ddp.bucket != DEFAULT_BUCKET:
         settings.append(f"bucket_cap_mb={ddp.bucket >> 20}")

@@ -56,9 +56,9 @@ assert nested.wait()[0].item() == 16
 
 def measure(name, function):
     """Record the seconds of a call, once the congestion windows have grown."""
-    for _ in range(3):
+    for _ in range(5):
         dist.barrier()
-        time.sleep(1 - time.monotonic() % 1)  # all ranks start at once
+        time.sleep(4 - time.monotonic() % 4)  # all ranks start at once, as no call takes this long
         start = time.monotonic()
         function()
         torch.cuda.synchronize()

@@ -88,7 +88,7 @@ def test_stored_run_that_ignored_its_buffer_is_an_error(tmp_path):
     records = simulate(tmp_path, network=FAR | {"tcp": {"congestion": "bbr"}}, **BULK).records
     run = records.specs["fedavg", 1]
     records.specs["fedavg", 1] = replace(run, tcp=replace(run.tcp, buffer=2_000_000))
-    (environment,) = tmp_path.glob("x/fedavg/*/env.json")
+    (environment,) = tmp_path.rglob("seed=1/env.json")
     environment.write_text('{"left_out": ["tcp buffer"]}')
     (caveat,) = find_buffer_caveats(records, {})
     assert caveat.severity == "error" and "about 80 Mbit/s" in caveat.text  # 1 MB per 100 ms
