@@ -25,8 +25,20 @@ def format_rate(rate: float) -> str:
     return format_quantity(float(f"{rate:.3g}"), RATE)
 
 
+def align_flows(flows: Sequence[FlowRecord]) -> None:
+    """Shift the received data of simultaneous flows to one clock.
+
+    A flow starts late if its handshakes queue behind the others' data, but the time limit ends all flows together.
+    """
+    timed = [flow for flow in flows if not flow.is_truncated]
+    lengths = [flow.sender[-1][0] for flow in timed]
+    for flow, length in zip(timed, lengths, strict=True):
+        delay = max(lengths) - length
+        flow.received = [(round(time + delay, 6), size) for time, size in flow.received]
+
+
 def get_duration(flows: Sequence[FlowRecord]) -> float:
-    """Return the time during which all flows of a test were sending."""
+    """Return the time at which the first flow of a test ended."""
     return min(flow.received[-1][0] for flow in flows)
 
 

@@ -91,7 +91,9 @@ class FittedNetwork:
         measurements = self.measurements
         fastest = max((measurements.find_test([pair]) for pair in pairs), key=estimates.estimate_goodput)
         flows = measurements.find_test(pairs) or fastest
-        goodput = max(estimates.estimate_goodput(flows), estimates.estimate_goodput(fastest))
+        singles = [measurements.find_test([pair], is_parallel=False) for pair in pairs]
+        # Other traffic can only lower a test's goodput.
+        goodput = max(map(estimates.estimate_goodput, [flows, fastest, *singles]))
         queue = estimates.estimate_queueing_delay(measurements, flows)
         has_random_loss = any(estimates.estimate_loss(measurements, pair) for pair in pairs)
         has_overflowed = estimates.has_retransmissions(flows) and not has_random_loss

@@ -52,12 +52,14 @@ class _Formatter:
         self._measurements = network.measurements
         self._workers = {host: f"w{number}" for number, host in enumerate(network.hosts, 1)}
         self._names = _name_sites(network.hosts)
+        # what-if can move only a server that is a host of its own. On a shaped LAN, that would add an interface.
+        self._server = "w1" if network.sites[0].lan else "server"
 
     def iter_lines(self) -> Iterator[str]:
         """Yield all keys but `source`."""
         network = self._network
-        yield "server: w1"
-        yield f"workers: [{', '.join(self._workers.values())}]  # remove the server's host if it does not train"
+        yield f"server: {self._server}  # on {network.hosts[0]}"
+        yield f"workers: [{', '.join(self._workers.values())}]  # remove those that do not train"
         yield "routes: fewest-links  # each pair uses the path that was measured"
         if network.framing != Channel():
             yield f"mtu: {network.framing.mtu}"
@@ -99,8 +101,10 @@ class _Formatter:
         for host in site.hosts:
             yield self._describe_host(host)
         yield from map(self._describe_pair, permutations(site.hosts, 2))
-        workers = [self._workers[host] for host in site.hosts if host not in site.slow_hosts]
-        keys = f"hosts: [{', '.join(workers)}]"
+        hosts = [self._workers[host] for host in site.hosts if host not in site.slow_hosts]
+        if "w1" in hosts and self._server not in hosts:
+            hosts.append(self._server)
+        keys = f"hosts: [{', '.join(hosts)}]"
         if site.lan:
             keys += f", lan: {{{self._format_limits(site.lan)}, delay: {_format(site.lan_delay, DURATION)}}}"
         yield f'  "{self._get_name(site)}": {{{keys}}}'

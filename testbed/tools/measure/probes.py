@@ -181,6 +181,8 @@ def _require_started(session: Session, port: int, client: Any, server: Any) -> N
         raise MeasurementError(f"{target.name}: {problem}; check that {target.address} is its address")
     cause = get_last_line(client.get("error", ""))
     if not cause or cause.startswith("interrupt"):  # by the job's timeout
+        if "accepted_connection" in server.get("start", {}):
+            raise MeasurementError(f"the test from {source.name} to {target.name} started too late; raise --duration")
         cause = "no answer"
     problem = f"{source.name} cannot connect to {target.name} at {target.address}, TCP port {port} ({cause})"
     raise MeasurementError(f"{problem}; open the port, or choose others with --port")

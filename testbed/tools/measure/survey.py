@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from testbed.network.model import Channel
 from testbed.spec.importers.iperf import list_reports
-from testbed.tools.measure.estimates import estimate_goodput, format_rate, scales_with_streams
+from testbed.tools.measure.estimates import align_flows, estimate_goodput, format_rate, scales_with_streams
 from testbed.tools.measure.probes import Session, inspect_host, run_iperf, run_pings
 from testbed.tools.measure.records import ExchangeRecord, FlowRecord, Measurements, Pair, list_incoming, list_outgoing
 from testbed.tools.measure.request import MAX_STREAMS, MIN_FLOW_SIZE, NUM_EXCHANGES, NUM_STREAMS, WIRE_OVERHEAD, Request
@@ -129,6 +129,7 @@ class Survey:
         for session, (sender, receiver) in zip(sessions, results, strict=True):
             self._charge(sender)
             flows.append(_read_flow(session, sender, receiver))
+        align_flows(flows)
         self._report(f"{_describe_test(flows)}: {format_rate(estimate_goodput(flows))} ({len(pending) - 1} to go)")
         return flows
 

@@ -14,7 +14,7 @@ from testbed.network.routes import compute_rtt, get_channels
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.tools.measure.caveats import iter_warnings
 from testbed.tools.measure.check import ExchangeCheck
-from testbed.tools.measure.estimates import estimate_goodput
+from testbed.tools.measure.estimates import align_flows, estimate_goodput
 from testbed.tools.measure.fit import FittedNetwork
 from testbed.tools.measure.network_file import format_network_file
 from testbed.tools.measure.records import FlowRecord, HostRecord, Measurements, Pair, PingRecord
@@ -125,6 +125,17 @@ def test_data_withheld_after_a_loss_does_not_change_the_goodput(first: int) -> N
     for step in range(first, first + 10):
         flow.received[step] = (step / 10, flow.received[first][1])
     assert estimate_goodput([flow]) == pytest.approx(8e6)
+
+
+def test_flow_that_starts_late_is_not_counted_twice() -> None:
+    """One flow has a link of 1 MB/s to itself for 5 s, and then shares it."""
+    early = make_flow(("a", "b"), 8, 8e6)
+    early.received = [(0, 0), (5, 5e6), (10, 7.5e6)]
+    late = make_flow(("a", "c"), 8, 4e6)
+    late.received = [(0, 0), (5, 2.5e6)]
+    del late.sender[5:]
+    align_flows([early, late])
+    assert estimate_goodput([early, late]) == pytest.approx(8e6)
 
 
 def test_doubtful_measurements_warn() -> None:
