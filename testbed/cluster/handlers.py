@@ -30,6 +30,7 @@ from testbed.spec.serialisation import deserialise
 from testbed.spec.user_code import is_user_code
 from testbed.workload.datasets.custom import rebuild_custom
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
+from testbed.workload.dry_run import run_dry
 
 REPORT_INTERVAL = 1.0
 """Seconds between progress reports while the state is unchanged."""
@@ -46,6 +47,7 @@ def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str
         for spec, bundles, data_digest in request["runs"]:
             run = _load_run(spec, bundles)
             _update_dataset(run.workload.data, data_digest)
+            _store_layout(run)
             require_workload([run])
             if run.torch.device != "cpu":  # a run uses all GPUs that the worker sees
                 response["jobs"] = 1
@@ -72,6 +74,7 @@ def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, 
             send_event(json.dumps(asdict(progress)))
 
     run, timeout = _load_run(request["run"], request["bundles"]), request["timeout"]
+    _store_layout(run)
     kernel = require_kernel([run]) if ENGINES[run.engine].needs_kernel else None
     if not run.torch.processes and run.torch.device == "cpu":  # leave the remaining cores to other tasks
         run = replace(run, torch=replace(run.torch, processes=1))
@@ -89,6 +92,12 @@ def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, 
 
 def _load_run(spec: dict[str, Any], bundles: list[dict[str, Any]]) -> RunSpec:
     return unpack(deserialise(RunSpec, spec), [CodeBundle(**bundle) for bundle in bundles])
+
+
+def _store_layout(run: RunSpec) -> None:
+    """Cache the layout of a model that has a training step, since only that step can initialise its lazy layers."""
+    if run.workload.training_step and (error := run_dry(run.workload).error):
+        raise UserError(error)
 
 
 def _update_dataset(name: str, digest: str) -> None:

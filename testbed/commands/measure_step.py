@@ -20,17 +20,24 @@ def measure_step(
     output: Annotated[
         Path | None, typer.Option("--output", "--write", help="Measure several batch sizes and write a YAML profile.")
     ] = None,
+    training_step: Annotated[
+        str, typer.Option(help="The workload's training_step, such as ./custom.py:training_step.", show_default=False)
+    ] = "",
 ) -> None:
     """Time a training step, compression and aggregation."""
     from testbed.compute.step_benchmark import measure_steps
     from testbed.compute.step_profile import StepProfile, check_profile_path, choose_batch_sizes
     from testbed.compute.throughput_benchmark import measure_throughputs
+    from testbed.spec.user_code import resolve_reference
 
-    model, data = _resolve_names(model, data, batch_size)
+    training_step = resolve_reference(training_step, Path.cwd())
+    model, data = _resolve_names(model, data, batch_size, training_step)
     if output and (message := check_profile_path(output)):
         raise UserError(message)
     try:
-        steps = measure_steps(model, data, choose_batch_sizes(batch_size) if output else [batch_size])
+        steps = measure_steps(
+            model, data, choose_batch_sizes(batch_size) if output else [batch_size], training_step=training_step
+        )
     except Exception as error:  # a custom model can raise any exception
         raise UserError(f"{model} cannot be measured with {data}: {' '.join(str(error).split())}") from error
     throughputs = measure_throughputs()
@@ -43,7 +50,7 @@ def measure_step(
         echo_unwrapped(line)
 
 
-def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
+def _resolve_names(model: str, data: str, batch_size: int, training_step: str) -> tuple[str, str]:
     """Resolve the names of a model and a dataset.
 
     Raises:
@@ -57,12 +64,14 @@ def _resolve_names(model: str, data: str, batch_size: int) -> tuple[str, str]:
 
     if not is_user_code(model) and model not in MODELS:
         raise UserError(format_unknown_name(model, "a model", MODELS))
+    if training_step and not is_user_code(training_step):
+        raise UserError("--training-step: expected a function such as ./custom.py:training_step")
     if data.lower().endswith(TABLE_SUFFIXES):
         raise UserError(f"--dataset: a table needs its label column; use '{data}:COLUMN'")
     if not is_user_code(data) and data not in DATASETS:
         raise UserError(format_unknown_name(data, "a dataset", DATASETS))
     model, data = resolve_reference(model, Path.cwd()), resolve_reference(data, Path.cwd())
-    if message := get_dataset_info(data).check() or check_model(model, data, batch_size):
+    if message := get_dataset_info(data).check() or check_model(model, data, batch_size, training_step):
         raise UserError(message)
     return model, data
 

@@ -55,7 +55,9 @@ class StepTiming:
         return [*lines, f"compute: {{step: {format_step_time(self.median)}}}"]
 
 
-def measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: float = 3.0) -> dict[int, StepTiming]:
+def measure_steps(
+    model: str, dataset: str, sizes: Sequence[int], duration: float = 3.0, training_step: str = ""
+) -> dict[int, StepTiming]:
     """Time gradients for `duration` seconds per batch size, after a warm-up.
 
     The benchmark runs in a new process because PyTorch and NumPy read their settings only at import.
@@ -63,21 +65,22 @@ def measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: floa
     Raises:
         KeyError: If the model or dataset is unknown.
     """
-    if is_user_code(model) or is_user_code(dataset):
-        return call_confined(_measure_in_new_process, model, dataset, sizes, duration)
-    return _measure_in_new_process(model, dataset, sizes, duration)
+    workload = Workload(dataset, model, sizes[0], lr=0.1, training_step=training_step)
+    if is_user_code(model) or is_user_code(dataset) or training_step:
+        return call_confined(_measure_in_new_process, workload, sizes, duration)
+    return _measure_in_new_process(workload, sizes, duration)
 
 
-def _measure_in_new_process(model: str, dataset: str, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
+def _measure_in_new_process(workload: Workload, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
     enable_determinism()  # match the settings of a run, which may be slower than the defaults
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        return pool.submit(_measure_steps, model, dataset, sizes, duration).result()
+        return pool.submit(_measure_steps, workload, sizes, duration).result()
 
 
-def _measure_steps(model: str, dataset: str, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
+def _measure_steps(workload: Workload, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:
     from testbed.workload.objective import Objective
 
-    objective = Objective(Workload(dataset, model, sizes[0], lr=0.1), workers=1, seed=1)
+    objective = Objective(workload, workers=1, seed=1)
     return {batch_size: _time_batch(objective, batch_size, duration) for batch_size in sizes}
 
 

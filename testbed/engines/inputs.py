@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +16,13 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.base import needs_torch
+from testbed.workload.checks import list_corrections, scores_labels
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_installed_digest
 from testbed.workload.feature_scale import find_unscaled_features, score_mean
 from testbed.workload.task import iter_data_caveats, score_majority
+
+CHECKED_OUTPUTS = "checked_outputs"
+"""Key of `env.json` that is missing if a run's version did not check the meaning of a model's outputs."""
 
 
 def get_arithmetic(run: RunSpec) -> str:
@@ -36,9 +41,12 @@ def describe_inputs(run: RunSpec) -> dict[str, Any]:
         "installed_data": get_installed_digest(run.workload.data),
         "image": image and _hash_image(image),
     }
-    if run.workload.validation and (info := get_dataset_info(run.workload.data)).lazy:
+    info = get_dataset_info(run.workload.data)
+    if info.objects_digest:
+        digests["object_data"] = info.objects_digest
+    if run.workload.validation and info.lazy:
         digests["validation_data"] = info.validation_digest or "held out"  # adding a split makes trials stale
-    return digests | describe_data(run)
+    return digests | describe_data(run) | {CHECKED_OUTPUTS: True}
 
 
 def describe_data(run: RunSpec) -> dict[str, Any]:
@@ -46,12 +54,24 @@ def describe_data(run: RunSpec) -> dict[str, Any]:
     workload = run.workload
     if run.algorithm.programs or workload.parameters:
         return {}
-    facts: dict[str, Any] = {"majority": score_majority(workload)}
+    has_baseline = scores_labels(workload)
+    facts: dict[str, Any] = {"majority": score_majority(workload) if has_baseline else {}}
     if is_user_code(workload.data):
         facts["data_caveats"] = list(iter_data_caveats(workload))
         facts["unscaled"] = find_unscaled_features(workload)
-        facts["mean_prediction"] = score_mean(workload)
+        facts["mean_prediction"] = score_mean(workload) if has_baseline else {}
     return facts
+
+
+def describe_misread_outputs(run: RunSpec, environment: Mapping[str, Any]) -> str:
+    """Describe the version that produced a stored run if it misread this model's outputs, or return an empty string.
+
+    A revision cannot express this, since it depends on what the user's code does rather than on the spec.
+    """
+    if environment.get(CHECKED_OUTPUTS) or run.algorithm.programs:
+        return ""
+    corrections = list_corrections(run.workload)
+    return f"a version that {' and '.join(corrections)}" if corrections else ""
 
 
 def collect_user_inputs(run: RunSpec) -> Provenance:

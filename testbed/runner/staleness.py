@@ -233,8 +233,8 @@ class _StalenessChecker:
         return _Decision(rerun=False)
 
     def _describe_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
-        """Describe what changed in the tuned settings or in the user's files, or return an empty string."""
-        from testbed.engines.inputs import collect_user_inputs
+        """Describe what changed in the tuned settings, the user's files or their interpretation; empty if nothing."""
+        from testbed.engines.inputs import collect_user_inputs, describe_misread_outputs
 
         if lr_changes := run_dir.spec.find_conflicts(run):
             return f"an earlier choice of learning rates ({summarise_changes(lr_changes)})"
@@ -243,7 +243,7 @@ class _StalenessChecker:
         current = self._get(collect_user_inputs, _strip_settings(run))
         if edits := run_dir.find_edits(run, stored, current):
             return f"an earlier version of {summarise_changes(edits)}"
-        return ""
+        return describe_misread_outputs(run, read_json(run_dir.path / "env.json"))
 
     def _describe_upgrades(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
         """Describe what changed in the testbed or the libraries, or the files that are gone; empty if nothing."""

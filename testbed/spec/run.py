@@ -105,6 +105,8 @@ class Workload:
     """Data type in which that model is sent, such as bf16."""
     numeric_order: bool = field(default=False, metadata={"omit_default": True})
     """Whether data that is placed in order has `client_2` before `client_10`. It is set only where that matters."""
+    training_step: str = field(default="", metadata={"omit_default": True})
+    """Custom function that returns the loss, the predictions and the targets of a batch. If empty, it is inferred."""
 
     @property
     def metric_names(self) -> list[str]:
@@ -113,16 +115,17 @@ class Workload:
 
     @property
     def functions(self) -> dict[str, str]:
-        """References to the user-defined model, loss and metrics, by role. PyTorch's own functions are omitted."""
-        names = {"model": self.model, "loss": self.loss}
+        """References to the user-defined model, loss, step and metrics, by role. PyTorch's own are omitted."""
+        names = {"model": self.model, "loss": self.loss, "training_step": self.training_step}
         names |= {f"metric-{metric.name}": metric.function for metric in self.metrics}
         return {role: name for role, name in names.items() if ":" in name and not name.startswith("torch.")}
 
     def map_paths(self, convert: Callable[[str], str]) -> Workload:
         """Return a copy with `convert` applied to every setting that may contain a path."""
         metrics = tuple(replace(metric, function=convert(metric.function)) for metric in self.metrics)
-        data, model, loss, checkpoint = map(convert, (self.data, self.model, self.loss, self.checkpoint))
-        return replace(self, data=data, model=model, loss=loss, checkpoint=checkpoint, metrics=metrics)
+        keys = ("data", "model", "loss", "training_step", "checkpoint")
+        paths: dict[str, Any] = {key: convert(getattr(self, key)) for key in keys}
+        return replace(self, **paths, metrics=metrics)
 
     @property
     def batch_size(self) -> int:

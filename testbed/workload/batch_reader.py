@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import numpy as np
@@ -14,10 +15,11 @@ MAX_CACHE_BYTES = 100_000_000
 MAX_TRAIN_CACHE_BYTES = 20_000_000
 """Maximum size of the preprocessed training inputs that are cached. A short run reads only part of a larger dataset."""
 SAMPLE_SIZE = 2
+NUM_FURTHER_SAMPLES, FURTHER_BATCH_SIZE = 256, 16
 
 
 class BatchReader:
-    """Reader of (inputs, target) batches."""
+    """Reader of (inputs, target) batches. For a `training_step`, the inputs of a lazy dataset are the whole batch."""
 
     def __init__(self, workload: Workload, info: DatasetInfo, data: Dataset | None) -> None:
         """Create a reader. If `data` is None, because the dataset is not installed, all samples are zeros."""
@@ -27,6 +29,7 @@ class BatchReader:
             data = Dataset(inputs, labels, inputs, labels)
         self._info, self._data, self.num_test_samples = info, data, len(data.test_labels)
         self._read_evaluation = data.read_validation if workload.validation else data.read
+        self._options = {"whole": True} if workload.training_step else {}
         self._train_cache: Array | None = None
         self._test_cache: Array | None = None
         self.normalisation: tuple[float, Array, Array] | None = None
@@ -63,7 +66,7 @@ class BatchReader:
         """Return the batch of the given training samples."""
         data = self._data
         if data.read is not None:
-            return data.read(data.train_inputs[indices])
+            return data.read(data.train_inputs[indices], **self._options)
         labels = self._encode(data.train_labels[indices])
         if 4 * data.train_inputs.size > MAX_TRAIN_CACHE_BYTES:
             return self._preprocess(data.train_inputs.take(indices, axis=0)), labels
@@ -75,6 +78,12 @@ class BatchReader:
         """Return a small training batch."""
         return self.read_train(np.arange(SAMPLE_SIZE) % len(self._data.train_labels))
 
+    def iter_samples(self) -> Iterator[tuple[Any, Any]]:
+        """Yield a few batches from all over the training set."""
+        indices = np.random.default_rng(0).permutation(len(self._data.train_labels))[:NUM_FURTHER_SAMPLES]
+        for batch in np.array_split(indices, max(1, len(indices) // FURTHER_BATCH_SIZE)):
+            yield self.read_train(batch)
+
     def read_test(self, start: int, stop: int, *, copy: bool = True) -> tuple[Any, Any]:
         """Return the batch of the test samples in [start, stop). Unless `copy` is true, it must not be modified."""
         return self.read_test_rows(slice(start, stop), copy=copy)
@@ -83,7 +92,7 @@ class BatchReader:
         """Like `read_test`, for a slice or an array of indices."""
         data, raw = self._data, self._data.test_inputs
         if self._read_evaluation is not None:
-            return self._read_evaluation(raw[rows])
+            return self._read_evaluation(raw[rows], **self._options)
         if 4 * raw.size > MAX_CACHE_BYTES:
             return self._preprocess(raw[rows]), self._encode(data.test_labels[rows])
         if self._test_cache is None:

@@ -17,6 +17,7 @@ from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.base import is_customised
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.base import DatasetError, Encoding, Modality
+from testbed.workload.datasets.batches import split_batch
 from testbed.workload.datasets.registry import get_dataset_info, get_partition_info, load_dataset
 from testbed.workload.dry_run import DryRunReport, run_dry
 from testbed.workload.label_flip import can_flip
@@ -40,25 +41,49 @@ def _get_report(workload: Workload) -> DryRunReport | None:
     return run_dry(workload) if has_custom_metrics or is_customised(workload, get_dataset_info(workload.data)) else None
 
 
-def check_model(model: str, data: str, batch_size: int = 2) -> str:
+def scores_labels(workload: Workload) -> bool:
+    """Return whether the labels in a dataset's metadata are the scored targets. A training step may return others."""
+    return not workload.training_step or run_dry(workload).scores_labels
+
+
+def list_corrections(workload: Workload) -> tuple[str, ...]:
+    """Return what versions that did not check a model's outputs did wrong with a workload."""
+    report = None if workload.parameters else _get_report(workload)
+    if report is None:
+        return ()
+    if report.corrects_auc and "auc" in workload.metric_names:
+        return (*report.corrections, "took the model's outputs for logits in the AUC")
+    return report.corrections
+
+
+def _list_void_labels(workload: Workload) -> list[int]:
+    """Return the labels that are neither classes nor ignored. A training step's targets are checked instead."""
+    if workload.training_step:
+        return []
+    return sorted(set(get_dataset_info(workload.data).void_labels) - {workload.ignore_index})
+
+
+def check_model(model: str, data: str, batch_size: int = 2, training_step: str = "") -> str:
     """Return an error message if a model does not support the dataset or batch size, otherwise an empty string.
 
     A custom model is tried on a few samples with the default loss, unless the outcome is already cached.
     """
     if is_user_code(model):
-        return run_dry(Workload(data, model, batch_size, lr=0.1)).error
+        return run_dry(Workload(data, model, batch_size, lr=0.1, training_step=training_step)).error
     return check_built_in_model(model, data, batch_size)
 
 
 def check_workload(workload: Workload) -> tuple[str, str] | None:
     """Return the key and the message of the first error in a workload, if any."""
+    if workload.training_step and workload.loss:
+        return "loss", "does not apply with training_step, which returns the loss; remove it."
     try:
         info = resolve_task(workload)
     except TaskError as error:
         return error.key, str(error)
     if workload.normalise and (info.lazy or info.kind not in (Modality.IMAGE, Modality.TABLE)):
         return "normalise", "applies only to arrays of images or features; use a transform in the dataset."
-    if not is_user_code(workload.loss) and (labels := set(info.void_labels) - {workload.ignore_index}):
+    if not is_user_code(workload.loss) and (labels := _list_void_labels(workload)):
         label = min(labels)
         hint = f'number the classes from 0, or set "ignore_index: {label}" if it marks missing labels'
         return "data", f"the label {label} is not a class index; {hint}."
@@ -68,6 +93,8 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
         return "data", str(error)
     if report and report.error:
         return report.key, report.error
+    if workload.flip_labels and not scores_labels(workload):
+        return "flip_labels", "the targets of training_step are not the dataset's labels; remove this key."
     if workload.flip_labels and info.lazy and not _can_flip_labels(workload):
         return "flip_labels", "the dataset's batches have no tensor of labels to flip; remove this key."
     return None
@@ -75,8 +102,8 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
 
 @confine_user_code
 def _can_flip_labels(workload: Workload) -> bool:
-    _, target = BatchReader(workload, resolve_task(workload), load_dataset(workload.data)).read_sample()
-    return can_flip(target)
+    inputs, target = BatchReader(workload, resolve_task(workload), load_dataset(workload.data)).read_sample()
+    return can_flip(split_batch(inputs)[1] if workload.training_step else target)
 
 
 def check_on_device(workload: Workload, device: str) -> str:
@@ -104,9 +131,13 @@ def check_workload_metric(workload: Workload, metric: str) -> str:
             defined = True
     if defined:
         return ""
+    if report is not None and workload.training_step:
+        return _explain_step_metric(report, metric)
     if report is not None and not report.metrics:
         problem = f"{metric} is undefined, because the model's outputs do not have the shape of the targets"
-        return f"{problem}; use a loss target such as {{loss: 0.5}}, or a custom metric."
+        return (
+            f"{problem}; use a loss target such as {{loss: 0.5}}, a custom metric or training_step.{report.suggestion}"
+        )
     if metric in REGRESSION_METRICS:
         hint = 'use accuracy, auc or f1, or set "task: regression"'
         return f"{metric} applies to regression, but the labels are classes; {hint}."
@@ -114,6 +145,20 @@ def check_workload_metric(workload: Workload, metric: str) -> str:
         problem = f"{metric} applies to classification, but labels that sum to 1 may also be regression targets"
         return f'{problem}; if they are class probabilities, add "task: classification" to workload.'
     return check_metric(workload.data, metric) or f"{metric} applies to classification; use loss, mae or rmse."
+
+
+def _explain_step_metric(report: DryRunReport, metric: str) -> str:
+    """Explain why a built-in metric is undefined for what a training step returns."""
+    if not report.metrics:
+        problem = f"{metric} is undefined, because training_step returns no predictions that fit its targets"
+        hint = "return tensors with one prediction, or one score per class, for each target"
+        return f"{problem}; {hint}, or use a loss target such as {{loss: 0.5}}."
+    if metric in REGRESSION_METRICS:
+        return f'{metric} applies to regression, but training_step predicts classes; set "task: regression".'
+    if "accuracy" in report.metrics:
+        return f"{metric} needs scores, but training_step returns classes; return the logits as the predictions."
+    problem = f"{metric} applies to classification, but training_step predicts quantities"
+    return f'{problem}; return class scores or integers, or for soft targets, set "task: classification".'
 
 
 def check_placement(workload: Workload, locations: Locations) -> str | None:
@@ -142,6 +187,10 @@ def _format_placement(run: RunSpec, placement: GroupPlacement, groups: Sequence[
     return format_list([f"{names[group]} on {owners[group]}" for group in groups])
 
 
+def _divides_by_label(workload: Workload) -> bool:
+    return not isinstance(workload.partition, str) and "quantity" not in workload.partition
+
+
 def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
     """Find every way in which a run's data or model is not used exactly as given."""
     workload = run.workload
@@ -155,7 +204,7 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
             std = ", ".join(f"{value:.4g}" for value in data.std)
             text = f"workload.data: uint8 images are divided by 255 and standardised (mean {mean}; std {std})"
             yield Caveat("input", "note", text, action='set "normalise" to true to confirm this, or to false')
-    for label in sorted(set(info.void_labels) - {workload.ignore_index}):  # possible with a custom loss
+    for label in _list_void_labels(workload):  # possible with a custom loss
         text = f"workload.data: the metrics count the label {label} as a class"
         yield Caveat("data", "warning", text, action=f'set "ignore_index: {label}"')
     placement = find_placement(workload, run.locations)
@@ -163,6 +212,9 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
         assignment = _format_placement(run, placement, placement.unmatched)
         text = f"workload.data: data that is not named after a site or worker is placed in order: {assignment}"
         yield Caveat("input", "note", text)
+    if _divides_by_label(workload) and info.lazy and not scores_labels(workload):
+        text = "workload.partition: the samples are divided by labels that differ from the targets of training_step"
+        yield Caveat("data", "warning", text, action='check that each sample has its class last, or under "label"')
     if report := _get_report(workload):
         for warning in report.warnings:
             yield Caveat("model", "warning", f"workload.model: {warning}")
@@ -191,12 +243,18 @@ def describe_workload(run: RunSpec) -> list[str]:
     if placement := find_placement(workload, run.locations):
         lines.append(f"placement: {_format_placement(run, placement, range(len(placement.ranks)))}")
     is_regression = not info.num_classes if report is None else "mae" in report.metrics
-    task = "defined by the loss" if report and not report.metrics else describe_task(info, is_regression=is_regression)
     loss = report.loss if report else "half the squared error" if is_regression else "cross-entropy"
     metric = METRICS[run.horizon.metric].name
-    metrics = ", ".join(describe_metric(info, name) for name in dict.fromkeys([metric, *workload.metric_names]))
-    lines.append(f"task: {task}; loss: {loss}; metric: {metrics}")
-    if not is_regression and (baseline := describe_majority(workload, metric)):
+    metrics = list(dict.fromkeys([metric, *workload.metric_names]))
+    if workload.training_step:
+        task = "regression" if is_regression else "classification"
+    else:
+        task = describe_task(info, is_regression=is_regression)
+        metrics = [describe_metric(info, name) for name in metrics]
+    if report and not report.metrics:
+        task = "defined by the loss"
+    lines.append(f"task: {task}; loss: {loss}; metric: {', '.join(metrics)}")
+    if not is_regression and scores_labels(workload) and (baseline := describe_majority(workload, metric)):
         lines.append(f"baseline: {baseline}")
     if report:
         lines.append(f"{Path(workload.model).name}: {report.summary}")

@@ -6,18 +6,22 @@ The dry run trains and evaluates the model on a few samples. Its report is cache
 from __future__ import annotations
 
 import hashlib
+import io
 import json
+import math
 import os
 import sys
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
 
 from testbed.atomic_write import write_atomically
 from testbed.breakpoints import skip_breakpoints
 from testbed.confinement.execution import call_confined, call_outside, run_confined
 from testbed.paths import get_cache_dir
-from testbed.spec.metric import CLASSIFICATION_METRICS, REGRESSION_METRICS
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.usercode.errors import UserCodeError
@@ -27,13 +31,22 @@ from testbed.usercode.manifest import Manifest
 from testbed.usercode.search import build_child_env
 from testbed.usercode.tracebacks import DEBUG_CHECKS, debug_checks, debug_failed_check
 from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
-from testbed.workload.datasets.base import DatasetError
+from testbed.workload.datasets.base import Dataset, DatasetError
 from testbed.workload.datasets.cache import ensure_writable
-from testbed.workload.datasets.registry import get_dataset_digest
+from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, load_dataset
 from testbed.workload.layout import BUILD_TIMEOUT, get_layout_path, store_layout
+from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.task import resolve_task
 
+if TYPE_CHECKING:
+    from torch import nn
+
+    from testbed.workload.backends.pytorch import TorchBackend
+    from testbed.workload.metrics import TestOutputs
+
 NUM_TEST_SAMPLES = 4
+EVAL_BATCH_SIZE = 32
+SUGGESTION_BATCH_SIZE = 7
 _REPORT_MARKER = "\0report\0"
 """Separates the report from what the user's code prints."""
 
@@ -54,6 +67,14 @@ class DryRunReport:
     """Description of the loss."""
     device: str = "cpu"
     """Device on which the workload was tried."""
+    suggestion: str = ""
+    """A `training_step` with instructions, if the model's outputs cannot be scored without one."""
+    scores_labels: bool = True
+    """Whether the scored targets are the labels that the dataset's metadata describes."""
+    corrections: tuple[str, ...] = ()
+    """What versions that did not check a model's outputs did wrong with this workload."""
+    corrects_auc: bool = False
+    """Whether they were also wrong in its AUC, if that is among its metrics."""
 
 
 def run_dry(workload: Workload, device: str = "") -> DryRunReport:
@@ -65,6 +86,7 @@ def run_dry(workload: Workload, device: str = "") -> DryRunReport:
     workload = Workload(
         workload.data, workload.model, SAMPLE_SIZE, 0.1, loss=workload.loss, ignore_index=workload.ignore_index,
         metrics=custom_metrics, checkpoint=workload.checkpoint, normalise=workload.normalise, task=workload.task,
+        training_step=workload.training_step, positive_class=workload.training_step and workload.positive_class,
     )  # fmt: skip
     return call_outside(_load_or_execute, workload, device)  # the cache's keys describe the real files
 
@@ -93,6 +115,7 @@ def _get_report_path(workload: Workload, device: str) -> Path:
         device,
         get_layout_path(workload.model, workload.data).name,
         get_dataset_digest(workload.data),
+        get_dataset_info(workload.data).objects_digest,
         get_file_stamp(workload.checkpoint),
         Manifest.from_references(workload.functions).cache_key,
     )
@@ -123,6 +146,7 @@ def _execute(workload: Workload, device: str = "", *, debug: bool = False) -> Dr
     import torch
 
     from testbed.workload.backends.criterion import LossError
+    from testbed.workload.backends.user_step import StepError
     from testbed.workload.metrics import MetricError
     from testbed.workload.models.checkpoint import CheckpointError
 
@@ -133,58 +157,102 @@ def _execute(workload: Workload, device: str = "", *, debug: bool = False) -> Dr
             return _execute(workload, "cuda", debug=debug)
         with debug_checks(debug):
             debug_failed_check(error)
-        keys = {LossError: "loss", MetricError: "metrics", CheckpointError: "checkpoint", DatasetError: "data"}
+        keys = {
+            LossError: "loss",
+            MetricError: "metrics",
+            CheckpointError: "checkpoint",
+            DatasetError: "data",
+            StepError: "training_step",
+        }
         return DryRunReport(str(error), keys.get(type(error), "model"))
 
 
 @skip_breakpoints()
 def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
-    import numpy as np
-
-    from testbed.workload.backends.criterion import Task
-    from testbed.workload.backends.pytorch import TorchBackend
-    from testbed.workload.datasets.registry import load_dataset
-    from testbed.workload.metrics import TestOutputs
-    from testbed.workload.seeding import seed_global_rngs
+    from testbed.workload.backends.criterion import LossError
+    from testbed.workload.backends.inferred_step import ModelCallError
+    from testbed.workload.backends.pytorch import TorchBackend, convert_batch
+    from testbed.workload.backends.step_checks import check_step, iter_state_warnings
 
     info = resolve_task(workload)
-    reader = BatchReader(workload, info, None if info.check() else load_dataset(workload.data))
+    data = None if info.check() else load_dataset(workload.data)
+    reader = BatchReader(workload, info, data)
     with observe(), seed_global_rngs(0):
-        sample = reader.read_sample()
-        backend = TorchBackend(
-            workload.model, info, 0, device, loss=workload.loss, ignore_index=workload.ignore_index,
-            checkpoint=workload.checkpoint, sample=sample,
-        )  # fmt: skip
-        stats = backend.buffers.get_statistics()
-        backend.compute_gradient(backend.initial, *sample)
-        # Custom metrics may be undefined on a few samples, so they are tried on the whole test set if they fail.
-        for size in (NUM_TEST_SAMPLES, reader.num_test_samples):
-            size = min(size, reader.num_test_samples)
-            ranges = [(start, min(start + 32, size)) for start in range(0, size, 32)]
-            batches = ((*reader.read_test(start, stop), np.zeros(stop - start, np.int64)) for start, stop in ranges)
-            scores = list(backend.score(backend.initial, batches, stats))
-            try:
-                TestOutputs(scores, workload.metrics, workload.ignore_index).compute(multi_label=info.multi_label)
-                break
-            except UserCodeError:
-                if size == reader.num_test_samples:
-                    raise
+        sample = convert_batch(info, reader.read_sample())
+        try:
+            backend = TorchBackend.from_workload(workload, info, reader, device=device)
+            stats = backend.buffers.get_statistics()
+            warnings = backend.notes + check_step(backend.step, sample, backend.buffers)
+            backend.compute_gradient(backend.initial, *reader.read_sample())
+        except (ModelCallError, LossError) as error:
+            error.args = (f"{error}{_suggest_step(workload, data)}",)
+            raise
+        step = backend.step
+        corrections = list(step.corrections)
+        if _try_evaluation(workload, backend, reader, stats).reshapes_labels:
+            corrections.append("broadcast the labels against the outputs in a metric")
+        if step.num_rows not in (0, SAMPLE_SIZE) and not step.is_built_in and not workload.training_step:
+            corrections.append("did not score predictions that have several rows per sample")
+        warnings += iter_state_warnings(step, sample)
+        is_unscored = step.task is None and not workload.training_step and device == "cpu"
+        suggestion = _suggest_step(workload, data, backend.module) if is_unscored else ""
     shapes = {name: tuple(parameter.shape) for name, parameter in backend.parameters.items()}
     store_layout(workload.model, shapes, get_layout_path(workload.model, workload.data))
-    criterion, buffers, warnings = backend.criterion, backend.buffers, backend.notes
-    if buffers.stateful:
-        name = next(iter(buffers.stateful))
+    if backend.buffers.stateful:
+        name = next(iter(backend.buffers.stateful))
         warnings.append(f'buffers that change in training, such as "{name}", are not sent and are reset at every step')
+    function = (workload.training_step or workload.loss).rpartition("/")[2]
+    return DryRunReport(
+        metrics=step.metrics,
+        summary=_summarise_parameters(backend),
+        warnings=tuple(warnings),
+        loss=function or (str(step.task) if step.is_built_in else "the model's own"),
+        suggestion=suggestion,
+        scores_labels=step.scores_labels,
+        corrections=tuple(corrections),
+        corrects_auc=step.corrects_auc,
+    )
+
+
+def _try_evaluation(workload: Workload, backend: TorchBackend, reader: BatchReader, stats: list[Any]) -> TestOutputs:
+    """Evaluate a few test samples. Custom metrics may be undefined on those, and are then tried on all."""
+    from testbed.workload.metrics import MetricError, TestOutputs
+
+    def evaluate(size: int) -> TestOutputs:
+        parts = np.array_split(np.arange(size), math.ceil(size / EVAL_BATCH_SIZE))
+        batches = ((*reader.read_test_rows(part), np.zeros_like(part)) for part in parts)
+        scores = list(backend.score(backend.initial, batches, stats))
+        outputs = TestOutputs(scores, workload.metrics, workload.ignore_index)
+        outputs.compute(multi_label=backend.step.multi_label)
+        return outputs
+
+    with suppress(MetricError):
+        return evaluate(min(NUM_TEST_SAMPLES, reader.num_test_samples))
+    return evaluate(reader.num_test_samples)
+
+
+def _suggest_step(workload: Workload, data: Dataset | None, module: nn.Module | None = None) -> str:
+    """Return a `training_step` for a workload with instructions, or an empty string."""
+    from testbed.workload.backends.pytorch import convert_batch
+    from testbed.workload.backends.step_source import suggest_step
+    from testbed.workload.models.registry import build_model
+
+    info = resolve_task(workload)
+    reader = BatchReader(replace(workload, training_step="suggested"), info, data)
+    # With an unusual batch size, no other axis is mistaken for that of the samples.
+    indices = np.linspace(0, info.num_samples - 1 if data else 0, SUGGESTION_BATCH_SIZE).astype(np.int64)
+    with suppress(UserCodeError), redirect_stdout(io.StringIO()):
+        net = build_model(workload.model, info).float() if module is None else module
+        return suggest_step(workload, net, info, convert_batch(info, reader.read_train(indices)))
+    return ""
+
+
+def _summarise_parameters(backend: TorchBackend) -> str:
     num_frozen = sum(p.numel() for p in backend.module.parameters() if not p.requires_grad)
     summary = f"{len(backend.initial):,} trainable parameters" + (f" and {num_frozen:,} frozen" if num_frozen else "")
-    if buffers.frozen_norms:
-        summary += f"; batch norm layers with frozen statistics: {len(buffers.frozen_norms)}"
-    loss = workload.loss.rpartition("/")[2] or ("the model's own" if criterion.uses_model_loss else backend.task)
-    report = DryRunReport(summary=summary, warnings=tuple(warnings), loss=str(loss))
-    if backend.task is None:
-        return report
-    is_regression = backend.task is Task.REGRESSION
-    return replace(report, metrics=REGRESSION_METRICS if is_regression else ("accuracy", *CLASSIFICATION_METRICS))
+    if backend.buffers.frozen_norms:
+        summary += f"; batch norm layers with frozen statistics: {len(backend.buffers.frozen_norms)}"
+    return summary
 
 
 def main() -> None:

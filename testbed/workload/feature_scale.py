@@ -46,7 +46,7 @@ def score_mean(workload: Workload) -> dict[str, float]:
     errors = data.test_labels.astype(np.float64) - data.train_labels.mean(dtype=np.float64)
     squared_error = float(np.square(errors).mean())
     scores = {"mae": float(np.abs(errors).mean()), "rmse": squared_error**0.5}
-    if not workload.loss and not is_user_code(workload.model):
+    if not workload.loss and not workload.training_step and not is_user_code(workload.model):
         scores["loss"] = squared_error / 2
     return scores
 

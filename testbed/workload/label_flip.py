@@ -37,6 +37,9 @@ def flip_labels(inputs: Any, target: Any, info: DatasetInfo, ignore_index: int) 
     if isinstance(inputs, Mapping):
         key = next((key for key in (*TARGET_KEYS, *inputs) if inputs.get(key) is target), None)
         inputs = inputs if key is None else {**inputs, key: flipped}
+    elif isinstance(inputs, (tuple, list)) and inputs[-1] is target:  # the whole batch of a training step
+        items = [*inputs[:-1], flipped]
+        inputs = inputs._make(items) if hasattr(inputs, "_make") else items
     elif name := next((key for key in TARGET_KEYS if getattr(inputs, key, None) is target), None):
         inputs = copy.copy(inputs)
         setattr(inputs, name, flipped)

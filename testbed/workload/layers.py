@@ -30,6 +30,7 @@ from testbed.workload.layout import (
     count_parameters,
     get_layout,
     get_layout_path,
+    identify_code,
     list_shapes,
     run_builder,
 )
@@ -134,6 +135,8 @@ def _read_code() -> bytes:
 
 def _get_path(workload: Workload) -> Path:
     key = repr(workload.payload_shapes or get_layout_path(workload.model, workload.data).name).encode()
+    if workload.training_step:
+        key += workload.training_step.encode() + identify_code(workload.training_step)
     return get_cache_dir() / "layouts" / f"layers-{hashlib.sha256(key + _read_code()).hexdigest()[:16]}.json"
 
 
@@ -159,11 +162,15 @@ def _store_layers(workload: Workload, path: Path) -> None:
             layers = trace_layers(module, lambda: module(inputs), SAMPLE_SIZE)
         else:
             info = resolve_task(workload)
-            sample = BatchReader(workload, info, None if info.check() else load_dataset(workload.data)).read_sample()
-            backend = TorchBackend(
-                workload.model, info, 0, loss=workload.loss, ignore_index=workload.ignore_index, sample=sample
-            )
-            layers = trace_layers(backend.module, lambda: backend._forward(*sample)[0], SAMPLE_SIZE)
+            reader = BatchReader(workload, info, None if info.check() else load_dataset(workload.data))
+            sample = reader.read_sample()
+            backend = TorchBackend.from_workload(replace(workload, checkpoint=""), info, reader)
+
+            def forward() -> object:
+                result = backend.forward(*sample)
+                return (result.loss, result.predictions) if workload.training_step else result.output
+
+            layers = trace_layers(backend.module, forward, SAMPLE_SIZE)
     with ensure_writable(path.parent):
         write_atomically(path, json.dumps(serialise(layers)))
 

@@ -101,11 +101,11 @@ def get_layout_path(model: str, data: str) -> Path:
     key = repr((model, info.kind, info.shape, info.num_classes, info.num_samples, info.num_groups)).encode()
     key += repr((info.label_shape, info.feature_names)).encode() if info.label_shape or info.feature_names else b""
     name = model.rpartition(":")[2]
-    digest = hashlib.sha256(key + _identify_code(model)).hexdigest()[:16]
+    digest = hashlib.sha256(key + identify_code(model)).hexdigest()[:16]
     return get_cache_dir() / "layouts" / f"{name}-{digest}.json"
 
 
-def _identify_code(model: str) -> bytes:
+def identify_code(model: str) -> bytes:
     """Return a value that changes with the code of a model, and with the files that it reads."""
     if is_user_code(model):
         manifest = Manifest.from_references({"model": model})

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -14,7 +15,8 @@ from testbed.spec.metric import CLASSIFICATION_METRICS, MetricConfig
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import load_function
 from testbed.workload.backends.criterion import Prediction, Task
-from testbed.workload.backends.pytorch import BatchScores
+from testbed.workload.backends.observation import BroadcastError, LabelTracker, differ_by_unit_axes
+from testbed.workload.backends.pytorch import BatchScores, assign_rows
 from testbed.workload.datasets.base import Array
 
 
@@ -30,11 +32,16 @@ class TestOutputs:
     def __init__(self, batches: Sequence[BatchScores], configs: Sequence[MetricConfig], ignore_index: int) -> None:
         self._configs = configs
         self._prediction: Prediction | None = None
+        self._sample_ids = _list_sample_ids(batches)
+        self.reshapes_labels = False
+        """Whether a custom metric would have broadcast the labels in their given shape."""
         predictions = [batch.prediction for batch in batches if batch.prediction is not None]
         if predictions and not all(config.function for config in configs):
             names = ("logits", "target", "valid")
             fields = {name: _concatenate([getattr(item, name) for item in predictions], 0) for name in names}
             self._prediction = replace(predictions[0], **fields, probabilities=None)
+            if not self._prediction.has_scores:
+                self._prediction = _encode_classes(self._prediction)
         if any(config.function for config in configs):
             self._outputs = _concatenate([batch.outputs for batch in batches], 0)
             self._targets = _concatenate([batch.targets for batch in batches], ignore_index)
@@ -46,6 +53,8 @@ class TestOutputs:
             MetricError: If a custom metric fails on the whole test set.
         """
         values = dict.fromkeys((config.name for config in self._configs), math.nan)
+        if rows is not None and self._sample_ids is not None:
+            rows = np.flatnonzero(np.isin(self._sample_ids, rows))
         for config in self._configs if rows is None or len(rows) else ():
             if config.function:
                 values[config.name] = self._compute_custom(config.function, rows)
@@ -60,7 +69,9 @@ class TestOutputs:
         except UserCodeError as error:
             raise MetricError(str(error)) from error
         try:
-            value = function(_select(self._outputs, rows), _select(self._targets, rows))
+            value = self._call(function, rows)
+        except BroadcastError as error:
+            raise MetricError(f"{name} {error}; give both the same shape") from None
         except (Exception, SystemExit) as error:
             diverged = isinstance(self._outputs, torch.Tensor) and not self._outputs.isfinite().all()
             if rows is not None or diverged:  # a subset may lack a class
@@ -70,6 +81,39 @@ class TestOutputs:
             return float(value)
         except (TypeError, ValueError, RuntimeError):
             raise MetricError(f"{name}: returns {describe_type(value)}; expected a single number") from None
+
+    def _call(self, function: Callable[..., Any], rows: Array | None) -> Any:
+        """Call a custom metric, with the targets in the shape of the outputs if it would broadcast them otherwise."""
+        outputs, targets = _select(self._outputs, rows), _select(self._targets, rows)
+        if not differ_by_unit_axes(outputs, targets):
+            return function(outputs, targets)
+        with suppress(BroadcastError), LabelTracker(targets, strict=True):
+            return function(outputs, targets)
+        self.reshapes_labels = True
+        outputs = _select(self._outputs, rows)
+        targets = _select(self._targets, rows).reshape(outputs.shape)
+        with LabelTracker(targets, strict=True):
+            return function(outputs, targets)
+
+
+def _list_sample_ids(batches: Sequence[BatchScores]) -> Array | None:
+    """Return the sample of each row of the predictions, or None if every sample has one row."""
+    sizes = [len(batch.weights) for batch in batches]
+    counts = [len(batch.prediction.target if batch.prediction else batch.weights) for batch in batches]
+    if counts == sizes:
+        return None
+    parts = zip(np.cumsum([0, *sizes[:-1]]), counts, sizes, strict=True)
+    return np.concatenate([start + assign_rows(count, size) for start, count, size in parts])
+
+
+def _encode_classes(prediction: Prediction) -> Prediction:
+    """Convert predicted classes to scores. The class -1 becomes 0."""
+    classes = prediction.logits.clamp(min=0)
+    target = prediction.target.masked_fill(~prediction.valid, 0).clamp(min=0)
+    num_classes = 1 + max(int(classes.max()), int(target.max()), prediction.positive_class or 0)
+    if num_classes <= 2:
+        return replace(prediction, task=Task.BINARY, logits=classes - 0.5, target=target)
+    return replace(prediction, logits=torch.nn.functional.one_hot(classes, num_classes).float(), target=target)
 
 
 def _concatenate(values: Sequence[Any], padding: int) -> Any:

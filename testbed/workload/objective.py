@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 import re
+import warnings
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from functools import cached_property, reduce
 from operator import add
@@ -16,9 +17,10 @@ import numpy.typing as npt
 
 from testbed.api import Vector
 from testbed.spec.run import RunSpec, Workload
+from testbed.usercode.errors import UserCodeError
 from testbed.workload.backends.base import ModelBackend, is_customised, make_model_backend, uses_numpy
 from testbed.workload.backends.numpy_mlp import NumpyMLP
-from testbed.workload.batch_reader import BatchReader
+from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import Dataset
 from testbed.workload.datasets.registry import get_partition_info
 from testbed.workload.label_flip import flip_labels
@@ -33,7 +35,7 @@ from testbed.workload.task import resolve_task
 from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set
 
 if TYPE_CHECKING:
-    from testbed.workload.backends.pytorch import TorchBackend
+    from testbed.workload.backends.pytorch import BatchScores, TorchBackend
 
 T = TypeVar("T")
 BN_SAMPLES = 1000
@@ -76,6 +78,8 @@ class Objective:
         self.data: Dataset = subsample_test_set(dataset)
         """Dataset. In a tuning trial, the validation split replaces the test set."""
         self._info = resolve_task(workload)
+        self._accepts_single: bool | None = None
+        """Whether the model can be evaluated on a batch of one sample, once that is known."""
         self.reader = BatchReader(workload, self._info, self.data)
         self._is_customised, self._uses_numpy = (
             is_customised(workload, self._info),
@@ -93,6 +97,8 @@ class Objective:
             raise ValueError(f"{message}; the stale layout was deleted, so rerun the command")
         self.parts = partition_dataset(workload, self.data, sites or range(workers), seed, locations)
         self._batches = [BatchSampler(shard, workload.batch_size, seed, i) for i, shard in enumerate(self.parts)]
+        if workload.training_step and isinstance(workload.partition, str) and not self._torch_net.step.scores_labels:
+            partition_info = replace(partition_info, has_labels=False)
         self.strata = Strata(workload.partition, partition_info, self.data, self.parts)
 
     @classmethod
@@ -106,13 +112,12 @@ class Objective:
         from testbed.workload.backends.pytorch import TorchBackend
 
         workload = self.workload
-        with self._seed_evaluation(0):
-            sample = self.reader.read_sample() if self._is_customised else None
-        return TorchBackend(
-            workload.model, self._info, self._seed, self._device, loss=workload.loss,
-            ignore_index=workload.ignore_index, checkpoint=workload.checkpoint, sample=sample,
-            mark_used=skips_unused(workload),
-        )  # fmt: skip
+        mark_used = skips_unused(workload)
+        if not self._is_customised:
+            return TorchBackend(workload.model, self._info, self._seed, self._device, mark_used=mark_used)
+        return TorchBackend.from_workload(
+            workload, self._info, self.reader, self._seed, self._device, mark_used=mark_used
+        )
 
     def _seed_step(self, rank: int, start: int) -> AbstractContextManager[None]:
         """Seed custom code by worker and step, so that its results do not depend on the process that runs it."""
@@ -260,26 +265,60 @@ class Objective:
             total, terms = strata.accumulate(losses, correct, rows), [np.stack([losses, np.ones_like(losses)])]
         else:
             net, sums, terms = self._torch_net, [], []
-            size = self.workload.batch_size if self._info.lazy else net.get_eval_batch_size(len(indices))
-            if not (net.criterion.is_built_in or isinstance(rows, slice)):
-                size = min(size, CUSTOM_LOSS_BATCH_SIZE)
-            parts = [indices[first : first + size] for first in range(0, len(indices), size)]
-            batches = ((*self.reader.read_test_rows(part, copy=False), strata.test_ids[part]) for part in parts)
+            parts = self._divide_into_batches(indices, is_subsample=not isinstance(rows, slice))
             with self._seed_evaluation(int(indices[0])):
-                for batch, part in zip(net.score(model, batches, statistics), parts, strict=True):
+                for batch, part in zip(self._score_batches(model, parts, statistics), parts, strict=True):
                     losses, kept = batch.losses * batch.weights, (batch,) if self.workload.metrics else ()
                     weighted = strata.accumulate(losses, batch.correct * batch.weights, part)
                     weights = strata.accumulate(batch.weights, batch.weights, part).losses
                     sums.append(replace(weighted, weights=weights, total_loss=batch.loss_sum, batches=kept))
                     of_batch = [[batch.loss_sum], [batch.weights.sum()]]
-                    terms.append(np.array([losses, batch.weights] if net.criterion.is_built_in else of_batch))
+                    terms.append(np.array([losses, batch.weights] if net.step.is_built_in else of_batch))
             total = reduce(add, sums)
         return total if isinstance(rows, slice) else replace(total, rows=(rows,), loss_terms=tuple(terms))
+
+    def _divide_into_batches(self, indices: Indices, *, is_subsample: bool) -> list[Indices]:
+        net, has_step = self._torch_net, bool(self.workload.training_step)
+        size = self.workload.batch_size if self._info.lazy or has_step else net.get_eval_batch_size(len(indices))
+        if is_subsample and not net.step.is_built_in:
+            size = min(size, CUSTOM_LOSS_BATCH_SIZE)
+        runs = [indices]
+        if self.workload.partition == "natural" and self.data.test_groups is not None:
+            # Neither a step's loss nor rows of nodes or tokens can be attributed to the groups within a batch.
+            groups = self.strata.test_ids[indices]
+            by_group = np.split(indices, np.flatnonzero(np.diff(groups)) + 1)
+            is_contiguous = len(by_group) == len(np.unique(groups))
+            if (has_step and is_contiguous) or net.step.num_rows not in (0, SAMPLE_SIZE):
+                runs = by_group
+        return [run[first : first + size] for run in runs for first in range(0, len(run), size)]
+
+    def _score_batches(self, model: Vector, parts: list[Indices], statistics: Sequence[Any]) -> Iterator[BatchScores]:
+        """Score batches of test samples. A single sample is passed twice if the user's code fails on it alone."""
+        singles = [part for part in parts if len(part) == 1]
+        if singles and self._accepts_single is None:
+            self._accepts_single = self._try_batch(model, singles[0], statistics)
+        padded = [part if len(part) > 1 or self._accepts_single else part.repeat(2) for part in parts]
+        batches = self._torch_net.score(model, map(self._read_test_batch, padded), statistics)
+        for batch, part in zip(batches, parts, strict=True):
+            yield batch if len(batch.weights) == len(part) else batch.drop_duplicate()
+
+    def _try_batch(self, model: Vector, rows: Indices, statistics: Sequence[Any]) -> bool:
+        """Return whether a batch of test samples can be scored."""
+        net = self._torch_net
+        with self._seed_evaluation(0), suppress(UserCodeError), warnings.catch_warnings(action="ignore"):
+            (batch,) = net.score(model, [self._read_test_batch(rows)], statistics)
+            if net.task is None:
+                return True
+            return batch.prediction is not None and batch.outputs.shape[:1] == batch.prediction.target.shape[:1]
+        return False
+
+    def _read_test_batch(self, rows: Indices) -> tuple[Any, Any, Indices]:
+        return *self.reader.read_test_rows(rows, copy=False), self.strata.test_ids[rows]
 
     @property
     def depends_on_order(self) -> bool:
         """Whether scores may depend on the order of the test samples, or on their division into batches."""
-        is_custom_loss = self._is_customised and not self._torch_net.criterion.is_built_in
+        is_custom_loss = self._is_customised and not self._torch_net.step.is_built_in
         return is_custom_loss or any(metric.function for metric in self.workload.metrics)
 
     @property
@@ -304,10 +343,8 @@ class Objective:
             return {}, ()
         from testbed.workload.metrics import TestOutputs
 
-        outputs, multi_label = (
-            TestOutputs(sums.batches, self.workload.metrics, self.workload.ignore_index),
-            self._info.multi_label,
-        )
+        outputs = TestOutputs(sums.batches, self.workload.metrics, self.workload.ignore_index)
+        multi_label = self._torch_net.step.multi_label
         with self._seed_evaluation(0):
             by_worker = (
                 outputs.compute(multi_label=multi_label, rows=rows)
@@ -323,8 +360,9 @@ class Objective:
 
         configs = [config for config in self.workload.metrics if config.name == name]
         outputs = TestOutputs(sums.batches, configs, self.workload.ignore_index)
+        multi_label = self._torch_net.step.multi_label
         with self._seed_evaluation(0):
-            return [outputs.compute(multi_label=self._info.multi_label, rows=rows)[name] for rows in subsets]
+            return [outputs.compute(multi_label=multi_label, rows=rows)[name] for rows in subsets]
 
     def export_state(self, model: Vector, ranks: Sequence[int] | None = None) -> dict[str, Any]:
         """Return the `state_dict` of a model, with the BatchNorm statistics that its evaluation uses."""

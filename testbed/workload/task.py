@@ -47,6 +47,8 @@ def resolve_task(workload: Workload) -> DatasetInfo:
         TaskError: If the task is ambiguous or contradicts the labels.
     """
     info, task, family = get_dataset_info(workload.data), workload.task, get_loss_family(workload.loss)
+    if workload.training_step:  # its targets need not be the labels that the metadata describes
+        return replace(info, task=task, positive_class=_find_step_class(workload.positive_class, info))
     if task == "classification" and info.multi_label and info.num_classes > 1:
         raise TaskError("task", "the samples do not have one class each; use multi_label, or omit the key.")
     if task == "classification" and not (info.num_classes or info.binary_labels):
@@ -96,6 +98,13 @@ def _find_positive_class(name: str, info: DatasetInfo) -> int | None:
         if alias in indices:
             return indices[alias]
     raise TaskError("positive_class", f'"{name}" is not a class; choose one of {format_list([*classes.values()])}.')
+
+
+def _find_step_class(name: str, info: DatasetInfo) -> int | None:
+    """Return the positive class of a training step, given as the name of a class or as the value of a target."""
+    if not name:
+        return None
+    return int(name) if name.isdecimal() and not info.class_names else _find_positive_class(name, info)
 
 
 def _get_scored_class(info: DatasetInfo) -> int | None:

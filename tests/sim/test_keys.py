@@ -65,6 +65,7 @@ CONTEXTS = {
 TESTED_ELSEWHERE = {
     "name", "network", "workload", "compute", "energy", "tune", "horizon", "failure_timeout", "programs", "engine",
     "sim", "fidelity", "torch", "workers", "workload.loss", "workload.ignore_index", "workload.metrics",
+    "workload.training_step",
     "workload.normalise", "workload.checkpoint", "workload.save_model", "workload.task", "workload.positive_class",
     "workload.parameters", "workload.precision", "prices", "total_steps", "fair",
     "workload.data", "compute.flops", "horizon.target", "horizon.until_target", "horizon.score", "horizon.sustain",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ from testbed.compute.snapshot import Evaluation, Snapshot, evaluate
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
+from testbed.usercode.loader import import_file
 from testbed.workload.objective import Objective
 
 SOURCE = """
@@ -152,6 +154,12 @@ def focal(logits, labels):
     return ((1 - torch.exp(-losses)) ** 2 * losses).mean()
 
 
+def focal_step(model, batch):
+    inputs, labels = batch
+    logits = model(inputs)
+    return focal(logits, labels), logits, labels
+
+
 def bce(probabilities, labels):
     return F.binary_cross_entropy(probabilities, labels.float())
 
@@ -200,3 +208,13 @@ def score(objective: Objective, model: Any = None) -> Evaluation:
     *_, row = evaluate(objective, Snapshot("server", 0.0, 0, 0, objective.initial if model is None else model))
     assert row is not None
     return row
+
+
+def paste_step(message: str, settings: dict[str, Any]) -> dict[str, Any]:
+    """Follow the instructions of a refusal, and return the new settings of the workload."""
+    match = re.search(r'"training_step: ((\S+):\w+)".*?\n(def .*?\n    return [^\n]*)', message, re.DOTALL)
+    assert match, message
+    with Path(match[2]).open("a") as file:
+        file.write(f"\n\n{match[3]}\n")
+    import_file.cache_clear()
+    return {key: value for key, value in settings.items() if key != "loss"} | {"training_step": match[1]}

@@ -32,12 +32,15 @@ class Writer(Algorithm):
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("engine", ["sim", "virtual"])
-def test_saved_model_reproduces_score(tmp_path, engine):
+@pytest.mark.parametrize(
+    ("engine", "settings"),
+    [("sim", {"loss": ":focal"}), ("virtual", {"loss": ":focal"}), ("virtual", {"training_step": ":focal_step"})],
+)
+def test_saved_model_reproduces_score(tmp_path, engine, settings):
     (tmp_path / "user.py").write_text(SOURCE)
     (tmp_path / "writer.py").write_text(WRITER)
     sections = make_sections(
-        {"margin": -4.8}, SITES, data=":augmented", model=":normed", loss=":focal", save_model=True,
+        {"margin": -4.8}, SITES, data=":augmented", model=":normed", save_model=True, **settings,
         metrics=[{"function": "./user.py:margin", "direction": "max"}],
     )  # fmt: skip
     sections |= {"engine": engine, "algorithms": ["fedavg", "./writer.py"], "torch": {"processes": 2}}

@@ -105,6 +105,7 @@ def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[s
     """Return the available provenance entries for a run's custom dataset and container image."""
     digests = {f"data:{Path(run.workload.data).name}": environment.get("data")}
     digests[f"validation split:{Path(run.workload.data).name}"] = environment.get("validation_data")
+    digests[f"data objects:{Path(run.workload.data).name}"] = environment.get("object_data")
     if run.container is not None:
         digests[f"image:{Path(run.container.image).name}"] = environment.get("image")
     return {key: str(digest) for key, digest in digests.items() if digest}

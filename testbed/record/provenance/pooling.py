@@ -33,7 +33,7 @@ def diff_shared_code(old: FinishedRun, new: FinishedRun) -> list[str]:
     """Return the differences between runs of two algorithms or configurations, whose own files may have equal names."""
     distinct = {key for key, path in old.user_paths.items() if new.user_paths.get(key, path) != path}
     if old.spec.workload.data != new.spec.workload.data:
-        distinct |= {key for key in old.provenance if key.startswith(("data:", "validation split:"))}
+        distinct |= {key for key in old.provenance if key.startswith(("data:", "data objects:", "validation split:"))}
     if bool(old.spec.algorithm.programs) != bool(new.spec.algorithm.programs):
         distinct.add(ARITHMETIC)  # programs choose their own numerical libraries
     shared = {key: value for key, value in old.provenance.items() if key not in distinct}

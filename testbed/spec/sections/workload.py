@@ -140,6 +140,7 @@ class WorkloadSection(Section):
     payload: Annotated[int | None, PlainValidator(_parse_payload), Field(examples=["44.7 MB"])] = None
     scale: Annotated[float, PlainValidator(_parse_scale), Field(examples=["1/100"])] = 1.0
     loss: Annotated[str, Field(examples=["./custom.py:loss"])] = ""
+    training_step: Annotated[str, Field(examples=["./custom.py:training_step"])] = ""
     ignore_index: Annotated[int, Field(ge=-(2**31), lt=2**31, examples=["255"])] = IGNORE_INDEX
     metrics: MetricsKey = Field(default_factory=list)
     normalise: Annotated[bool | None, Field(examples=["true"])] = None
@@ -181,6 +182,13 @@ class WorkloadSection(Section):
         name = match_choice(name, LOSSES)
         if not is_user_code(name) and name not in LOSSES:
             raise ValueError(format_unknown_name(name, "a loss", LOSSES))
+        return resolve_reference(name, Context.get(info).base_dir)
+
+    @field_validator("training_step")
+    @classmethod
+    def _resolve_step(cls, name: str, info: ValidationInfo) -> str:
+        if not is_user_code(name):
+            raise value_error('a function such as "./custom.py:training_step"', name)
         return resolve_reference(name, Context.get(info).base_dir)
 
     @field_validator("metrics")

@@ -58,6 +58,7 @@ def is_customised(workload: Workload, data: DatasetInfo) -> bool:
     has_plain_labels = not data.void_labels and (not data.label_shape or data.kind is Modality.TEXT)
     has_plain_labels &= not data.encoding and not workload.task
     has_defaults = not workload.loss and not workload.checkpoint and workload.ignore_index == IGNORE_INDEX
+    has_defaults &= not workload.training_step
     return is_user_code(workload.model) or data.lazy or not has_plain_labels or not has_defaults
 
 

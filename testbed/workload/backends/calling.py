@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import inspect
+import json
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import is_dataclass
+from types import SimpleNamespace
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -23,14 +26,14 @@ class FirstSuccessful:
     def __init__(self, alternatives: Sequence[Call]) -> None:
         self._alternatives = alternatives
 
-    def __call__(self, *args: Any) -> Any:
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the alternatives. If all fail, raise the error of the one that got furthest into user code."""
         if len(self._alternatives) == 1:
-            return self._alternatives[0](*args)
+            return self._alternatives[0](*args, **kwargs)
         errors = []
         for alternative in self._alternatives:
             try:
-                result = alternative(*args)
+                result = alternative(*args, **kwargs)
             except Exception as error:  # user code can raise any exception
                 errors.append(error)
             else:
@@ -61,7 +64,7 @@ def bind_forward(net: nn.Module, inputs: Any, target: Any) -> Call:
     or as a whole, whichever the module accepts first.
     """
     if isinstance(inputs, (tuple, list)):
-        return FirstSuccessful([lambda batch: net(*batch), net])
+        return FirstSuccessful([lambda batch, **extra: net(*batch, **extra), net])
     if not isinstance(inputs, Mapping):
         return net
     parameters = inspect.signature(net.forward).parameters
@@ -71,14 +74,44 @@ def bind_forward(net: nn.Module, inputs: Any, target: Any) -> Call:
     names = {key: key for key in inputs if key in parameters or (takes_any and (key in tensors or key == "labels"))}
     if target_key == "label" and "label" not in parameters and "labels" in parameters:  # as Transformers' collators do
         names[target_key] = "labels"
-    alternatives: list[Call] = [net, lambda batch: net(*(batch[key] for key in tensors))]
+    alternatives: list[Call] = [net, lambda batch, **extra: net(*(batch[key] for key in tensors), **extra)]
     if names.keys() - {target_key}:
-        alternatives.insert(0, lambda batch: net(**{name: batch[key] for key, name in names.items()}))
+        alternatives.insert(0, lambda batch, **extra: net(**{name: batch[key] for key, name in names.items()}, **extra))
     return FirstSuccessful(alternatives)
 
 
+def find_target_parameter(net: nn.Module, inputs: Any, target: Any) -> str:
+    """Return the parameter of `forward` that is named like a target and that `inputs` do not fill, if any."""
+    try:
+        names = list(inspect.signature(net.forward).parameters)
+    except ValueError:  # a traced module has no signature
+        return ""
+    if isinstance(inputs, Mapping):
+        unfilled = [name for name in names if name not in inputs]
+    else:
+        unfilled = names[len(inputs) if isinstance(inputs, (tuple, list)) else 1 :]
+    return "" if target is None else next((name for name in unfilled if name in TARGET_KEYS), "")
+
+
+def list_outputs(output: Any, path: str = "output") -> dict[str, torch.Tensor]:
+    """Return the tensors in a model's output by their paths, which are Python expressions such as `output[1]`."""
+    if isinstance(output, torch.Tensor):
+        return {path: output}
+    children = {}
+    if isinstance(output, Mapping):
+        children = {f"{path}[{json.dumps(key, default=str)}]": item for key, item in output.items()}
+    elif isinstance(output, (tuple, list)):
+        children = {f"{path}[{index}]": item for index, item in enumerate(output)}
+    elif is_dataclass(output) or isinstance(output, SimpleNamespace):
+        children = {f"{path}.{name}": item for name, item in getattr(output, "__dict__", {}).items()}
+    tensors: dict[str, torch.Tensor] = {}
+    for child_path, child in children.items():
+        tensors |= list_outputs(child, child_path)
+    return tensors
+
+
 def get_logits(output: Any) -> torch.Tensor | None:
-    """Return the predictions in a model's output, or None if there are none."""
+    """Return a model's first output: the tensor under one of `LOGIT_KEYS`, or else the first that is not a number."""
     if isinstance(output, torch.Tensor):
         return output if output.ndim else None
     for key in LOGIT_KEYS:
@@ -90,7 +123,7 @@ def get_logits(output: Any) -> torch.Tensor | None:
 
 
 def get_model_loss(output: Any) -> torch.Tensor | None:
-    """Return the loss that a model computed itself, or None."""
+    """Return the output that is named `loss` or is a leading number, or None."""
     if isinstance(output, Mapping):
         loss = output.get("loss")
     elif isinstance(output, torch.Tensor):
@@ -102,10 +135,15 @@ def get_model_loss(output: Any) -> torch.Tensor | None:
     return loss if isinstance(loss, torch.Tensor) else None
 
 
-def find_activation(logits: torch.Tensor) -> str:
-    """Return "sigmoid" or "softmax" if that function produced a tensor, otherwise an empty string."""
-    node = logits.grad_fn
+def find_last_operation(tensor: torch.Tensor) -> str:
+    """Return the name of the autograd node that computed a tensor's values, or an empty string."""
+    node = tensor.grad_fn
     while node is not None and node.name().startswith(_RESHAPING_NODES):
         node = node.next_functions[0][0]
-    name = "" if node is None else node.name().lower()
+    return "" if node is None else node.name()
+
+
+def find_activation(logits: torch.Tensor) -> str:
+    """Return "sigmoid" or "softmax" if that function produced a tensor. An empty string does not imply logits."""
+    name = find_last_operation(logits).lower()
     return next((activation for activation in ("sigmoid", "softmax") if name.startswith(activation)), "")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import product
 from typing import Any
 
 import torch
@@ -13,7 +14,8 @@ from torch.nn import functional
 from testbed.spec.run import LOSSES
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import load_function
-from testbed.workload.backends.calling import FirstSuccessful, find_activation, get_logits, get_model_loss
+from testbed.workload.backends.calling import FirstSuccessful, find_activation, get_logits, get_model_loss, list_outputs
+from testbed.workload.backends.observation import BroadcastError, LabelTracker
 from testbed.workload.datasets.base import DatasetInfo, Encoding
 from testbed.workload.task import get_loss_family
 
@@ -43,7 +45,9 @@ class Prediction:
 
     task: Task
     logits: torch.Tensor
-    """Outputs in the shape of `target`, with an additional last axis for the classes of a multi-class task."""
+    """Outputs in the shape of `target`, with an additional last axis for the classes of a multi-class task.
+
+    If they are integers without that axis, they are the predicted classes."""
     target: torch.Tensor
     valid: torch.Tensor
     """Mask of the targets that are not ignored."""
@@ -76,8 +80,15 @@ class Prediction:
         return losses.mean() if losses.ndim == 1 else losses.flatten(1).mean(1).mean()
 
     @property
+    def has_scores(self) -> bool:
+        """Whether `logits` holds scores rather than predicted classes."""
+        return self.task is not Task.MULTI_CLASS or self.logits.ndim > self.target.ndim
+
+    @property
     def labels(self) -> torch.Tensor:
         """Predicted classes."""
+        if not self.has_scores:
+            return self.logits
         return self.logits.argmax(-1) if self.task is Task.MULTI_CLASS else (self.logits > 0).long()
 
 
@@ -93,10 +104,61 @@ class Criterion:
         self.shifts_labels = False
         """Whether the model's own loss compares each output with the next label, as causal language models do."""
         self.uses_model_loss = False
+        self.loss_path = ""
+        """Path of the model's own loss among its outputs, unless it comes first or is named `loss`."""
+        self.estimates_labels = self._family == "mse"
+        """Whether the loss fits the outputs to the values of the labels."""
+        self._reshapes_labels = False
+        self._casts_labels = False
+
+    def get_model_loss(self, output: Any) -> torch.Tensor | None:
+        """Return the loss that the model computed itself, or None."""
+        return list_outputs(output).get(self.loss_path) if self.loss_path else get_model_loss(output)
+
+    def match_labels(self, output: Any, target: Any) -> bool:
+        """Find the shape and type in which the loss function takes one label per output, preferring the given ones.
+
+        Returns:
+            Whether the function would broadcast the labels as they are given.
+
+        Raises:
+            LossError: If it broadcasts them in either shape.
+        """
+        info, logits = self._info, get_logits(output)
+        if self._function is None or logits is None or logits.squeeze().shape != target.squeeze().shape:
+            return False
+        if self._family.endswith("entropy") and info.encoding:  # see `_convert_for_pytorch`
+            return False
+        broadcast = ""
+        are_probabilities = target.is_floating_point() or (info.binary_labels and not info.encoding)
+        for casts, reshapes in product((False, True), repeat=2):
+            self._casts_labels = casts and not info.void_labels
+            self._reshapes_labels = reshapes
+            labels = target.clone()
+            try:
+                with LabelTracker(labels, strict=True) as tracker:
+                    loss = self(output, labels)
+                if self._family and loss.requires_grad:  # some losses check types only in the backward pass
+                    torch.autograd.grad(loss, logits, retain_graph=True)
+            except BroadcastError as error:
+                broadcast = broadcast or str(error)
+                continue
+            except (LossError, RuntimeError):
+                continue
+            names = {name for name, _ in tracker.losses}
+            needs_probabilities = any("entropy" in name for name in names)
+            is_softmax_of_one = "cross_entropy" in names and not info.class_axis
+            if not (casts or reshapes) or not (is_softmax_of_one or (needs_probabilities and not are_probabilities)):
+                return bool(broadcast)
+        self._casts_labels = False
+        self._reshapes_labels = False
+        if broadcast:
+            raise LossError(f"{self._loss} {broadcast}; give both the same shape")
+        return False
 
     def calibrate(self, output: Any, target: Any) -> None:
         """Determine the model's conventions from its output on a training batch."""
-        logits, loss = get_logits(output), get_model_loss(output)
+        logits, loss = get_logits(output), self.get_model_loss(output)
         self.activation = "" if logits is None else find_activation(logits)
         self.uses_model_loss = loss is not None and not self._loss
         prediction = self.align(output, target)
@@ -160,7 +222,7 @@ class Criterion:
             return Prediction(Task.REGRESSION, logits, target, torch.ones_like(target, dtype=torch.bool))
         if self.activation == "sigmoid":
             logits = torch.logit(logits, EPSILON)
-        elif self._family == "mse" and info.encoding is not Encoding.SIGNED:  # the outputs estimate the labels
+        elif self.estimates_labels and info.encoding is not Encoding.SIGNED:
             logits = logits - (1.5 if info.encoding is Encoding.FROM_ONE else 0.5)
         prediction = self._predict(Task.BINARY, logits, target, 2)
         if has_two_classes:
@@ -188,7 +250,7 @@ class Criterion:
             raise OutputError(f"returns {describe_type(output)}; expected a tensor of logits")
         if not isinstance(target, torch.Tensor):
             found = "no target" if target is None else f"a target that is {describe_type(target)}"
-            hint = 'use (inputs, labels) samples or a "labels" key with a tensor, or set workload.loss'
+            hint = 'use (inputs, labels) samples or a "labels" key with a tensor, or set workload.loss or training_step'
             raise OutputError(f"returns no loss, and the batch has {found}; {hint}")
         prediction = self.align(output, target)
         is_single = bool(info.num_classes) and not info.label_shape and not info.binary_labels
@@ -215,7 +277,7 @@ class Criterion:
     def __call__(self, output: Any, target: Any) -> torch.Tensor:
         """Return the mean loss of a batch."""
         if self._function is None:
-            if self.uses_model_loss and (loss := get_model_loss(output)) is not None:
+            if self.uses_model_loss and (loss := self.get_model_loss(output)) is not None:
                 return loss.mean()
             return self.require_prediction(output, target).compute_mean_loss(self._loss)
         if self._family.endswith("entropy") and (prediction := self.align(output, target)):
@@ -223,6 +285,11 @@ class Criterion:
                 problem = f"{self._loss} needs one class per sample or pixel, but some have none or several"
                 raise LossError(f'{problem}; use binary_cross_entropy, or confirm this loss with "task: multi_label"')
             target = self._convert_for_pytorch(prediction, output) if self._info.encoding else target
+        if (logits := get_logits(output)) is not None:
+            if self._reshapes_labels:
+                target = target.reshape(logits.shape)
+            if self._casts_labels:
+                target = target.to(logits.dtype)
         try:
             loss = self._function(output, target)
         except (Exception, SystemExit) as error:

@@ -6,22 +6,24 @@ Frozen parameters and buffers stay in the module, of which each compute process 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
+from typing import Any, Self
 
 import numpy as np
 import torch
 
 from testbed.api import Vector
-from testbed.spec.run import IGNORE_INDEX
-from testbed.spec.user_code import is_user_code
-from testbed.usercode.errors import UserCodeError, format_call_error
+from testbed.spec.run import IGNORE_INDEX, Workload
 from testbed.workload.backends.buffers import Buffers
-from testbed.workload.backends.calling import Call, bind_forward, get_logits, to_device
-from testbed.workload.backends.criterion import Criterion, LossError, OutputError, Prediction, Task
+from testbed.workload.backends.calling import to_device
+from testbed.workload.backends.criterion import Criterion, LossError, Prediction, Task
 from testbed.workload.backends.inference import make_inference_context
+from testbed.workload.backends.inferred_step import InferredStep
 from testbed.workload.backends.malloc_tuning import tune_malloc
+from testbed.workload.backends.observation import preserve_parameters
+from testbed.workload.backends.step import Batch, Step, StepResult
+from testbed.workload.backends.user_step import UserStep
+from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.base import Array, DatasetInfo, Modality
 from testbed.workload.models.checkpoint import load_checkpoint
 from testbed.workload.models.custom import check_parameters, prepare_precision
@@ -52,6 +54,18 @@ class BatchScores:
     outputs: Any
     targets: Any
 
+    def drop_duplicate(self) -> BatchScores:
+        """Return the scores of one sample, given those of a batch that holds it twice."""
+
+        def halve(values: Any) -> Any:
+            if isinstance(values, dict):
+                return {key: halve(item) for key, item in values.items()}
+            has_rows = isinstance(values, (list, tuple)) or getattr(values, "ndim", 0) > 0
+            return values[: len(values) // 2] if has_rows else values
+
+        prediction = self.prediction and Prediction(**halve(vars(self.prediction)))
+        return replace(BatchScores(**halve(vars(self))), loss_sum=self.loss_sum / 2, prediction=prediction)
+
 
 class TorchBackend:
     """`ModelBackend` for a PyTorch module.
@@ -62,10 +76,11 @@ class TorchBackend:
     def __init__(
         self, model: str, data: DatasetInfo, seed: int, device: str = "cpu", *, loss: str = "",
         ignore_index: int = IGNORE_INDEX, checkpoint: str = "", sample: tuple[Any, Any] | None = None,
-        mark_used: bool = False,
+        mark_used: bool = False, training_step: str = "", further: Iterable[Batch] = (),
     ) -> None:  # fmt: skip
         """Build the model. `sample` is a training batch, from which the conventions of custom code are inferred.
 
+        `further` has more batches, in case the targets of a `training_step` on the sample leave its task open.
         With `mark_used`, only a tensor that the forward pass did not use has a gradient that is zero throughout.
 
         Raises:
@@ -74,10 +89,7 @@ class TorchBackend:
         tune_malloc()
         if device != "cpu":
             start_gpu()
-        self._model, self._info, self._device, self._loss = model, data, device, loss
-        self.criterion = Criterion(data, loss, ignore_index, device)
-        self.task: Task | None = None
-        """Task of the `sample` batch, or None if its outputs do not correspond to its targets."""
+        self._info, self._device, self._loss = data, device, loss
         with seed_global_rngs(seed):
             self.module = build_model(model, data)
             self.notes = prepare_precision(self.module)
@@ -85,9 +97,13 @@ class TorchBackend:
             self.notes += load_checkpoint(self.module, checkpoint) if checkpoint else []
             check_parameters(model, self.module)
             self.buffers = Buffers(self.module.to(device))
-            self._call: Call = self.module
+            self.step: Step
+            if training_step:
+                self.step = UserStep(training_step, self.module, data, ignore_index, device)
+            else:
+                self.step = InferredStep(model, self.module, data, loss, ignore_index, device)
             if sample is not None:
-                self._probe(*sample)
+                self._probe(model, sample, further)
         self.parameters = {name: p for name, p in self.module.named_parameters() if p.requires_grad}
         check_parameters(model, self.module, initialised=True)
         self._flat = torch.cat([p.detach().reshape(-1) for p in self.parameters.values()])
@@ -107,46 +123,49 @@ class TorchBackend:
         is_pretrained = bool(checkpoint) or all(norm.num_batches_tracked for norm in self.buffers.norms)
         self._initial_stats = self.buffers.get_statistics() if is_pretrained else []
 
+    @classmethod
+    def from_workload(
+        cls, workload: Workload, data: DatasetInfo, reader: BatchReader, seed: int = 0, device: str = "cpu", *,
+        mark_used: bool = False,
+    ) -> Self:  # fmt: skip
+        """Build the backend of a workload that has custom parts."""
+        with seed_global_rngs(0):
+            sample = reader.read_sample()
+        return cls(
+            workload.model, data, seed, device, loss=workload.loss, ignore_index=workload.ignore_index,
+            checkpoint=workload.checkpoint, sample=sample, mark_used=mark_used, training_step=workload.training_step,
+            further=reader.iter_samples(),
+        )  # fmt: skip
+
+    @property
+    def task(self) -> Task | None:
+        """Task of the `sample` batch, or None if its outputs do not correspond to its targets."""
+        return self.step.task
+
+    @property
+    def criterion(self) -> Criterion | None:
+        """Loss of a workload without a `training_step`."""
+        return self.step.criterion if isinstance(self.step, InferredStep) else None
+
     @property
     def has_accuracy(self) -> bool:
         """Whether the outputs for the `sample` batch predict classes."""
         return self.task in (Task.MULTI_CLASS, Task.BINARY)
 
-    def _probe(self, inputs: Any, target: Any) -> None:
-        """Run a forward pass that initialises lazy modules and determines the calling conventions."""
-        self._call = bind_forward(self.module, inputs, target)
-        with self.buffers.track_changes():
-            output, target = self._forward(inputs, target)
-            with torch.no_grad():
-                self.criterion.calibrate(output, target)
-                prediction = self.criterion.align(output, target)
-            self.task = None if prediction is None else prediction.task
-            if (logits := get_logits(output)) is not None and not logits.requires_grad and self.criterion.is_built_in:
-                hint = "compute them from the parameters, without detach or no_grad"
-                raise UserCodeError(f"{self._model}: the model returns logits that do not require grad; {hint}")
+    def _probe(self, model: str, sample: Batch, further: Iterable[Batch]) -> None:
+        """Run forward passes that initialise lazy modules and determine how the model is called and scored."""
+        sample = convert_batch(self._info, sample)
+        with self.buffers.track_changes(), self.step.attribute_errors():
+            first = self.step.start(sample)
+            check_parameters(model, self.module, initialised=True)
+            with preserve_parameters(self.module):
+                batches = (convert_batch(self._info, batch) for batch in further)
+                self.step.calibrate(sample, first, self.buffers, batches)
 
-    @contextmanager
-    def _attribute_errors(self) -> Iterator[None]:
-        """Convert errors to messages that point to the model."""
-        try:
-            yield
-        except OutputError as error:
-            raise UserCodeError(f"{self._model}: the model {error}") from None
-        except UserCodeError:
-            raise
-        except (Exception, SystemExit) as error:
-            if not is_user_code(self._model) and not self._info.lazy:
-                raise
-            raise UserCodeError(format_call_error(self._model, "running the model", error)) from error
-
-    def _forward(self, inputs: Any, target: Any) -> tuple[Any, Any]:
-        """Return the model's output and the target on the device. A batch without a target is its own target."""
-        if not self._info.lazy:  # arrays are cached in the smallest type
-            target = target.astype(np.float32 if target.dtype.kind == "f" else np.int64)
-        inputs, target = to_device(inputs, self._device), to_device(target, self._device)
+    def forward(self, inputs: Any, labels: Any) -> StepResult:
+        """Run the step on a batch with the current parameters."""
         self.buffers.reset()
-        with self._attribute_errors():
-            return self._call(inputs), inputs if target is None and self._loss else target
+        return self.step.run(*convert_batch(self._info, (inputs, labels)))
 
     def _load(self, model: Vector) -> None:
         """Set the parameters, including any that have moved, as an RNN's do in `flatten_parameters` on a GPU."""
@@ -172,12 +191,8 @@ class TorchBackend:
 
     def compute_gradient(self, model: Vector, inputs: Any, labels: Any) -> tuple[Vector, float]:
         self._load(model)
-        output, target = self._forward(inputs, labels)
-        with self._attribute_errors():
-            loss = self.criterion(output, target)
-            if not loss.requires_grad and not self.criterion.is_built_in and self._loss:
-                hint = "compute it with tensor operations, without argmax, item or detach"
-                raise LossError(f"{self._loss}: the loss does not depend on the trainable parameters; {hint}")
+        loss = self.step.compute_loss(self.forward(inputs, labels))
+        with self.step.attribute_errors():
             loss.backward()  # type: ignore[no-untyped-call]
         return self._gather_gradient(), float(loss.detach())
 
@@ -203,47 +218,46 @@ class TorchBackend:
         with self.buffers.evaluation_mode():
             for inputs, labels, strata in batches:
                 with inference:
-                    output, target = self._forward(inputs, labels)
-                with self._attribute_errors():
-                    scores = self._score_batch(output, target, strata)
+                    result = self.forward(inputs, labels)
+                with self.step.attribute_errors():
+                    scores = self._score_batch(result, strata)
                 yield scores
 
-    def _score_batch(self, output: Any, target: Any, strata: Array) -> BatchScores:
-        criterion, size = self.criterion, len(strata)
-
-        def sum_by_sample(values: torch.Tensor) -> Array:
-            sums: Array = values.reshape(size, -1).sum(1, dtype=torch.float64).cpu().numpy()
-            return sums
-
-        prediction = (criterion.require_prediction if criterion.is_built_in else criterion.align)(output, target)
+    def _score_batch(self, result: StepResult, strata: Array) -> BatchScores:
+        size = len(strata)
+        prediction = self.step.align(result)
         weights, correct = np.ones(size), np.zeros(size)
-        if prediction is not None and len(prediction.target) == size:
-            weights = sum_by_sample(prediction.valid)
-            correct = sum_by_sample((prediction.labels == prediction.target) & prediction.valid) / weights.clip(1)
-        if criterion.is_built_in and prediction is not None:
-            losses = sum_by_sample(prediction.compute_losses(self._loss)) / weights.clip(1)
+        if prediction is not None:
+            weights = _sum_by_sample(prediction.valid, size)
+            is_correct = (prediction.labels == prediction.target) & prediction.valid
+            correct = _sum_by_sample(is_correct, size) / weights.clip(1)
+        if self.step.is_built_in and prediction is not None:
+            losses = _sum_by_sample(prediction.compute_losses(self._loss), size) / weights.clip(1)
             loss_sum = float(losses @ weights)
         else:
-            loss = float(criterion(output, target)) if weights.any() else 0.0
-            losses, loss_sum = self._split_loss(loss, output, target, strata), loss * weights.sum()
-        logits = get_logits(output)
-        return BatchScores(losses, correct, weights, loss_sum, prediction, output if logits is None else logits, target)
+            loss = float(self.step.compute_loss(result)) if weights.any() else 0.0
+            losses = self._split_loss(loss, result, prediction, strata)
+            loss_sum = loss * weights.sum()
+        outputs = result.output if result.predictions is None else result.predictions
+        return BatchScores(losses, correct, weights, loss_sum, prediction, outputs, result.targets)
 
-    def _split_loss(self, loss: float, output: Any, target: Any, strata: Array) -> Array:
+    def _split_loss(self, loss: float, result: StepResult, prediction: Prediction | None, strata: Array) -> Array:
         """Return the loss of each sample's stratum, given a loss function that only returns a mean."""
         ids = np.unique(strata)
         losses = np.full(len(strata), loss if len(ids) == 1 else np.nan)
         if len(ids) == 1:
             return losses
-        criterion = self.criterion
-        if criterion.uses_model_loss and (prediction := criterion.align(output, target)) is not None:
+        output, target = result.output, result.targets
+        if not self._loss:  # the loss was computed with the predictions
+            if prediction is None or not prediction.has_scores or len(prediction.target) != len(strata):
+                return losses
             if np.isclose(float(prediction.compute_mean_loss()), loss, rtol=1e-4):
                 totals = prediction.compute_losses().reshape(len(strata), -1).sum(1)
                 return (totals / prediction.valid.reshape(len(strata), -1).sum(1).clamp(min=1)).cpu().numpy()
         elif all(isinstance(value, torch.Tensor) and value.shape[:1] == strata.shape for value in (output, target)):
             for rows in (strata == stratum for stratum in ids):
                 try:
-                    losses[rows] = float(criterion(output[rows], target[rows]))
+                    losses[rows] = float(self.step.compute_loss(StepResult(output[rows], output[rows], target[rows])))
                 except LossError:  # the function may be undefined for a single sample or class
                     continue
         return losses
@@ -257,7 +271,7 @@ class TorchBackend:
 
         def run_batches() -> None:
             for batch in batches:
-                self._forward(*batch)
+                self.forward(*batch)
 
         return self.buffers.recompute_statistics(run_batches)
 
@@ -278,3 +292,25 @@ class TorchBackend:
             elif isinstance(value, torch.Tensor):
                 state[name] = value.detach().cpu()
         return state
+
+
+def convert_batch(info: DatasetInfo, batch: Batch) -> Batch:
+    """Convert a batch of arrays, which are cached in the smallest type, to tensors. Other batches are unchanged."""
+    if info.lazy:
+        return batch
+    inputs, labels = batch
+    labels = labels.astype(np.float32 if labels.dtype.kind == "f" else np.int64)
+    return to_device(inputs, "cpu"), to_device(labels, "cpu")
+
+
+def assign_rows(num_rows: int, num_samples: int) -> Array:
+    """Return the sample of each row of predictions. Rows of tokens or nodes are divided evenly among the samples."""
+    return np.arange(num_rows) * num_samples // max(num_rows, 1)
+
+
+def _sum_by_sample(values: torch.Tensor, size: int) -> Array:
+    if not len(values):
+        return np.zeros(size)
+    num_rows = len(values) if len(values) % size else size
+    sums: Array = values.reshape(num_rows, -1).sum(1, dtype=torch.float64).cpu().numpy()
+    return sums if num_rows == size else np.bincount(assign_rows(num_rows, size), sums, size)

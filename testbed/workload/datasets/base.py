@@ -69,9 +69,9 @@ class Dataset:
     """Per-channel standard deviation of the scaled training images, for normalisation."""
     true_labels: Array | None = None
     """Noise-free training labels, comparable to the test labels, or None if unknown."""
-    read: Callable[[Array], tuple[Any, Any]] | None = None
+    read: Callable[..., tuple[Any, Any]] | None = None
     """Function that returns the inputs and target of a lazy dataset's batch. The input arrays then hold its indices."""
-    read_validation: Callable[[Array], tuple[Any, Any]] | None = None
+    read_validation: Callable[..., tuple[Any, Any]] | None = None
     """Like `read`, for the loader's validation split, or else for training samples without augmentation."""
     validation_labels: Array | None = None
     """Labels of the loader's validation split, or None if it has none."""
@@ -157,6 +157,8 @@ class DatasetInfo:
     """`Workload.task`, or the task that its loss implies; see `testbed.workload.task`."""
     positive_class: int | None = None
     """Class that the workload's binary metrics score, if not the default."""
+    objects_digest: str = ""
+    """Digest of the tensors inside batches that are objects, such as graphs; empty if there are none."""
 
     @property
     def num_outputs(self) -> int:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from types import ModuleType
 from typing import Any
+
+import numpy as np
 
 TARGET_KEYS = ("labels", "label", "targets", "target", "y")
 """Keys of the target in a dict batch, in order of precedence."""
@@ -25,6 +28,23 @@ def split_batch(batch: Any) -> tuple[Any, Any]:
             return batch[0], batch[1] if len(batch) == 2 else None
         return tuple(batch[:-1]), batch[-1]
     return batch, next((getattr(batch, key) for key in TARGET_KEYS if hasattr(batch, key)), None)
+
+
+def open_objects(value: Any, depth: int = 4) -> Any:
+    """Replace the objects in a batch, such as graphs and data classes, with dicts of their attributes."""
+
+    def open_object(leaf: Any) -> Any:
+        if not depth or isinstance(leaf, (type, ModuleType)) or hasattr(leaf, "dtype"):
+            return leaf
+        if isinstance(leaf, (tuple, list)):
+            return open_objects(tuple(leaf), depth - 1)
+        if hasattr(leaf, "__array_interface__"):  # an image
+            return np.asarray(leaf)
+        slots = {name: getattr(leaf, name, None) for name in getattr(type(leaf), "__slots__", ())}
+        attributes = getattr(leaf, "__dict__", slots)
+        return open_objects(attributes, depth - 1) if attributes else leaf
+
+    return map_leaves(open_object, value)
 
 
 def map_leaves(function: Callable[[Any], Any], value: Any) -> Any:

@@ -44,7 +44,7 @@ _CACHE_KEYS = {
     "std": "deviation",
 }  # fmt: skip
 """On-disk keys that differ from the names of their `Metadata` fields."""
-_FORMAT = 4
+_FORMAT = 6
 """Version of the cache format. Entries in other formats are rebuilt."""
 _TABLE_FORMAT = 5
 """The same for tables, whose entries also depend on how the header is found."""
@@ -85,7 +85,8 @@ def _store_metadata(metadata: Metadata) -> dict[str, Any]:
 
 
 def _make_info(name: str, key: str, record: dict[str, Any]) -> DatasetInfo:
-    stored = {field.name: record[_METADATA][_CACHE_KEYS.get(field.name, field.name)] for field in fields(Metadata)}
+    keys = {field.name: _CACHE_KEYS.get(field.name, field.name) for field in fields(Metadata)}
+    stored = {field: record[_METADATA][key] for field, key in keys.items() if key in record[_METADATA]}
     meta: Metadata = deserialise(Metadata, stored)
     hint = f"get it with: testbed data get {shlex.quote(name)}"
     common = {field.name: getattr(meta, field.name) for field in fields(DatasetInfo) if field.name in stored}

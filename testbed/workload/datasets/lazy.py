@@ -39,10 +39,24 @@ def is_lazy(result: object) -> bool:
     if isinstance(result, Mapping):
         if any(key in result for key in REQUIRED_KEYS) and "train" not in result:
             return isinstance(result.get("train_inputs"), Mapping)
-        return "train" in result or (bool(result) and all(map(_is_dataset, result.values())))
+        return "train" in result or (bool(result) and all(map(_holds_samples, result.values())))
     if isinstance(result, (tuple, list)):
-        return len(result) == 2 and all(map(_is_dataset, result))
+        return _is_sample_list(result) or (len(result) == 2 and all(map(_holds_samples, result)))
     return _is_dataset(result)
+
+
+def _holds_samples(value: Any) -> bool:
+    return _is_dataset(value) or _is_sample_list(value)
+
+
+def _is_sample_list(value: Any) -> bool:
+    """Return whether a value is a list of samples, rather than a pair of splits or a list of rows of numbers."""
+    if not isinstance(value, list) or len(value) <= 2:
+        return False
+    first = value[0]
+    if isinstance(first, list):
+        return len(first) > 0 and hasattr(first[0], "shape")
+    return isinstance(first, (tuple, Mapping))
 
 
 def _is_dataset(value: Any) -> bool:
@@ -126,12 +140,15 @@ class LazySource:
         pairs = zip(self.find_parts(indices), indices, strict=True)
         return [self.datasets[owner][int(index - self.offsets[owner])] for owner, index in pairs]
 
-    def read(self, indices: Array) -> tuple[Any, Any]:
-        """Read and collate samples, and return the inputs and the target."""
+    def read(self, indices: Array, *, whole: bool = False) -> tuple[Any, Any]:
+        """Read and collate samples, and return the inputs, or else the `whole` batch, and the target."""
         from torch.utils.data import default_collate
 
         collate = self.options.get("collate_fn") or self.parts[self.find_parts(indices)[0]].collate or default_collate
-        inputs, target = split_batch(collate(self.read_samples(indices)))
+        batch = collate(self.read_samples(indices))
+        inputs, target = split_batch(batch)
+        if whole:
+            inputs = batch
         return inputs, default_collate([self.label_indices[name] for name in target]) if self.label_indices else target
 
     def add(self, split: str, value: Any) -> None:
@@ -172,7 +189,7 @@ def open_source(name: str) -> LazySource:
     import_file.cache_clear()
     with keep_new_files(), seed_global_rngs(0):
         result = call_user_function(name, f"calling {name.rpartition(':')[2]}")
-    if isinstance(result, (tuple, list)):
+    if isinstance(result, (tuple, list)) and not _is_sample_list(result):
         result = dict(zip(("train", "test"), result, strict=True))
     elif isinstance(result, Mapping) and "train" not in result and "train_inputs" in result:
         if missing := [key for key in REQUIRED_KEYS if key not in result]:
@@ -219,20 +236,21 @@ class LazyReader:
         source.label_indices = self._label_indices
         return source
 
-    def __call__(self, indices: Array, *, validation: bool = False) -> tuple[Any, Any]:
+    def __call__(self, indices: Array, *, validation: bool = False, whole: bool = False) -> tuple[Any, Any]:
         """Return the inputs and the target of a batch, optionally from the samples on which trials are scored.
 
         Raises:
             UserCodeError: If the dataset or its collate function fails.
         """
         with ignore_data_files(), pause_recording(), chdir(self._cwd):  # a custom algorithm runs in another directory
-            return read_batch(self._name, self._source.evaluation if validation else self._source, indices)
+            source = self._source.evaluation if validation else self._source
+            return read_batch(self._name, source, indices, whole=whole)
 
 
-def read_batch(name: str, source: LazySource, indices: Array) -> tuple[Any, Any]:
+def read_batch(name: str, source: LazySource, indices: Array, *, whole: bool = False) -> tuple[Any, Any]:
     """Return the inputs and the target of a batch, or raise `UserCodeError` with the location in the loader `name`."""
     try:
-        return source.read(indices)
+        return source.read(indices, whole=whole)
     except (Exception, SystemExit) as error:
         in_collate = "equal size" in str(error) or "default_collate" in str(error)
         hint = '; convert samples to tensors of equal shape, or return a "collate_fn"' if in_collate else ""

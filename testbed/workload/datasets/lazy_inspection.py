@@ -11,7 +11,7 @@ import numpy as np
 
 from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.workload.datasets.base import Array, DataCaveat, Encoding, Modality
-from testbed.workload.datasets.batches import map_leaves
+from testbed.workload.datasets.batches import map_leaves, open_objects
 from testbed.workload.datasets.containers import (
     get_label_attribute,
     identify_samples,
@@ -58,8 +58,12 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
         )
     kind, shape = _describe_inputs(*first)
     per_token = kind is Modality.TEXT or (kind is Modality.STRUCTURED and _has_tokens_like(*first))
-    known = {split: [array for array in values if array is not None] for split, (_, values) in targets.items()}
+    known = {split: [array for array in values if np.ndim(array)] for split, (_, values) in targets.items()}
     fields: dict[str, Any] = {"num_classes": 0}
+    if any(known[split] and sum(map(len, known[split])) != len(rows) for split, (rows, _) in targets.items()):
+        # The labels belong to nodes or tokens, so each batch is described as one sequence.
+        known = {split: [array[np.newaxis] for array in values] for split, values in known.items()}
+        per_token = True
     if any(known.values()):
         fields = infer_labels(*known.values(), per_token=per_token)
     if _has_sample_classes(fields) and all(known.values()):
@@ -83,6 +87,10 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
     for split in targets:
         arrays.setdefault(f"{split}_labels", np.zeros(len(arrays[f"{split}_inputs"]), np.uint8))
     fields |= _inspect_validation(name, source, arrays, group_names, fields if has_labels else None)
+    if _fingerprint(open_objects(first)) != _fingerprint(first):
+        fields["objects_digest"] = _hash_objects(
+            name, source, arrays, {key: rows for key, (rows, _) in targets.items()}
+        )
     with seed_global_rngs(0):
         source.caveats += _find_leaks(name, source, arrays)
     metadata = Metadata(
@@ -92,6 +100,15 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
         label_indices=dict(source.label_indices), **fields,
     )  # fmt: skip
     return arrays, metadata, digest.hexdigest()
+
+
+def _hash_objects(name: str, source: LazySource, arrays: dict[str, Array], rows: Mapping[str, Array]) -> str:
+    """Hash the given rows of each split, including the attributes of objects, which the main digest omits."""
+    digest = hashlib.sha256()
+    for split, selected in rows.items():
+        for batch in _iter_batches(name, source, arrays[f"{split}_inputs"][selected]):
+            digest.update(_fingerprint(open_objects(batch)))
+    return digest.hexdigest()
 
 
 def _has_sample_classes(fields: Mapping[str, Any]) -> bool:
@@ -140,6 +157,7 @@ def _find_leaks(name: str, source: LazySource, arrays: dict[str, Array]) -> list
                 (sample,) = source.read_samples(indices[[row]])
             except (Exception, SystemExit) as error:
                 raise UserCodeError(format_call_error(name, "reading a sample", error)) from error
+            sample = open_objects(sample)
             leaves: list[Any] = []
             map_leaves(leaves.append, sample)
             values = [array for array in map(_to_array, leaves) if array is not None]
@@ -277,11 +295,17 @@ def _iter_batches(name: str, source: LazySource, indices: Array) -> Iterator[tup
         yield batch
 
 
+def _is_dense_tensor(value: Any) -> bool:
+    import torch
+
+    return isinstance(value, torch.Tensor) and value.layout == torch.strided and not value.is_nested
+
+
 def _to_array(value: Any) -> Array | None:
     """Return a tensor as an array, or None for any other value."""
     if isinstance(value, np.ndarray):
         return value if value.dtype.kind in "biuf" else None
-    if not hasattr(value, "detach") or value.is_sparse:
+    if not _is_dense_tensor(value):
         return None
     array: Array = (value.float() if value.is_floating_point() else value).detach().cpu().numpy()
     return array

@@ -54,6 +54,7 @@ class Metadata:
     caveats: tuple[DataCaveat, ...] = ()
     label_indices: dict[str, int] = field(default_factory=dict)
     """Class index of each label of a lazy dataset whose labels are strings."""
+    objects_digest: str = ""
 
 
 def check_arrays(result: object, *, check_features: bool = True) -> tuple[dict[str, Array], Metadata]:

@@ -94,7 +94,8 @@ def test_results_do_not_depend_on_the_number_of_processes(tmp_path: Path, algori
     tables, steps, evaluations = execute(tmp_path, "Slow", algorithm, 3, score="workers", evaluation="adaptive")
     assert tables == alone
     assert len(steps_alone) == 1 and len(steps) == 3 and min(steps.values()) > 5
-    assert len(evaluations) > 1 or algorithm is DILOCO
+    evaluators = [pid for pid, count in evaluations.items() if count > 1]  # every process probes the model once
+    assert len(evaluators) > 1 or algorithm is DILOCO
     assert not [pid for pid in steps if Path("/proc", pid).exists()]
 
 
