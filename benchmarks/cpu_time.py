@@ -5,6 +5,8 @@
 EXPERIMENT is a file, or the name of a built-in experiment, of which each checkout then runs its own version. CPU time
 is the user and system time of the whole process tree, including guests and the report. The checkouts alternate, because
 other load on the machine also increases it. The last line says whether their recorded tables are identical.
+
+After each run, it also measures the same command again, `testbed report` and `testbed.load`.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ import subprocess
 import sys
 import tempfile
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -35,19 +38,29 @@ def read_cpu_time() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def measure_run(checkout: Path, arguments: list[str]) -> tuple[float, dict[Path, bytes]]:
-    """Run an experiment with the code of a checkout. Return the CPU seconds and the contents of its tables."""
+def measure_python(checkout: Path, folder: str, *arguments: str) -> float:
+    """Run Python in a folder with the code of a checkout, and return the CPU seconds."""
+    environment = os.environ | {"PYTHONPATH": str(checkout)}
+    command = [sys.executable, *arguments]
+    start = read_cpu_time()
+    result = subprocess.run(
+        command, cwd=folder, env=environment, capture_output=True, text=True, timeout=TIMEOUT, check=False
+    )
+    if result.returncode:
+        sys.exit(f"{checkout}: {result.stdout}{result.stderr}")
+    return read_cpu_time() - start
+
+
+def measure_run(checkout: Path, arguments: list[str]) -> tuple[dict[str, float], dict[Path, bytes]]:
+    """Run an experiment and then read it. Return the CPU seconds of each command, and the contents of the tables."""
     with tempfile.TemporaryDirectory() as folder:
-        command = [sys.executable, "-m", "testbed", "run", *arguments]
-        environment = os.environ | {"PYTHONPATH": str(checkout)}
-        start = read_cpu_time()
-        result = subprocess.run(
-            command, cwd=folder, env=environment, capture_output=True, text=True, timeout=TIMEOUT, check=False
-        )
-        if result.returncode:
-            sys.exit(f"{checkout}: {result.stdout}{result.stderr}")
+        measure = partial(measure_python, checkout, folder)
+        seconds = {name: measure("-m", "testbed", "run", *arguments) for name in ("run", "repeated run")}
+        results = str(next(Path(folder).rglob("report.html")).parent)
+        seconds["report"] = measure("-m", "testbed", "report", results)
+        seconds["load"] = measure("-c", "import sys, testbed; testbed.load(sys.argv[1])", results)
         tables = {file.relative_to(folder): file.read_bytes() for file in Path(folder).rglob("*.parquet")}
-        return read_cpu_time() - start, tables
+        return seconds, tables
 
 
 def main() -> None:
@@ -67,16 +80,18 @@ def main() -> None:
     for checkout in checkouts.values():
         compileall.compile_dir(checkout / "testbed", quiet=2)
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # adopt processes that outlive the command
-    times: dict[str, list[float]] = {name: [] for name in checkouts}
+    times: dict[str, list[dict[str, float]]] = {name: [] for name in checkouts}
     tables = {}
     for _ in range(options.repeats):
         for name, checkout in checkouts.items():
             seconds, tables[name] = measure_run(checkout, [experiment, *options.extra])
             times[name].append(seconds)
-            print(f"{name:5} {seconds:7.1f} s of CPU   {checkout}", flush=True)
-    ratio = median(times["this"]) / median(times["other"])
+            print(f"{name:5} {seconds['run']:7.1f} s of CPU   {checkout}", flush=True)
+    for command in times["this"][0]:
+        this, other = (median(seconds[command] for seconds in times[name]) for name in ("this", "other"))
+        print(f"{command:12} {this:7.1f} s against {other:7.1f} s: {this / other:.2f}")
     outcome = "identical" if tables["this"] == tables["other"] else "different"
-    print(f"This checkout takes {ratio:.2f} times the CPU time, with {outcome} results.")
+    print(f"The results are {outcome}.")
 
 
 if __name__ == "__main__":
