@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import warnings
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -87,13 +88,32 @@ class TestOutputs:
         outputs, targets = _select(self._outputs, rows), _select(self._targets, rows)
         if not differ_by_unit_axes(outputs, targets):
             return function(outputs, targets)
-        with suppress(BroadcastError), LabelTracker(targets, strict=True):
-            return function(outputs, targets)
+        is_column = outputs.ndim == 2 and targets.ndim == 1
+        if not (is_column and _needs_column(function, targets.dtype)):
+            with suppress(BroadcastError), LabelTracker(targets, strict=True):
+                return function(outputs, targets)
         self.reshapes_labels = True
         outputs = _select(self._outputs, rows)
         targets = _select(self._targets, rows).reshape(outputs.shape)
         with LabelTracker(targets, strict=True):
             return function(outputs, targets)
+
+
+def _needs_column(function: Callable[..., Any], dtype: torch.dtype) -> bool:
+    """Return whether a metric pairs N x 1 outputs with their labels only if those are a column too.
+
+    This also finds broadcasting in NumPy, which makes the result independent of the order of the labels.
+    """
+
+    def depends_on_order(*shape: int) -> bool:
+        labels = torch.tensor([0, 1, 0, 1])
+        orders = (labels, labels.flip(0))
+        values = [function(labels[:, None] - 0.1, order.to(dtype, copy=True).view(shape)) for order in orders]
+        return abs(float(values[0]) - float(values[1])) > 1e-5 * max(1.0, abs(float(values[0])))
+
+    with suppress(Exception), warnings.catch_warnings(action="ignore"):  # the metric may reject these values
+        return not depends_on_order(4) and depends_on_order(4, 1)
+    return False
 
 
 def _list_sample_ids(batches: Sequence[BatchScores]) -> Array | None:

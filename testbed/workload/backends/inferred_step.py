@@ -190,7 +190,7 @@ class InferredStep(Step):
         paths = [path for path, loss in losses.items() if tracker.depends_on_labels(loss)]
         if len(paths) > 1:
             with self.attribute_errors():
-                raise OutputError(f"returns several losses, {' and '.join(paths)}")
+                raise OutputError(f"returns several losses, {' and '.join(paths)}; set workload.training_step")
         if not paths:
             return
         loss = losses[paths[0]]

@@ -86,13 +86,16 @@ def _check_predictions(step: InferredStep, sample: Batch) -> list[str]:
             other_spare = other_spare if has_more_layers else spare  # such as a loss or a confidence per label
         is_computed_from_first = first in other_history or (has_more_layers and not history.parameters)
         replaces_first = other in used and first not in Ancestry(loss, excluded=[other])
+        if other in used and other_spare <= spare and not step.is_built_in:
+            replaces_first |= _classifies_only(step, sample, path)
         rival = f"{path} of shape {tuple(other.shape)}"
         if _is_equivalent(first, other) and (not has_more_layers or torch.equal(first, other)):
             continue
         if replaces_first and (has_more_layers or other_spare < spare):
-            raise OutputError(f"returns {scored} first, but the loss uses {rival}")
+            raise OutputError(f"returns {scored} first, but the loss uses {rival}; {_HINT}")
         if other_spare < spare and is_computed_from_first:
-            raise OutputError(f"returns {scored} first, but {rival} is computed from it and fits the labels better")
+            problem = f"{rival} is computed from it and fits the labels better"
+            raise OutputError(f"returns {scored} first, but {problem}; {_HINT}")
         is_hidden_state = other_spare > 0 and not has_more_layers
         if other_spare <= spare and not is_hidden_state:
             warnings.append(f"{scored} is scored, but {rival} also fits the labels; to choose, {_HINT}")
@@ -102,11 +105,25 @@ def _check_predictions(step: InferredStep, sample: Batch) -> list[str]:
         hint = "compute them from the parameters, without detach or no_grad"
         raise OutputError(f"returns logits that do not require grad; {hint}")
     if used.parameters and not history.parameters <= used.parameters:
-        raise OutputError(f"returns {scored} first, but the loss does not use it")
+        raise OutputError(f"returns {scored} first, but the loss does not use it; {_HINT}")
     if spare and step.info.has_class_labels and not used.parameters <= history.parameters:
         classes = f"the labels have {step.info.num_classes} classes"
         warnings.append(f"{scored} is scored, but {classes} and the loss uses further layers; to choose, {_HINT}")
     return warnings
+
+
+def _classifies_only(step: InferredStep, sample: Batch, path: str) -> bool:
+    """Return whether the only cross-entropy in the loss is that of a narrower or later output than the first.
+
+    The first output is then a hidden state, even if the loss also has a penalty on it.
+    """
+    with LabelTracker() as tracker:
+        result = step.run_copy(sample)
+        step.compute_loss(result)
+    other = list_outputs(result.output)[path]
+    is_classified = len(tracker.losses) == 1 and tracker.list_losses_of(other) & {"cross_entropy", "nll_loss"}
+    is_wider = result.predictions.numel() > other.numel()
+    return bool(is_classified) and (is_wider or result.predictions in Ancestry(other))
 
 
 def _is_equivalent(first: torch.Tensor, other: torch.Tensor) -> bool:
@@ -128,7 +145,7 @@ def _check_loss(step: InferredStep, sample: Batch) -> list[str]:
         gets_labels = not isinstance(inputs, torch.Tensor) or find_target_parameter(step.module, inputs, labels)
         fits_labels = step.count_spare_classes(result.predictions, result.targets) == 0
         if not gets_labels and fits_labels and labels.numel() == len(labels):
-            raise OutputError("returns a loss although it does not receive the labels")
+            raise OutputError(f"returns a loss although it does not receive the labels; {_HINT}")
         return []
     for path, loss in list_losses(result.output).items():
         if not step.is_default_loss(loss, result):
@@ -158,7 +175,8 @@ def iter_state_warnings(step: Step, sample: Batch) -> Iterator[str]:
     with perturb_parameters(net), suppress(UserCodeError):  # a constraint may not bind on the initial values
         before = {name: _summarise(parameter) for name, parameter in net.named_parameters()}
         step.run_copy(sample)
-        changed = [name for name in before if not torch.equal(_summarise(net.get_parameter(name)), before[name])]
+        after = dict(net.named_parameters())
+        changed = [name for name in before if name in after and not torch.equal(_summarise(after[name]), before[name])]
         if changed:
             problem = f'changes that the forward pass makes to parameters, such as "{changed[0]}", are not sent'
             yield f"{problem} or saved; for a constraint, use torch.nn.utils.parametrize"

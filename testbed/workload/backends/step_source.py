@@ -81,7 +81,9 @@ class _StepWriter:
         for target, call in self._iter_calls():
             with suppress(Exception, SystemExit):  # most candidates fail in user code
                 forward = self._run_forward(target, call)
-                for body in self._iter_bodies(forward):
+                with self._buffers.evaluation_mode(), torch.enable_grad():
+                    evaluated = [path for path, *_ in self._rank_outputs(self._run_forward(target, call))]
+                for body in self._iter_bodies(forward, evaluated):
                     lines = ["def training_step(model, batch):", *self._imports, *forward.lines, *body]
                     source = "\n    ".join(lines)
                     if self._works(source):
@@ -132,8 +134,8 @@ class _StepWriter:
         lines = [f"targets = {target}", f"output = {call}"]
         return _Forward(lines, output, scope["targets"], tracker, num_classes if is_label else 0)
 
-    def _iter_bodies(self, forward: _Forward) -> Iterator[list[str]]:
-        """Yield the remaining lines of candidate steps, the most plausible first."""
+    def _iter_bodies(self, forward: _Forward, evaluated: list[str]) -> Iterator[list[str]]:
+        """Yield the remaining lines of candidate steps. `evaluated` has the outputs that fit in evaluation mode."""
         numbers = list_losses(forward.output)
         own = [path for path, loss in numbers.items() if forward.tracker.depends_on_labels(loss)]
         if self._sample[1] is None:  # everything depends on the inputs, so that identifies no loss
@@ -148,11 +150,14 @@ class _StepWriter:
                 losses = [" + ".join(totals)]
             else:
                 losses = [self._write_default_loss(forward, path, scores, targets) + penalties]
+            selected = path
+            if evaluated and path not in evaluated:
+                selected = f"{path} if model.training else {evaluated[0]}"
             variable = "batch_loss" if "loss" in self._globals else "loss"
             for loss in losses:
                 for reduction in ("", ".mean()"):
                     ending = f"return {variable}, predictions, {targets}"
-                    yield [f"predictions = {path}", f"{variable} = {loss}{reduction}", ending]
+                    yield [f"predictions = {selected}", f"{variable} = {loss}{reduction}", ending]
 
     def _rank_outputs(self, forward: _Forward) -> list[tuple[str, torch.Tensor, str]]:
         """Return the path and value of each output that fits the targets, with an expression for those."""

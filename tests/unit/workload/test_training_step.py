@@ -13,10 +13,12 @@ import torch
 from sklearn.metrics import f1_score
 from torch.nn import functional
 
+import testbed as tb
 from testbed.cluster.code_bundle import pack
 from testbed.cluster.handlers import handle_run
 from testbed.engines.inputs import CHECKED_OUTPUTS, describe_data
 from testbed.runner.staleness import find_pending_runs
+from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.serialisation import serialise
 from testbed.usercode.loader import import_file
@@ -77,6 +79,9 @@ def positives_first():
     arrays["train_labels"][:2] = 1
     return arrays
 
+def scripted(): return torch.jit.script(two())
+def numpy_error(outputs, targets): return np.abs(outputs.numpy() - targets.numpy()).mean()
+def penalised(outputs, targets): return second(outputs, targets) + outputs[0].square().mean()
 def second(outputs, targets): return F.cross_entropy(outputs[1], targets)
 
 def step(model, batch):
@@ -101,6 +106,15 @@ class ProbabilitiesFirst(Heads):
     def forward(self, x):
         logits = self.a(x)
         return logits.softmax(1), logits
+
+class FeaturesInTraining(Heads):
+    def forward(self, x):
+        features = self.a(x).repeat(1, 2)
+        return (features, self.b(features)) if self.training else self.b(features)
+
+class Projection(Heads):
+    def forward(self, x):
+        return self.a(x).repeat(1, 3), self.b(x)
 
 class Penalised(Heads):
     def forward(self, x):
@@ -188,6 +202,17 @@ def test_step_equals_the_inferred_one_with_flipped_labels_and_cuts(tmp_path):
     assert [count_layers(run.workload) for run in runs] == [2, 2]
 
 
+def test_step_can_be_passed_as_a_function(tmp_path, monkeypatch):
+    def doubled(model, batch):
+        logits = model(batch[0])
+        return 2 * functional.cross_entropy(logits, batch[1]), logits, batch[1]
+
+    monkeypatch.chdir(tmp_path)
+    experiment = tb.Experiment(**make_sections(model="softmax", training_step=doubled))
+    objective = Objective.from_run(parse_experiment(experiment).runs[0])
+    assert score(objective, 0 * objective.initial).loss == pytest.approx(2 * np.log(2))
+
+
 def test_model_that_needs_its_targets_gets_them(tmp_path, user):
     net = user.LastToken()
     row = train(make_run(tmp_path, "90%", data=":tokens", model=":LastToken"), net)
@@ -210,11 +235,12 @@ def test_threshold_follows_from_the_loss(tmp_path, user, loss, threshold):
     assert row.accuracy == pytest.approx(((net(x)[:, 0] > threshold) == y).float().mean().item())
 
 
-def test_metric_does_not_broadcast(tmp_path, user):
-    net, metric = user.one(), {"function": "./user.py:error", "direction": "min"}
+@pytest.mark.parametrize("name", ["error", "numpy_error"])
+def test_metric_does_not_broadcast(tmp_path, user, name):
+    net, metric = user.one(), {"function": f"./user.py:{name}", "direction": "min"}
     row = train(make_run(tmp_path, data=":quantities", model=":one", metrics=[metric]), net)
     x, y = get_test_set(user.quantities())
-    assert row.metrics["error"] == pytest.approx((net(x.float())[:, 0] - y).abs().mean().item(), rel=1e-5)
+    assert row.metrics[name] == pytest.approx((net(x.float())[:, 0] - y).abs().mean().item(), rel=1e-5)
 
 
 @pytest.mark.parametrize(
@@ -225,6 +251,7 @@ def test_metric_does_not_broadcast(tmp_path, user):
         ({"model": ":Smoothed"}, "differs from the default loss"),
         ({"model": ":Constrained"}, 'parameters, such as "a.weight"'),
         ({"model": ":synchronised"}, "SyncBatchNorm is not synchronised"),
+        ({"model": ":scripted"}, ""),
         ({"model": ":ProbabilitiesFirst", "loss": ":second"}, ""),
     ],
 )
@@ -237,6 +264,8 @@ def test_warnings(tmp_path, settings, warning):
     ("settings", "cause", "line"),
     [
         ({"model": ":Heads", "loss": ":second"}, "the loss uses output[1]", "predictions = output[1]"),
+        ({"model": ":Projection", "loss": ":penalised"}, "the loss uses output[1]", "predictions = output[1]"),
+        ({"model": ":FeaturesInTraining"}, "fits the labels better", "output[1] if model.training else output"),
         ({"model": ":PenaltyFirst"}, "does not receive the labels", "targets) + output[0]"),
         ({"model": ":two", "data": ":indexed"}, "running the model failed", "targets = batch[1]"),
     ],
