@@ -30,6 +30,12 @@ ASYNCHRONOUS = ("asgd", "ssp", "adpsgd", "netmax", "nbsync", "esync", "fedbuff")
 """Algorithms whose updates depend on timing, so that non-IID data can change their gains."""
 NUM_ROUNDS = 20
 """Approximate length of a run."""
+SUITES = ("linear", "tuned", "failures")
+"""A linear model at a small learning rate; a tuned model on non-IID data; and either of these with a failure."""
+FAULT_TOLERANT = ("asgd", "adpsgd", "netmax", "fedbuff")
+"""Algorithms that continue without a crashed worker."""
+RESTARTABLE = (*FAULT_TOLERANT, "ssgd", "nbsync", "fedavg", "scaffold", "fedprox")
+"""Algorithms that a crashed worker can rejoin."""
 
 
 @dataclass(frozen=True)
@@ -50,9 +56,17 @@ class Case:
     partition: dict[str, float]
     """Empty for IID data."""
     horizon: float
+    model: str = "softmax"
+    lr: float = 0.01
+    is_tuned: bool = False
+    """Whether the benchmark chooses `lr`."""
+    failure: tuple[str, float, str] | None = None
+    """The host, the time and the kind. Its duration is the cost `failure`, which is infinite if it is permanent."""
 
     def relax(self, cause: str) -> Case:
-        """Halve a cost everywhere."""
+        """Halve a cost everywhere. A permanent failure is removed."""
+        if math.isinf(self.costs[cause]):
+            return replace(self, failure=None)
         return replace(self, costs=self.costs | {cause: self.costs[cause] / 2})
 
     def relax_workers(self, workers: list[str]) -> Case:
@@ -67,7 +81,8 @@ class Case:
 
     def build_experiment(self) -> dict[str, Any]:
         """Return the content of the experiment file."""
-        workload = {"data": "digits", "model": "softmax", "batch_size": 64, "lr": 0.01, "payload": f"{self.payload} B"}
+        workload = {"data": "digits", "model": self.model, "batch_size": 64, "lr": self.lr}
+        workload["payload"] = f"{self.payload} B"
         compute: dict[str, Any] = {"step": self._format_time("compute"), "slowdown": self.slowdown}
         hyper = dict(ALGORITHMS[self.algorithm])
         if self.jitter:
@@ -92,7 +107,17 @@ class Case:
         return {
             "name": "case", "network": self._build_network(), "workload": workload, "compute": compute,
             "algorithms": [{self.algorithm: hyper}], "horizon": horizon, "seeds": [self.seed + 1], "engine": "sim",
+            **self._build_failures(),
         }  # fmt: skip
+
+    def _build_failures(self) -> dict[str, Any]:
+        if self.failure is None:
+            return {}
+        host, time, kind = self.failure
+        outage = {"at": f"{time:.6f} s", "kind": kind}
+        if math.isfinite(self.costs["failure"]):
+            outage["duration"] = self._format_time("failure")
+        return {"failures": {host: outage}}
 
     def _build_network(self) -> dict[str, Any]:
         names = sorted({site for ends in self.links for site in ends})
@@ -131,8 +156,35 @@ def get_planted_cause(seed: int) -> str:
     return CAUSES[seed % len(CAUSES)]
 
 
-def generate_case(seed: int, attempt: int) -> Case:
-    """Draw an experiment. Each competing cause nominally takes 3% to 70% of the time of the planted one."""
+def generate_case(seed: int, attempt: int, suite: str = "linear") -> Case:
+    """Draw an experiment of a suite, without its failure."""
+    case = _draw_limits(seed, attempt, is_small=suite != "linear")
+    rng = random.Random(f"{suite} {seed} {attempt}")
+    if suite == "linear" or (suite == "failures" and rng.random() < 0.5):
+        return case
+    partition = {"dirichlet": rng.choice([0.1, 0.3, 0.5])}
+    if "quantity" in case.partition:
+        partition = case.partition
+    return replace(case, model=rng.choice(["softmax", "mlp"]), partition=partition, is_tuned=True)
+
+
+def add_failure(case: Case) -> Case:
+    """Let a worker fail early, for a tenth to three times the length of the run, or permanently."""
+    rng = random.Random(f"failure {case.seed}")
+    kind = rng.choice(["crash", "silent", "pause"]) if case.algorithm in RESTARTABLE else "pause"
+    failure = (rng.choice(list(case.slowdown)), rng.uniform(0.05, 0.3) * case.horizon, kind)
+    if case.algorithm in FAULT_TOLERANT and rng.random() < 0.4:
+        return replace(case, failure=failure, costs=case.costs | {"failure": math.inf})
+    duration = 0.1 * 30 ** rng.random() * case.horizon
+    horizon = round(case.horizon + duration, 1)
+    return replace(case, failure=failure, costs=case.costs | {"failure": duration}, horizon=horizon)
+
+
+def _draw_limits(seed: int, attempt: int, is_small: bool) -> Case:
+    """Draw an experiment. Each competing cause nominally takes 3% to 70% of the time of the planted one.
+
+    A small experiment has up to four workers and a small payload, because tuning repeats it.
+    """
     rng = random.Random(f"{seed} {attempt}")
 
     def draw(low: float, high: float) -> float:
@@ -140,7 +192,8 @@ def generate_case(seed: int, attempt: int) -> Case:
 
     planted = get_planted_cause(seed)
     algorithm = rng.choice(SUPPORTING_ALGORITHMS.get(planted, tuple(ALGORITHMS)))
-    workers = [f"w{rank + 1}" for rank in range(rng.choice([2, 3, 3, 4, 4, 6, 8]))]
+    num_workers = rng.choice([2, 3, 3, 4] if is_small else [2, 3, 3, 4, 4, 6, 8])
+    workers = [f"w{rank + 1}" for rank in range(num_workers)]
     unit = draw(0.05, 1.0)
     competitors = ["compute", "bandwidth", "latency", *rng.sample(OPTIONAL_LIMITS, rng.randint(1, 2))]
     seconds = {cause: unit * draw(0.03, 0.7) for cause in competitors}
@@ -150,6 +203,8 @@ def generate_case(seed: int, attempt: int) -> Case:
         payload = round(draw(4e5, 2e6))
     elif "connection" in seconds or planted == "loss":  # connections have a minimum rate
         payload = max(payload, 30_000)
+    if is_small:
+        payload = 300_000 if planted == "buffer" else 30_000
 
     # Convert the time per round, which has a transfer in each direction, into costs.
     costs = {cause: time / 2 for cause, time in seconds.items()}
@@ -181,7 +236,8 @@ def generate_case(seed: int, attempt: int) -> Case:
     partition = {"quantity": 1.5} if planted == "data" else {}
     if algorithm in ASYNCHRONOUS and rng.random() < 0.5:
         partition = {"dirichlet": 0.5}
-    horizon = round(NUM_ROUNDS * sum(seconds.values()), 1)
+    num_rounds = rng.randint(NUM_ROUNDS // 2, NUM_ROUNDS) if is_small else NUM_ROUNDS
+    horizon = round(num_rounds * sum(seconds.values()), 1)
     return Case(seed, algorithm, payload, costs, links, slowdown, jitter, streams, partition, horizon)
 
 

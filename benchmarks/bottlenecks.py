@@ -1,12 +1,13 @@
 """Test the bottleneck sentence against what happens when each cause is relaxed by a factor of two.
 
-    python benchmarks/bottlenecks.py [--cases 140] [--first 0] [--engine virtual]
+    python benchmarks/bottlenecks.py [--suite tuned] [--cases 140] [--first 0] [--engine virtual]
 
 The gain of a relaxation is its speedup in time to target, minus one. A sentence is right if relaxing what it names
 gives at least half of the best gain. If it names one link or worker, only that one is relaxed. Gains are always
 simulated; --engine chooses where the records for the sentence come from.
 
-The exit code is 1 if fewer than 95% of the named causes are right, or over a fifth of the sentences name none.
+The exit code is 1 if fewer than 90% of the named causes are right (95% in the linear suite), or if over a fifth of the
+sentences name none.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pathlib import Path
 
 import numpy as np
 import pandas as pd
-from bottleneck_cases import CAUSES, Case, generate_case, get_planted_cause
+from bottleneck_cases import CAUSES, SUITES, Case, add_failure, generate_case, get_planted_cause
 from checkpoint import Checkpoint, make_parser
 
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
@@ -44,10 +45,13 @@ from testbed.workload.objective import Objective
 from testbed.workload.partition.class_counts import count_classes
 
 MIN_PLANTED_GAIN = 0.2
-"""Gain of the planted cause below which an experiment is drawn again. The sentence has no part in this."""
+"""Gain below which an experiment is drawn again. The sentence has no part in this."""
 MIN_EVALUATIONS = 5
 """Number of distinct losses below which a run is too short to be timed."""
 MAX_ATTEMPTS = 50
+LEARNING_RATES = (0.3, 1.0, 3.0)
+TARGET_MARGIN = 1.1
+"""Ratio of a tuned case's target to its lowest loss, which is too noisy to be reached again."""
 UNKNOWN = "unknown"
 _RELAXED_AS = dict.fromkeys(("samples", "stage", "peer"), "compute") | dict.fromkeys(UNKNOWN_CAUSES, UNKNOWN)
 _get_catalogue = cache(build_catalogue)
@@ -108,17 +112,46 @@ def compute_digest(case: Case) -> str:
     return hashlib.sha256(repr(case.build_experiment()).encode()).hexdigest()[:16]
 
 
+def get_curve(checkpoint: Checkpoint, case: Case, target: float = -math.inf) -> list[tuple[float, float]]:
+    """Return the stored result of `simulate_losses`."""
+    return list(checkpoint.get(f"{compute_digest(case)} {target}", partial(simulate_losses, case, target)))
+
+
+def tune(checkpoint: Checkpoint, case: Case) -> Case:
+    """Raise the learning rate for as long as that lowers the loss."""
+    lowest = math.inf
+    for lr in LEARNING_RATES:
+        trial = replace(case, lr=lr)
+        loss = min((loss for _, loss in get_curve(checkpoint, trial)), default=math.inf)
+        if loss >= lowest:
+            break
+        lowest = loss
+        case = trial
+    return case
+
+
+def get_target(checkpoint: Checkpoint, case: Case) -> float:
+    """Return the target loss of a case."""
+    _, lowest = get_curve(checkpoint, case)[-1]
+    return TARGET_MARGIN * lowest if case.is_tuned else lowest
+
+
 def measure_gain(checkpoint: Checkpoint, case: Case, relaxed: Case) -> float:
-    """Return the gain in the time to the lowest loss of `case`; 0 if `relaxed` is no faster."""
-    baseline = checkpoint.get(compute_digest(case), partial(simulate_losses, case, -math.inf))
-    if len(baseline) < MIN_EVALUATIONS:
+    """Return the gain in the time to the target of `case`; 0 if `relaxed` is no faster."""
+    baseline = get_curve(checkpoint, case)
+    if len(baseline) < MIN_EVALUATIONS or relaxed == case:
         return 0.0
-    time, target = baseline[-1]
-    curve = checkpoint.get(compute_digest(relaxed), partial(simulate_losses, relaxed, target))
-    if not curve or curve[-1][1] > target:
+    target = get_target(checkpoint, case)
+    curve = get_curve(checkpoint, relaxed, target)
+    if not curve or not curve[-1][1] <= target < curve[0][1]:
         return 0.0
+    return max(0.0, interpolate_time(baseline, target) / interpolate_time(curve, target) - 1)
+
+
+def interpolate_time(curve: Sequence[tuple[float, float]], target: float) -> float:
+    """Return the time at which a curve reaches a loss."""
     times, losses = np.transpose(curve[::-1])
-    return max(0.0, time / float(np.interp(target, losses, times)) - 1)
+    return float(np.interp(target, losses, times))
 
 
 def get_work(case: Case, cause: str) -> pd.Series[float]:
@@ -151,18 +184,25 @@ def relax_named(case: Case, item: Bottleneck) -> Case:
     return case.relax(cause) if cause in case.costs else case
 
 
-def draw_case(checkpoint: Checkpoint, seed: int) -> Case:
-    """Return the first case of a seed in which the planted cause matters."""
+def draw_case(checkpoint: Checkpoint, seed: int, suite: str) -> Case:
+    """Return the first case of a seed in which a cause matters. In the linear suite, that must be the planted one."""
     for attempt in range(MAX_ATTEMPTS):
-        case = generate_case(seed, attempt)
-        if measure_gain(checkpoint, case, list_relaxations(case)[get_planted_cause(seed)]) >= MIN_PLANTED_GAIN:
+        case = generate_case(seed, attempt, suite)
+        if case.is_tuned:
+            case = tune(checkpoint, case)
+        if suite == "failures":
+            case = add_failure(case)
+        variants = list_relaxations(case)
+        causes = [get_planted_cause(seed)] if suite == "linear" else list(variants)
+        if any(measure_gain(checkpoint, case, variants[cause]) >= MIN_PLANTED_GAIN for cause in causes):
             return case
-    raise RuntimeError(f"seed {seed} has no case in which its planted cause matters")
+    raise RuntimeError(f"seed {seed} has no case in which a cause matters")
 
 
-def record_case(case: Case, engine: str, directory: Path) -> Comparison:
+def record_case(case: Case, target: float, engine: str, directory: Path) -> Comparison:
     """Run a case on an engine, unless `directory` has its records, and analyse them."""
     run = replace(build_run(case), engine=engine)
+    run = replace(run, horizon=replace(run.horizon, metric="loss", target=target, sustain=1))
     run_dir = RunDir.for_run(directory / engine / compute_digest(case), run)
     if not run_dir.done:
         kernel = require_kernel([run]) if engine == "virtual" else None
@@ -171,11 +211,11 @@ def record_case(case: Case, engine: str, directory: Path) -> Comparison:
     return Comparison(load_single_run(run, run_dir.path))
 
 
-def score_seed(checkpoint: Checkpoint, seed: int, engine: str, directory: Path) -> Outcome:
+def score_seed(checkpoint: Checkpoint, seed: int, engine: str, directory: Path, suite: str = "linear") -> Outcome:
     """Generate an experiment, and measure the gain of each cause and of the one that its sentence names."""
-    case = draw_case(checkpoint, seed)
+    case = draw_case(checkpoint, seed, suite)
     gains = {cause: measure_gain(checkpoint, case, relaxed) for cause, relaxed in list_relaxations(case).items()}
-    comparison = record_case(case, engine, directory)
+    comparison = record_case(case, get_target(checkpoint, case), engine, directory)
     item = comparison.bottlenecks.get(case.algorithm, Bottleneck("idle"))
     gain = measure_gain(checkpoint, case, relax_named(case, item))
     sentence = describe_bottleneck(comparison, case.algorithm)
@@ -186,10 +226,10 @@ def print_matrix(title: str, causes: Sequence[str], outcomes: Sequence[Outcome])
     """Print how often each cause was named, with a row for each value of `causes`."""
     rows = pd.Series(causes)
     matrix = pd.crosstab(rows, pd.Series([outcome.named for outcome in outcomes]))
-    matrix = matrix.reindex(columns=[*CAUSES, UNKNOWN], fill_value=0)
+    matrix = matrix.reindex(columns=[*CAUSES, "failure", UNKNOWN], fill_value=0)
     matrix["right"] = pd.Series([outcome.is_right for outcome in outcomes]).groupby(rows).sum()
     matrix["total"] = rows.value_counts()
-    matrix = matrix.reindex(CAUSES, fill_value=0).rename_axis(index=None, columns=None)
+    matrix = matrix.reindex([*CAUSES, "failure"], fill_value=0).rename_axis(index=None, columns=None)
     print(f"\n{title} (rows) against the named cause (columns)")
     print(matrix.astype(str).replace("0", ".").to_string())
 
@@ -197,6 +237,7 @@ def print_matrix(title: str, causes: Sequence[str], outcomes: Sequence[Outcome])
 def main() -> None:
     """Score all cases, and print the confusion matrices and the controls."""
     parser = make_parser(__doc__, "bottlenecks")
+    parser.add_argument("--suite", choices=SUITES, default="linear")
     parser.add_argument("--cases", type=int, default=10 * len(CAUSES))
     parser.add_argument("--first", type=int, default=0, help="seed of the first case")
     parser.add_argument("--engine", choices=("sim", "virtual"), default="sim")
@@ -204,7 +245,7 @@ def main() -> None:
     checkpoint = Checkpoint(args.output, args.budget)
     outcomes = []
     for seed in range(args.first, args.first + args.cases):
-        outcome = score_seed(checkpoint, seed, args.engine, args.output.with_suffix(""))
+        outcome = score_seed(checkpoint, seed, args.engine, args.output.with_suffix(""), args.suite)
         outcomes.append(outcome)
         best = ", ".join(f"{cause} {gain:.0%}" for cause, gain in pd.Series(outcome.gains).nlargest(3).items())
         verdict = "right" if outcome.is_right else "MISS "
@@ -221,7 +262,8 @@ def main() -> None:
     is_right = gains.ge([outcome.threshold for outcome in outcomes], axis=0)
     print(f"Control, always naming {is_right.mean().idxmax()} (the best constant): {is_right.mean().max():.1%}")
     print(f"Control, a random cause of the experiment: {(is_right.sum(axis=1) / gains.count(axis=1)).mean():.1%}")
-    raise SystemExit(int(num_right < 0.95 * num_named or 5 * num_unknown > len(outcomes)))
+    required = 0.95 if args.suite == "linear" else 0.9
+    raise SystemExit(int(num_right < required * num_named or 5 * num_unknown > len(outcomes)))
 
 
 if __name__ == "__main__":

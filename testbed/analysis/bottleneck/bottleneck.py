@@ -11,7 +11,9 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 
+import numpy as np
 import pandas as pd
 
 from testbed.analysis.bottleneck.causes import Attribution, Cause
@@ -22,12 +24,25 @@ from testbed.spec.run import Compute
 
 NUM_SAMPLES = 600
 """Number of instants sampled per algorithm. Fractions are accurate to about two percentage points."""
+NUM_ROUND_SAMPLES = 120
+"""Number of instants that identify what paces overlapped rounds, for which no fraction is shown."""
 MIN_SLOWDOWN = 1.25
 """Factor by which waiting or additional samples must lengthen training to be reported."""
 MIN_DOMINANCE = 0.75
 """Fraction of a cause's saving that a part of it, such as one link, must give to be named instead."""
 MIN_BUFFER_SAVING = 0.7
 """Fraction of latency's saving from which socket buffers, which are easier to change, are named instead."""
+MIN_OVERLAPPED_STEPS = 2
+"""Steps per round from which a round that overlaps them is mostly communication."""
+SMALL_FALL = 0.1
+LARGE_FALL = 0.2
+"""Falls of the logarithm of the loss in one round. Below the first, each local step still adds as much as the one
+before. Above the second, local training nearly converges within a round."""
+FEW_ROUNDS = 8
+"""Number of rounds up to which such convergence decides the time. A longer run may end with slow progress, which more
+local steps do speed up."""
+MIN_DOWNTIME = 0.1
+"""Fraction of the time from which a failed host is mentioned, although something else limits the algorithm."""
 
 
 @dataclass(frozen=True)
@@ -36,7 +51,8 @@ class Bottleneck:
 
     cause: Cause
     fraction: float = 0.0
-    """Fraction of the workers' time that is spent waiting for the cause; for `compute`, waiting for anything."""
+    """Fraction of the workers' time that is spent waiting for the cause; for `compute`, waiting for anything; for
+    `failure`, the fraction of the run that is lost."""
     subject: str = ""
     """The worker; the saturated port, such as "east>west"; `loss` or `buffer` if it adds to latency; or the label of
     the fastest algorithm, with which samples are compared."""
@@ -45,6 +61,10 @@ class Bottleneck:
     loss probability, or the ratio of samples (0 if it is unknown)."""
     is_dominant: bool = True
     """Whether relaxing only `subject` gives most of the saving."""
+    pace: Bottleneck | None = None
+    """What paces the rounds, if workers compute throughout them. It has the same cause, unless that is `overlap`."""
+    downtimes: tuple[tuple[str, float], ...] = ()
+    """The hosts whose failures matter, and the fraction of the time for which each is down, longest first."""
 
 
 def find_bottleneck(results: Results, label: str, ends: Mapping[int, float], samples: Bottleneck) -> Bottleneck | None:
@@ -57,33 +77,75 @@ def find_bottleneck(results: Results, label: str, ends: Mapping[int, float], sam
         samples: The bottleneck if workers wait little.
     """
     runs = [RunSampler(results, label, seed, end) for seed, end in ends.items() if end > 0]
-    worker_time: list[Attribution] = []
+    item = _find_limit(runs, samples)
+    if item is None:
+        return None
+    totals = _sum_times(run.failures.compute_downtimes() for run in runs)
+    if item.cause != "failure" and sum(totals.values()) < MIN_DOWNTIME * len(runs):
+        return item
+    hosts = sorted(totals, key=lambda host: -totals[host])
+    return replace(item, downtimes=tuple((host, totals[host] / len(runs)) for host in hosts))
+
+
+def _find_limit(runs: Sequence[RunSampler], samples: Bottleneck) -> Bottleneck | None:
     critical: list[Attribution] = []
+    count = math.ceil(NUM_SAMPLES / max(1, len(runs)))
+    sample_workers = cache(lambda run: list(run.sample_workers(count)))
     for run in runs:
-        count = math.ceil(NUM_SAMPLES / len(runs))
-        parts = list(run.sample_workers(count))
-        worker_time += parts
         if run.has_messages:
             critical += run.sample_critical_paths(count)
         else:  # programs record no messages, so all their time counts as critical
-            critical += _rename(parts, ["straggler"], "compute")
-    if not worker_time:
+            critical += _rename(sample_workers(run), ["straggler"], "compute")
+    if not critical:
         return None
-    if runs[0].spec.network.has_unknown_routes:
-        on_paths = ["bandwidth", "latency", "loss", "transfers"]
-        worker_time = _rename(worker_time, on_paths, "network")
-        critical = _rename(critical, on_paths, "network")
+    critical = _hide_routes(runs[0], critical)
+    cause = _choose_cause(critical)
+    if cause == "failure":
+        return _summarise(cause, critical, _compute_fraction(critical, cause))
+    if cause == "compute" and (paced := _find_overlap_bottleneck(runs)):
+        return paced
 
+    worker_time = _hide_routes(runs[0], [part for run in runs for part in sample_workers(run)])
     computing = _compute_fraction(worker_time, "compute")
     if samples.cause == "samples" and samples.value * computing > 1:
         return samples
-    cause = _choose_cause(critical)
     if 1 - computing < _compute_fraction(critical, "compute") / 2:  # no other cause can save more than all waiting
         cause = "compute"
     if cause == "compute" and computing * MIN_SLOWDOWN > 1:
         return samples
     if cause == "compute":
         return _find_compute_bottleneck(runs, worker_time, critical)
+    return _describe_wait(cause, runs, worker_time, critical)
+
+
+def _find_overlap_bottleneck(runs: Sequence[RunSampler]) -> Bottleneck | None:
+    """Return what paces the rounds of workers that compute throughout them; None if their steps matter more."""
+    steps = {run: run.count_steps_per_round() for run in runs}
+    paced = [run for run in runs if steps[run] >= MIN_OVERLAPPED_STEPS]
+    if 2 * len(paced) < len(runs):
+        return None
+    count = math.ceil(NUM_ROUND_SAMPLES / len(paced))
+    rounds = _hide_routes(runs[0], [part for run in paced for part in run.sample_rounds(count)])
+    cause = _choose_cause(rounds)
+    if cause == "compute":
+        return None
+    pace = _describe_wait(cause, paced, rounds, rounds)
+    if cause == "failure":
+        return pace
+    is_cut = cause == "bandwidth" and not pace.value
+    fall = np.median([run.compute_fall_per_round(steps[run]) for run in paced])
+    num_rounds = np.median([run.count_steps() / steps[run] for run in paced])
+    if is_cut or (fall > LARGE_FALL and num_rounds <= FEW_ROUNDS):
+        return replace(pace, pace=pace)
+    if fall < SMALL_FALL:
+        return None
+    return Bottleneck("overlap", pace=pace)
+
+
+def _describe_wait(
+    cause: Cause, runs: Sequence[RunSampler], worker_time: Sequence[Attribution], critical: Sequence[Attribution]
+) -> Bottleneck:
+    """Describe a cause other than compute."""
     item = _summarise(cause, critical, _compute_fraction(worker_time, cause))
     if cause == "latency":
         windows = _compute_fraction(worker_time, "buffer")
@@ -177,11 +239,19 @@ def _sum_times(by_run: Iterable[Mapping[str, float]]) -> dict[str, float]:
 
 
 def _compute_fraction(parts: Sequence[Attribution], cause: Cause) -> float:
-    return sum(part.weight for part in parts if part.cause == cause) / sum(part.weight for part in parts)
+    total = sum(part.weight for part in parts)
+    return sum(part.weight for part in parts if part.cause == cause) / total if total else 0.0
 
 
 def _rename(parts: Iterable[Attribution], causes: Sequence[str], name: Cause) -> list[Attribution]:
     return [part._replace(cause=name) if part.cause in causes else part for part in parts]
+
+
+def _hide_routes(run: RunSampler, parts: list[Attribution]) -> list[Attribution]:
+    """Merge the causes that depend on a message's path, if that is unknown."""
+    if run.spec.network.has_unknown_routes:
+        return _rename(parts, ["bandwidth", "latency", "loss", "transfers"], "network")
+    return parts
 
 
 def _has_dynamics(run: RunSampler) -> bool:

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple, TypeAlias
 Cause: TypeAlias = Literal[
     "compute", "samples", "straggler", "data", "stage", "peer", "bandwidth", "latency", "loss", "buffer", "connection",
     "host", "message", "encrypt", "compress", "aggregate", "timeout", "idle", "transfers", "network",
+    "failure", "overlap",
 ]  # fmt: skip
 """A limit on the time to target. The names that do not explain themselves are:
 
@@ -15,11 +16,13 @@ Cause: TypeAlias = Literal[
   an equally fast worker.
 * `buffer`, `connection`: `tcp.buffer` and `connection_bandwidth`.
 * `host`, `message`: `processing.throughput` and `processing.per_message`.
+* `failure`: hosts that are down.
+* `overlap`: either the steps or the rounds that they overlap.
 * `idle`: time that the records do not explain.
 * `transfers`: communication that no known limit explains.
 * `network`: bandwidth or latency on paths that a controller or ECMP chose.
 """
-UNKNOWN_CAUSES = ("idle", "transfers", "network")
+UNKNOWN_CAUSES = ("idle", "transfers", "network", "overlap")
 """Causes that name nothing that could be relaxed."""
 
 

@@ -18,6 +18,8 @@ from testbed.analysis.bottleneck.transfer_limits import Transfers
 
 MAX_REACTION_TIME = 0.002
 """Seconds within which an emulated node reacts to an event."""
+MIN_REPLIES = 0.8
+"""Fraction of the workers' updates that must follow an arrival within one step, for arrivals to pace them."""
 _ROUNDING = 1e-6
 _NO_ROWS = np.empty(0, int)
 
@@ -51,18 +53,42 @@ class EventGraph:
         self._transfers = transfers
         self.get_steps = cache(self._select_steps)
         self._get_end_times = cache(self._select_end_times)
+        self._get_vector_arrivals = cache(self._select_vector_arrivals)
         self._get_previous = cache(self._find_previous)
         self.workers: list[str] = sorted(spans["node"][spans["phase"] == "compute"].unique())
 
-    def trace(self, node: str, time: float) -> Iterator[Segment]:
-        """Yield the critical path to an event at a node, from that event back to the start of the run."""
+    def trace(self, node: str, time: float, polls: bool = False) -> Iterator[Segment]:
+        """Yield the critical path to an event at a node, from that event back to the start of the run.
+
+        With `polls`, what follows a step is assumed to answer any vector that arrived during that step.
+        """
         followed: tuple[int, ...] = ()  # messages that take no time could form a cycle
         while time > 0:
             segment = self._get_previous(node, time, followed)
+            if polls and segment.kind == "compute":
+                segment = self._start_at_arrival(segment)
             yield segment
             followed = (*followed, segment.message) if segment.start >= time else ()
             node = segment.node
             time = min(time, segment.start)
+
+    def count_steps_per_reply(self, end: float) -> float:
+        """Return the mean steps per vector that workers send, if they compute until one arrives; otherwise 0."""
+        transfers = self._transfers
+        num_steps = 0
+        is_reply: list[bool] = []
+        for worker in self.workers:
+            starts, ends = self.get_steps(worker)
+            sent = transfers.sent[transfers.is_vector & (transfers.sent <= end) & (transfers.source == worker)]
+            steps = np.unique(ends.searchsorted(sent + _ROUNDING)) - 1  # the last one before each send
+            steps = steps[steps > 0]  # nothing can be answered after the first
+            arrivals = self._get_vector_arrivals(worker)
+            first = arrivals.searchsorted(starts[steps] + _ROUNDING)
+            is_reply += list(first < arrivals.searchsorted(ends[steps] + _ROUNDING))
+            num_steps += steps.max(initial=0)
+        if not is_reply or np.mean(is_reply) < MIN_REPLIES:
+            return 0.0
+        return num_steps / len(is_reply)
 
     def is_computing(self, node: str, time: float) -> bool:
         """Return whether a node is in the middle of a step."""
@@ -74,6 +100,16 @@ class EventGraph:
         """Return the nodes that are in the middle of a step."""
         rows = np.flatnonzero((self._start < time) & (self._end > time))
         return list(self._node[rows[self._phase[rows] == "compute"]])
+
+    def _select_vector_arrivals(self, node: str) -> np.ndarray:
+        inbox = self._transfers.get_inbox(node)
+        return np.asarray(self._transfers.arrived[inbox[self._transfers.is_vector[inbox]]])
+
+    def _start_at_arrival(self, step: Segment) -> Segment:
+        """Return the part of a step after the last vector that arrived during it."""
+        arrivals = self._get_vector_arrivals(step.node)
+        count = arrivals.searchsorted(step.end)
+        return step._replace(start=max(step.start, arrivals[count - 1])) if count else step
 
     def _select_steps(self, node: str) -> tuple[np.ndarray, np.ndarray]:
         """Return the start and end times of a node's compute spans."""

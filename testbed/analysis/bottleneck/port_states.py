@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Hashable
 from functools import cache
@@ -11,7 +11,6 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import Any, TypeAlias
 
-import numpy as np
 import pandas as pd
 
 from testbed.network.model import Channel, Network
@@ -41,12 +40,15 @@ class PortStates:
         self._network = network
         self._hosts = set(network.hosts)
         self._changes: dict[str, list[dict[Hashable, Any]]] = defaultdict(list)
-        for change in changes.sort_values("time", kind="stable").to_dict("records"):
-            self._changes[change["port"]].append(change)
+        if not changes.empty:
+            for change in changes.sort_values("time", kind="stable").to_dict("records"):
+                self._changes[change["port"]].append(change)
         links = drop_repeated_readings(links)
         self._rows = links.groupby("port", observed=True).indices
         self._counters = {column: links[column].to_numpy() for column in ("time", "bytes", "packets", "drops")}
         self.get_path = cache(self._find_path)
+        self._get_readings = cache(self._select_readings)
+        self._get_throughputs = cache(self._list_throughputs)
 
     def is_monitored(self, port: str) -> bool:
         """Return whether a port has counters."""
@@ -54,11 +56,8 @@ class PortStates:
 
     def is_host_limit(self, port: str, channel: Channel) -> bool:
         """Return whether a port's rate is that of a host's `processing.throughput`."""
-        for host in self._hosts.intersection(port.split(">")):
-            throughput = self._network.get_site(host).processing.throughput
-            if throughput and math.isclose(throughput * channel.overhead, channel.rate or 0):
-                return True
-        return False
+        rate = channel.rate or 0
+        return any(math.isclose(throughput * channel.overhead, rate) for throughput in self._get_throughputs(port))
 
     def get_rate(self, port: str, channel: Channel, time: float) -> float:
         """Return a port's bandwidth in bit/s: 0 if it is down, and infinite if it is not shaped."""
@@ -77,8 +76,7 @@ class PortStates:
         """Return the packets that a port dropped per packet that it sent, over the whole run."""
         if not self.is_monitored(port):
             return 0.0
-        last = self._rows[port][-1]
-        return float(self._counters["drops"][last] / max(1, self._counters["packets"][last]))
+        return self._get_readings(port, "drops")[-1] / max(1, self._get_readings(port, "packets")[-1])
 
     def get_utilisation(self, port: str, channel: Channel, time: float) -> float:
         """Return a port's utilisation between the readings around `time`. It includes background traffic."""
@@ -89,10 +87,18 @@ class PortStates:
         """Return the increase per second of a port's counter between the readings around `time`."""
         if len(rows := self._rows.get(port, ())) < 2:
             return 0.0
-        times, counts = (self._counters[column][rows] for column in ("time", counter))
-        last = min(max(int(np.searchsorted(times, time)), 1), len(rows) - 1)
+        times = self._get_readings(port, "time")
+        counts = self._get_readings(port, counter)
+        last = min(max(bisect_left(times, time), 1), len(rows) - 1)
         increase = max(0, counts[last] - counts[last - 1])
         return float(increase / max(times[last] - times[last - 1], 1e-9))
+
+    def _select_readings(self, port: str, column: str) -> list[float]:
+        return list(self._counters[column][self._rows[port]].tolist())
+
+    def _list_throughputs(self, port: str) -> list[float]:
+        sites = map(self._network.get_site, self._hosts.intersection(port.split(">")))
+        return [site.processing.throughput for site in sites if site.processing.throughput]
 
     def _find_path(self, source: str, target: str) -> PortPath:
         network = self._network

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping
 
 import pandas as pd
@@ -35,8 +34,6 @@ def _compare_samples(
     """Return the bottleneck of an algorithm if it never waited: compute, or more samples than the fastest needs."""
     needed = {name: row.samples for name, row in ranking.items() if row.samples and not row.is_control}
     if not needed:
-        if math.isinf(ranking[label].time.value) and ranking[label].final is not None:
-            return Bottleneck("samples")
         return Bottleneck("compute")
 
     used = needed.get(label)

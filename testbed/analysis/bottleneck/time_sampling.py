@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from functools import cache
 from itertools import islice
 
 import numpy as np
@@ -12,6 +13,8 @@ import pandas as pd
 from testbed.analysis.bottleneck.causes import Attribution
 from testbed.analysis.bottleneck.counter_limits import CounterLimits
 from testbed.analysis.bottleneck.critical_path import MAX_REACTION_TIME, EventGraph, Segment
+from testbed.analysis.bottleneck.failure_cost import FailureCost
+from testbed.analysis.bottleneck.loss_curve import LossCurve
 from testbed.analysis.bottleneck.port_states import PortStates
 from testbed.analysis.bottleneck.transfer_limits import Transfers
 from testbed.record.results import Results
@@ -30,7 +33,7 @@ class RunSampler:
 
     def __init__(self, results: Results, label: str, seed: int, end: float) -> None:
         def select(frame: pd.DataFrame) -> pd.DataFrame:
-            return frame[(frame["algorithm"] == label) & (frame["seed"] == seed)]
+            return frame[(frame["algorithm"] == label).to_numpy() & (frame["seed"].to_numpy() == seed)]
 
         self.spec = results.specs[label, seed]
         self._end = end
@@ -42,21 +45,32 @@ class RunSampler:
         hyper = self.spec.algorithm.hyper
         self._cipher_time = hyper.get("encryption_time", 0) + hyper.get("decryption_time", 0)  # it records no spans
         self._graph = EventGraph(spans, self._transfers, hyper.get("timeout"))
-        self._from_server = messages[messages["source"] == self.spec.network.server]
+        self._from_server = messages.iloc[:0]
+        if hyper.get("fraction", 1) != 1:
+            self._from_server = messages[messages["source"] == self.spec.network.server]
         self.has_messages = not messages.empty
         self.has_stages = bool(messages["tag"].eq("activations").any())
+        self._get_curve = cache(lambda: LossCurve(select(results.metrics), end))
+        steps = np.concatenate([np.empty(0), *(self._graph.get_steps(worker)[1] for worker in self._graph.workers)])
+        exchanges = self._transfers.arrived[self._transfers.is_vector]
+        self.failures = FailureCost(self.spec, end, steps, exchanges, self._get_curve)
 
     def sample_workers(self, count: int) -> Iterator[Attribution]:
         """Attribute `count` instants of the workers' time. A wait for another node's step has the cause `straggler`."""
         if not self._graph.workers:
             return
-        for index, instant in enumerate(self._list_instants(count)):
+        for index, instant in enumerate(self._list_instants(count).tolist()):
             workers, round_end = self._find_round(instant) or (self._graph.workers, None)
             worker = workers[index * len(workers) // count]
+            if failure := self.failures.find_failure(instant, worker):
+                # A worker that is down does not wait. A program's lost time has no other record.
+                if not self.has_messages:
+                    yield Attribution("failure", failure.host)
+                continue
             if self._graph.is_computing(worker, instant):
                 yield Attribution("compute", worker)
                 continue
-            for part in self._attribute_wait(worker, instant, round_end):
+            for part in self.failures.charge(self._attribute_wait(worker, instant, round_end), instant):
                 yield part._replace(cause="straggler") if part.cause == "compute" else part
 
     def sample_critical_paths(self, count: int) -> Iterator[Attribution]:
@@ -75,6 +89,31 @@ class RunSampler:
         instants = self._list_instants(count)
         for index in np.unique(owners):
             yield from self._sample_path(workers[index], np.sort(instants[owners == index])[::-1])
+
+    def count_steps_per_round(self) -> float:
+        """Return a worker's mean steps per round if it computes until the next model arrives; otherwise 0."""
+        return self._graph.count_steps_per_reply(self._end)
+
+    def count_steps(self) -> float:
+        """Return the mean number of steps of a worker."""
+        steps = [self._graph.get_steps(worker)[0].searchsorted(self._end) for worker in self._graph.workers]
+        return float(np.mean(steps))
+
+    def compute_fall_per_round(self, steps_per_round: float) -> float:
+        """Return the largest fall of the logarithm of the loss in one round, or NaN if it is unknown."""
+        return self._get_curve().compute_steepest_fall(self._end * steps_per_round / self.count_steps())
+
+    def sample_rounds(self, count: int) -> Iterator[Attribution]:
+        """Attribute `count` instants on the chain of exchanges that leads to the last update of such workers."""
+        transfers = self._transfers
+        last = np.flatnonzero(transfers.is_vector & (transfers.arrived <= self._end + MAX_REACTION_TIME))[-1]
+        time = transfers.arrived[last]
+        path = self._graph.trace(transfers.target[last], time, polls=True)
+        segment = Segment("gap", "", math.inf, math.inf)
+        for instant in np.sort(self._list_instants(count))[::-1] * time / self._end:
+            while segment.start > instant:
+                segment = next(path)
+            yield from self.failures.charge(self._attribute_segment(segment, instant), instant)
 
     def compute_busy_times(self) -> dict[str, float]:
         """Return the seconds for which each worker computes."""
@@ -101,9 +140,9 @@ class RunSampler:
             instants = instants * last / self._end
         path = self._graph.trace(worker, last)
         segment = Segment("gap", worker, math.inf, math.inf)
-        for instant in instants:
+        for instant in instants.tolist():
             if instant >= last:
-                yield from self._attribute_unfinished(worker, instant)
+                yield from self.failures.charge(self._attribute_unfinished(worker, instant), instant)
                 continue
             while segment.start > instant:
                 segment = next(path)
@@ -111,7 +150,7 @@ class RunSampler:
                 # A monitor's timer would absorb the rest of the path, although workers do not depend on it.
                 path = self._graph.trace(worker, min(last, ends[ends.searchsorted(instant, "right")]))
                 segment = next(segment for segment in path if segment.start <= instant)
-            yield from self._attribute_segment(segment, instant)
+            yield from self.failures.charge(self._attribute_segment(segment, instant), instant)
 
     def _find_round(self, instant: float) -> tuple[list[str], tuple[str, float]] | None:
         """With client sampling, return the workers of the current round, and the node and time that start the next.

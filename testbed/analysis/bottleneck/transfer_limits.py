@@ -79,8 +79,9 @@ class Transfers:
         self.source = messages["source"].to_numpy()
         self.target = messages["target"].to_numpy()
         self._bytes = messages["bytes"].to_numpy(float)
+        self.is_vector = self._bytes > MAX_CONTROL_BYTES
         self._inbox = messages.groupby("target", observed=True).indices
-        self._max_duration = (self.arrived - self.sent).max(initial=0.0)
+        self._earliest_later_send = np.minimum.accumulate(self.sent[::-1])[::-1].copy()
 
         # A message is delivered from its earliest possible arrival, or from that of the one queued before it.
         pairs = messages.groupby(["source", "target"], observed=True)
@@ -88,7 +89,7 @@ class Transfers:
         self._hosts = [(get_host(source), get_host(target)) for source, target in pairs.size().index]
         delays = np.array([sum(self._get_fixed_costs(*hosts, 0.0)) for hosts in self._hosts])
         earliest = self.sent + delays[self._pair]
-        connection = 2 * self._pair + (self._bytes > MAX_CONTROL_BYTES)
+        connection = 2 * self._pair + self.is_vector
         rows = pd.Series(np.lexsort((self.sent, self.arrived)))
         previous = np.empty(len(rows), int)
         previous[rows] = rows.groupby(connection[rows]).shift(fill_value=-1)
@@ -96,6 +97,8 @@ class Transfers:
         self._queued_behind = np.where(is_queued, previous, -1)
         self._last_byte = np.minimum(self.arrived, spec.horizon.time)
         self._first_byte = np.minimum(np.where(is_queued, self.arrived[previous], earliest), self._last_byte - 1e-9)
+        # Only a message that is sent while another between the same nodes is in flight can be pipelined.
+        self._previous_arrival = pairs["arrived"].shift(fill_value=-np.inf).to_numpy(float)
         self.attribute = cache(self._attribute)
 
     def get_inbox(self, node: str) -> np.ndarray:
@@ -104,12 +107,13 @@ class Transfers:
 
     def get_start(self, message: int) -> float:
         """Return the time since which a message's connection has been busy with it or with those queued before it."""
-        return float(self.sent[self._list_burst(message)].min())
+        return float(min(self.sent[row] for row in self._list_burst(message)))
 
     def find_in_flight(self, start: float, end: float) -> np.ndarray:
         """Return the indices of the messages that are in flight at any time in an interval."""
-        first, last = self.arrived.searchsorted([start, end + self._max_duration], "right")
-        return np.asarray(first + np.flatnonzero(self.sent[first:last] <= end))
+        first = self.arrived.searchsorted(start, "right")
+        last = self._earliest_later_send.searchsorted(end, "right")
+        return np.asarray(first + (self.sent[first:last] <= end).nonzero()[0])
 
     def compute_link_times(self, start: float, end: float) -> dict[str, float]:
         """Return the seconds for which messages keep each port of a link busy in an interval."""
@@ -138,7 +142,7 @@ class Transfers:
         source, target = self._hosts[self._pair[message]]
         path = self._ports.get_path(source, target)
         start = self.get_start(message)
-        end = self._last_byte[message]
+        end = float(self._last_byte[message])
         if not path or end <= start:
             return [Attribution("idle")]
         middle = (start + end) / 2
@@ -158,7 +162,7 @@ class Transfers:
 
     def _attribute_pipelining(self, message: int, path: PortPath, start: float, end: float) -> list[Attribution]:
         """Attribute a message's fixed costs to a port if its sender's earlier messages keep it saturated meanwhile."""
-        if self._bytes[message] <= MAX_CONTROL_BYTES:
+        if self._bytes[message] <= MAX_CONTROL_BYTES or self._previous_arrival[message] <= start:
             return []
         if self._compute_load(start, end)[self._pair[message]] <= MAX_CONTROL_BYTES:
             return []
@@ -220,7 +224,7 @@ class Transfers:
         rows = self.find_in_flight(start, end)
         first = self._first_byte[rows]
         last = self._last_byte[rows]
-        overlap = (np.minimum(last, end) - np.maximum(first, start)).clip(min=0) / np.maximum(last - first, 1e-12)
+        overlap = np.maximum(np.minimum(last, end) - np.maximum(first, start), 0) / np.maximum(last - first, 1e-12)
         return np.bincount(self._pair[rows], self._bytes[rows] * overlap, minlength=len(self._hosts))
 
     @cached_property

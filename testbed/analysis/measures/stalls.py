@@ -169,9 +169,20 @@ def _infer_stalled_workers(run: RunView, workers: list[str], last_active: Mappin
         if run.end - max(since, run.failures[0].time) <= threshold or not peers:
             continue
         lost = [peer for peer in peers if get_host(peer) in failed_hosts]
+        if not lost and _may_be_unsampled(run, worker, peers):
+            continue
         if lost or since >= run.failures[0].time - threshold / IDLE_FACTOR:  # an older wait has another cause
             stalled[worker] = _Wait(since, tuple(lost))
     return stalled
+
+
+def _may_be_unsampled(run: RunView, worker: str, peers: list[str]) -> bool:
+    """Return whether a worker waits for a server that samples its clients, or that has not yet given it any work."""
+    if any(peer in run.spec.network.workers for peer in peers):
+        return False
+    if run.spec.algorithm.hyper.get("fraction", 1) != 1:
+        return True
+    return worker not in run.compute_spans and not run.spec.get_outages(worker)
 
 
 def _compute_threshold(run: RunView, activity: Iterable[Intervals]) -> float:

@@ -13,6 +13,7 @@ from testbed.analysis.measures.outages import has_failures
 from testbed.analysis.measures.peer_selection import compute_long_pull_fraction
 from testbed.analysis.measures.stragglers import StragglerStats
 from testbed.analysis.quantities import format_factor, format_number
+from testbed.analysis.text.formatting import list_names
 from testbed.analysis.text.network import format_rate
 from testbed.record.results import Results
 
@@ -40,19 +41,41 @@ def describe_bottleneck(comparison: Comparison, label: str, brief: bool = False)
 def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str:
     if (item := comparison.bottlenecks.get(label)) is None:
         return ""
+    if item.cause == "failure":
+        hosts = [host for host, _ in item.downtimes]
+        phrase = f"the outage of {hosts[0]}" if len(hosts) == 1 else f"outages of {list_names(hosts)}"
+        if brief:
+            return phrase if len(hosts) == 1 else "outages"
+        return f"{comparison.display_names.get(label, label)} loses {item.fraction:.0%} of its time to {phrase}."
+    text = _describe_limit(comparison, label, item, brief)
+    if brief or not item.downtimes:
+        return text
+    (host, fraction), *others = item.downtimes
+    if others:
+        return f"{text} Also, {len(item.downtimes)} hosts are down for up to {fraction:.0%} of the time."
+    return f"{text} Also, {host} is down for {fraction:.0%} of the time."
+
+
+def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief: bool) -> str:
     name = comparison.display_names.get(label, label)
     results = comparison.results
+    if item.pace:
+        phrase, cause = _name_cause(results, item.pace)
+        text = f"{name} keeps computing, but its rounds wait for {cause}."
+        if item.cause == "overlap":
+            phrase = f"compute or {phrase}"
+            text += " The records cannot tell whether faster rounds or faster steps help more; testbed what-if can."
+        return phrase if brief else text
     if item.cause == "compute":
-        reason = ": its workers rarely wait"
+        is_sampled = results.specs_by_label[label].algorithm.hyper.get("fraction", 1) != 1
+        reason = ": its sampled workers rarely wait" if is_sampled else ": its workers rarely wait"
         if (1 - item.fraction) * MIN_SLOWDOWN <= 1:
             reason = f", although it waits {item.fraction:.0%} of the time"
         return "compute" if brief else f"{name} is limited by compute{reason}."
     if item.cause == "samples":
-        reason = "its workers rarely wait"
-        if item.subject:
-            bound = ">" if math.isinf(comparison.ranking[label].time.value) else ""
-            factor = ("over " if bound else "") + format_factor(item.value, bound)
-            reason = f"it needs {factor} {comparison.display_names[item.subject]}'s samples"
+        bound = ">" if math.isinf(comparison.ranking[label].time.value) else ""
+        factor = ("over " if bound else "") + format_factor(item.value, bound)
+        reason = f"it needs {factor} {comparison.display_names[item.subject]}'s samples"
         return "sample efficiency" if brief else f"{name} is limited by sample efficiency: {reason}."
 
     waits = f"{name} {_describe_waiting(comparison, label, item)}"

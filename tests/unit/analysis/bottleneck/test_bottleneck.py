@@ -7,6 +7,7 @@ import pytest
 import testbed as tb
 from testbed.analysis.bottleneck.time_sampling import RunSampler
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.measures.stalls import find_stalls
 from testbed.analysis.text.explanation import describe_bottleneck
 from tests.support.cli import call_without_report
 
@@ -67,7 +68,7 @@ def test_slow_link_is_not_mistaken_for_a_straggler(tmp_path, scale):
 def test_workers_that_are_not_sampled_do_not_wait(tmp_path):
     """One of three equal workers trains at a time, on fast links."""
     comparison = compare(tmp_path, algorithms=[{"fedavg": {"fraction": 0.3, "local_steps": 2}}])
-    assert comparison.bottlenecks["fedavg"].cause == "samples"  # it misses the target of 100%
+    assert describe_bottleneck(comparison, "fedavg").endswith("limited by compute: its sampled workers rarely wait.")
 
 
 @pytest.mark.exhaustive
@@ -196,3 +197,40 @@ def test_one_of_two_equal_limits_is_not_singled_out(tmp_path):
     assert "bandwidth on several links" in describe_bottleneck(comparison, "ssgd")
     comparison = compare(tmp_path / "b", compute={"slowdown": [1, 4, 4.2]}, horizon=SHORT)
     assert describe_bottleneck(comparison, "ssgd", brief=True) == "stragglers"
+
+
+@pytest.mark.parametrize(("lr", "time", "cause"), [(0.002, 12, "compute"), (0.3, 12, "latency"), (0.3, 24, "overlap")])
+def test_overlapped_rounds_matter_once_local_training_converges(tmp_path, lr, time, cause):
+    """A round trip hides 20 steps. Tiny steps add up however they are grouped, but large ones fit only local data."""
+    workload = {"lr": lr, "partition": {"dirichlet": 0.3}}
+    horizon = {"time": f"{time} s", "evaluate_every": "1 s", "target": "100%"}
+    comparison = compare(tmp_path, {**FAST, "rtt": "1950 ms"}, None, workload, horizon=horizon, algorithms=["nbsync"])
+    assert comparison.bottlenecks["nbsync"].cause == cause
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("kind", ["crash", "pause"])
+def test_outage_is_named_even_if_workers_keep_computing(tmp_path, kind):
+    """No round ends during 15 of the 20 s."""
+    failures = {"w3": {"at": "2 s", "duration": "15 s", "kind": kind}}
+    comparison = compare(tmp_path, failures=failures, algorithms=["ssgd", "nbsync"])
+    for label in ("ssgd", "nbsync"):
+        assert comparison.bottlenecks[label].fraction == pytest.approx(0.75, abs=0.03)
+        assert describe_bottleneck(comparison, label).endswith("of its time to the outage of w3.")
+
+
+@pytest.mark.exhaustive
+def test_crashed_worker_does_not_wait_for_the_others(tmp_path):
+    comparison = compare(tmp_path, network={"workers": 4}, failures={"w3": "4 s"}, algorithms=["asgd"])
+    expected = "ASGD is limited by compute: its workers rarely wait. Also, w3 is down for 80% of the time."
+    assert describe_bottleneck(comparison, "asgd") == expected
+
+
+@pytest.mark.exhaustive
+def test_worker_that_is_not_sampled_has_not_stalled(tmp_path):
+    """Ten rounds of one worker cannot reach all of twelve."""
+    algorithms = [{"fedavg": {"fraction": 0.08, "local_steps": 2, "timeout": "0.3 s"}}]
+    horizon = {"time": "2 s", "evaluate_every": "1 s", "target": "100%"}
+    failures = {"w4": {"joins": "1 s"}}
+    comparison = compare(tmp_path, network={"workers": 12}, algorithms=algorithms, horizon=horizon, failures=failures)
+    assert find_stalls(comparison.results) == {}
