@@ -26,6 +26,18 @@ from testbed.scripting.experiment import parse_experiment
 TOLERANCE = 0.15
 NUM_SEEDS = 3
 EXPERIMENTS = yaml.safe_load("""
+offices:
+  network:
+    sites: {hamburg: {hosts: [server, w1, w2]}, austin: {hosts: [w3, w4]}, pune: {hosts: [w5, w6]}}
+    links:
+      - {between: [hamburg, austin], bandwidth: 100 Mbit/s, rtt: 130 ms}
+      - {between: [hamburg, pune], bandwidth: 50 Mbit/s, rtt: 140 ms, loss: 0.2%}
+      - {between: [austin, pune], bandwidth: 30 Mbit/s, rtt: 250 ms, loss: 0.2%}
+    server: server
+  workload: {data: digits, model: mlp, batch_size: 32, lr: 0.3, partition: {dirichlet: 0.3}, payload: 4 MB}
+  compute: {step: 150 ms, slowdown: {w5: 1.5, w6: 1.5}}
+  algorithms: [fedavg]
+  horizon: {time: 15 min, evaluate_every: 2 s, target: 93%, until_target: true}
 slow-link:
   network:
     sites: {paris: {hosts: [server, w1, w2]}, oslo: {hosts: [w3]}, lima: {hosts: [w4]}}
@@ -71,7 +83,7 @@ def check(name: str, seeds: list[int], engine: str | None, results: Path, jobs: 
     experiment = {"name": name, "seeds": seeds, **COMMON, **EXPERIMENTS[name]}
     prediction = tb.what_if(experiment, engine=engine, results=results, jobs=jobs, progress=False)
     (relax,) = prediction.best.values()
-    best = prediction.table.iloc[0]
+    best = prediction.table.query("group != 'diagnosis'").iloc[0]
     before = emulate(experiment, results, jobs)
     after = emulate({**experiment, "name": f"{name}-relaxed", "relax": relax}, results, jobs)
     speedup = before / after

@@ -38,7 +38,7 @@ def what_if(
     factor: Annotated[float, _option(metavar="X", help="Factor by which each limit is relaxed.")] = 2,
     seeds: Annotated[int | None, _option(metavar="N", help="Number of paired seeds; default: 3 or 4.")] = None,
     confirm: Annotated[
-        int | None, _option(metavar="N", help="Changes per algorithm to run to the target; default: one or two.")
+        int | None, _option(metavar="N", help="Changes per algorithm to run to the target; default: the promising.")
     ] = None,
     engine: Annotated[Engine | None, _option(help="Default: sim, if it models all of the file's settings.")] = None,
     only: Only = None,
@@ -53,7 +53,7 @@ def what_if(
 ) -> None:
     """Find the change that speeds up training most.
 
-    Relaxes one limit of the network or the workers at a time. Short runs rank the changes in samples per second, and
+    Tries free settings first, and then faster links and workers. Short runs rank the changes in samples per second, and
     the best are confirmed in time to target. Finished runs are kept in <experiment>-what-if.
     """
     from testbed.runner.experiment import ExecutionOptions
@@ -61,6 +61,7 @@ def what_if(
     from testbed.tools.what_if.outputs import write_outputs
     from testbed.tools.what_if.profiler import Request, find_gains
     from testbed.tools.what_if.terminal import CountingListener, format_findings
+    from testbed.tools.what_if.text import PASTE_HINT, list_lines_to_paste
 
     request = Request(factor, seeds, confirm, engine.value if engine else None)
     options = ExecutionOptions(jobs, timeout, keep_going, rerun_stale, cluster)
@@ -68,7 +69,10 @@ def what_if(
     with handle_interrupt():
         findings, num_failed = find_gains(sweep, request, results, options, CountingListener())
         show_blocks(format_findings(findings))
-        _print_commands(findings, sweep, file, settings or (), results)
+        if lines := list_lines_to_paste(findings):
+            echo(f"\n{PASTE_HINT}\n")
+            echo_unwrapped("\n".join(lines))
+        _print_commands(findings, sweep, file, settings or (), results, request.engine)
         echo("")
         for title, path in write_outputs(sweep, findings, results):
             echo_unwrapped(f"{title}: {path}")
@@ -76,14 +80,16 @@ def what_if(
         raise typer.Exit(1)
 
 
-def _print_commands(findings: Findings, sweep: Sweep, file: Path, settings: Sequence[str], results: Path) -> None:
+def _print_commands(
+    findings: Findings, sweep: Sweep, file: Path, settings: Sequence[str], results: Path, engine: str | None
+) -> None:
     """Print a command for each recommended change, which runs the algorithms that it is best for."""
     labels: dict[str, list[str]] = {}
     for algorithm in findings.algorithms:
         if algorithm.best:
             labels.setdefault(algorithm.best.relax, []).append(algorithm.label)
     if labels:
-        echo('\nTo apply the best change, add its "relax" key to the file, or run:')
+        echo("\nTo run the change with the largest gain, without editing the file:")
     for relax, selected in labels.items():
         words = ["testbed", "run", str(file)]
         for setting in (*settings, f"relax={relax}"):
@@ -92,6 +98,8 @@ def _print_commands(findings: Findings, sweep: Sweep, file: Path, settings: Sequ
             words += ["--only", f"{axis}={value}"]
         digest = hashlib.sha256(repr((settings, relax)).encode()).hexdigest()[:4]  # other changes must not conflict
         words += ["--only", ",".join(selected), "--name", f"{sweep.tuning_dir[:50]}-relaxed-{digest}"]
+        if engine:
+            words += ["--engine", engine]
         if results != Path("results"):
             words += ["--results", str(results)]
         echo_unwrapped(f"  {shlex.join(words)}")

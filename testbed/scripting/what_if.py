@@ -29,7 +29,7 @@ class WhatIf:
 
     @property
     def best(self) -> dict[str, Any]:
-        """The value of the `relax` key that applies the best change, for each algorithm label that any change helps."""
+        """The `relax` value with the largest confirmed gain, except latency, for each label that any change helps."""
         from testbed.spec.parsing.yaml_loader import parse_yaml
 
         algorithms = self._findings.algorithms
@@ -46,14 +46,11 @@ class WhatIf:
         return plot_gains(self._findings)
 
     def __repr__(self) -> str:
-        from testbed.tools.what_if.text import describe_gains, list_remarks
+        from testbed.tools.what_if.text import PASTE_HINT, describe_gains, list_lines_to_paste, list_remarks
 
-        paragraphs = []
-        for algorithm in self._findings.algorithms:
-            text = describe_gains(algorithm)
-            if algorithm.best:
-                text += f"\nTo apply the best change, add relax: {algorithm.best.relax}"
-            paragraphs.append(text)
+        paragraphs = [describe_gains(algorithm) for algorithm in self._findings.algorithms]
+        if lines := list_lines_to_paste(self._findings):
+            paragraphs += [PASTE_HINT, "\n".join(lines)]
         return "\n\n".join([*paragraphs, "\n".join(list_remarks(self._findings))])
 
 
@@ -73,15 +70,15 @@ def what_if(
     cluster: str = "",
     progress: bool | Listener = True,
 ) -> WhatIf:
-    """Relax one limit of an experiment at a time and rank the changes, like `testbed what-if`.
+    """Try free settings and relaxed limits on an experiment and rank the changes, like `testbed what-if`.
 
     Args:
         experiment: Path of an experiment file, an `Experiment`, or a dict of sections that includes "name".
         only: Labels of the algorithms to examine, and "AXIS=VALUE" for each axis of a matrix.
         factor: Factor by which each limit is relaxed.
         seeds: Number of paired seeds that confirm a change. Defaults to 4 if the experiment has as many, or else 3.
-        confirm: Number of changes per algorithm that run to the target. By default, the most promising one does, and a
-            second if it could be better.
+        confirm: Number of changes per algorithm that run to the target. By default, all promising free changes do,
+            and one or two others.
         engine: Defaults to "sim" if that models all settings, and otherwise to the experiment's engine.
         results: Root directory of all results. The runs are kept in `<name>-what-if`.
         jobs: Maximum number of parallel runs. Defaults to one per CPU core.

@@ -13,14 +13,15 @@ import numpy as np
 import pandas as pd
 from ruamel.yaml import YAML
 
-from testbed.analysis.text.formatting import list_names
+from testbed.analysis.text.formatting import join_names, list_names
 from testbed.network.model import Network
 from testbed.network.relaxation import explain_fixed_server
 from testbed.network.routes import compute_site_rtt, find_site_paths
 from testbed.record.results import Results
 from testbed.spec.experiment import Experiment
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.relax import Relaxation
+from testbed.spec.sections.relax import SETTINGS, Relaxation
+from testbed.tools.what_if.free_changes import NO_IDLE_RESTART, list_tcp_changes, list_tcp_names
 
 SUBJECTS = {
     "bandwidth": "all bandwidth",
@@ -45,7 +46,8 @@ SLOWEST_MARGIN = 0.95
 def list_candidates(experiment: Experiment, results: Results, end: float, factor: float) -> list[Relaxation]:
     """Return the changes that can affect the only run in `results`, which ends after `end` seconds."""
     (run,) = results.specs.values()
-    candidates = [Relaxation.model_validate({kind: factor}) for kind in SUBJECTS]
+    candidates = [*list_tcp_changes(run, factor), Relaxation(outages=False)]
+    candidates += [Relaxation.model_validate({kind: factor}) for kind in SUBJECTS if kind != "buffers"]
     if not results.links["drops"].any():
         candidates.remove(Relaxation(queues=factor))
     if busiest := _relax_busiest_link(run, results.links, end, factor):
@@ -57,7 +59,8 @@ def list_candidates(experiment: Experiment, results: Results, end: float, factor
     if 0 < len(slowest) < len(run.network.workers):
         candidates.append(Relaxation(compute=factor, workers=slowest))
     candidates += [Relaxation(server=site) for site in _choose_server_sites(run, results.messages)]
-    return [candidate for candidate in candidates if candidate.has_effect(experiment.network, experiment.compute)]
+    sections = experiment.network, experiment.compute, experiment.failures
+    return [candidate for candidate in candidates if candidate.has_effect(*sections)]
 
 
 def _relax_busiest_link(run: RunSpec, counters: pd.DataFrame, end: float, factor: float) -> Relaxation | None:
@@ -148,6 +151,12 @@ def describe_change(change: Relaxation) -> str:
     """Describe a change, such as "doubling all bandwidth" or "dividing latency by 10"."""
     if change.server:
         return f"moving the server to {change.server}"
+    if change == NO_IDLE_RESTART:
+        return "turning off slow start after idle"
+    if change.tcp:
+        return f"using {join_names(list(list_tcp_names(change.tcp)))}"
+    if change.outages is False:
+        return "preventing outages and crashes"
     subject = SUBJECTS[change.kind]
     if change.between:
         subject = "the bandwidth of " + "\N{EN DASH}".join(change.between)
@@ -163,15 +172,18 @@ def describe_change(change: Relaxation) -> str:
 
 def format_relax(changes: Sequence[Relaxation]) -> str:
     """Format the value of an experiment's `relax` key as one line of YAML."""
-    entries = []
-    for change in changes:
-        settings = change.settings
-        if not change.server and float(settings[change.kind]).is_integer():
-            settings[change.kind] = int(settings[change.kind])
-        entries.append(settings)
+    # Each entry is formatted separately, since a list would lose the braces of those with one key.
+    text = ", ".join(map(_format_entry, changes))
+    return f"[{text}]" if len(changes) > 1 else text
+
+
+def _format_entry(change: Relaxation) -> str:
+    settings = change.settings
+    if change.kind not in SETTINGS and float(settings[change.kind]).is_integer():
+        settings[change.kind] = int(settings[change.kind])
     yaml = YAML()
     yaml.default_flow_style = True
     yaml.width = sys.maxsize
     text = StringIO()
-    yaml.dump(entries if len(entries) > 1 else entries[0], text)
+    yaml.dump(settings, text)
     return text.getvalue().strip()

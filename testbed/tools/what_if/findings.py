@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import math
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
+from typing import Literal, TypeAlias
 
 import pandas as pd
 
@@ -17,6 +19,7 @@ from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes
 from testbed.record.symlinks import is_inside
+from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise, serialise
 
@@ -29,8 +32,12 @@ LOCAL_PREFERENCE = 1.03
 """Weight of the gain from changing one link or a few workers, so that it wins a near tie with changing all of them."""
 COLUMNS = (
     "algorithm", "change", "throughput_speedup", "speedup", "bound", "low", "high",
-    "time_before", "time_after", "relax",
+    "time_before", "time_after", "relax", "group",
 )  # fmt: skip
+Group: TypeAlias = Literal["free", "paid", "diagnosis"]
+"""Whether a change is a setting, has a price, or cannot be made."""
+FREE_KINDS = frozenset({"tcp", "buffers", "server"})
+"""The keys of `relax` that cost nothing."""
 
 
 @dataclass(frozen=True)
@@ -49,6 +56,22 @@ class Gain:
     """Ratio of the median times to target; None if it was not measured, or both missed the target."""
     time: float | None = None
     """Median time to target in seconds, infinite if it was missed; None if it was not measured."""
+    requirements: tuple[str, ...] = ()
+    """What real hosts need for a free change."""
+
+    @cached_property
+    def group(self) -> Group:
+        """The group of the last entry of `relax`. Any entries of the experiment itself precede it."""
+        value = parse_yaml(self.relax, "relax").value
+        keys = value[-1] if isinstance(value, list) else value
+        if "latency" in keys:
+            return "diagnosis"
+        return "paid" if FREE_KINDS.isdisjoint(keys) else "free"
+
+    @property
+    def helps(self) -> bool:
+        """Whether a speedup of at least `MIN_SPEEDUP` was confirmed."""
+        return self.speedup is not None and self.speedup.bound != "<" and self.speedup.factor >= MIN_SPEEDUP
 
     @property
     def rank(self) -> tuple[bool, float]:
@@ -79,11 +102,12 @@ class AlgorithmGains:
 
     @property
     def best(self) -> Gain | None:
-        """The change to recommend; None if no confirmed change helps."""
-        for gain in self.gains:
-            if gain.speedup and gain.speedup.bound != "<" and gain.speedup.factor >= MIN_SPEEDUP:
-                return gain
-        return None
+        """The change with the largest confirmed gain, of those that can be made; None if none helps."""
+        return next((gain for gain in self.gains if gain.helps and gain.group != "diagnosis"), None)
+
+    def select(self, group: Group) -> list[Gain]:
+        """Return the ranked changes of a group."""
+        return [gain for gain in self.gains if gain.group == group]
 
 
 @dataclass(frozen=True)
@@ -102,7 +126,7 @@ class Findings:
         for algorithm in self.algorithms:
             for gain in algorithm.gains:
                 row = {"algorithm": algorithm.label, "change": gain.change, "time_before": algorithm.time}
-                row |= {"bound": "", "relax": gain.relax}
+                row |= {"bound": "", "relax": gain.relax, "group": gain.group}
                 if gain.throughput and not gain.throughput.bound:
                     row["throughput_speedup"] = gain.throughput.factor
                 if gain.time is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
+from testbed.analysis.bottleneck.transfer_limits import MAX_CONTROL_BYTES
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.confidence_intervals import compute_ratio_interval, sample_median
 from testbed.analysis.measures.program_usage import read_timings
@@ -84,18 +85,28 @@ def get_duration(results: Results) -> float:
     return next(iter(results.ends.values()), results.horizon.time)
 
 
+def get_training_time(results: Results) -> float:
+    """Return the seconds after which the only run reached its target, or else ended."""
+    duration = get_duration(results)
+    (run,) = results.specs.values()
+    if run.horizon.until_target or run.algorithm.programs or run.horizon.metric == STEP_TIME.name:
+        return duration
+    return min(duration, read_times(results).median + STOP_GRACE_PERIOD)
+
+
 def shorten(experiment: Experiment, baseline: Results) -> Experiment:
     """Return the experiment that screens changes, given the complete run of its first seed.
 
     It stops after a number of samples rather than seconds, so that every change is timed on the same work.
     """
     (run,) = baseline.specs.values()
-    duration = get_duration(baseline)
-    rounds = baseline.metrics["version"].to_numpy().max(initial=1)
+    duration = get_training_time(baseline)
+    metrics = baseline.metrics[baseline.metrics["time"] <= duration]
+    rounds = metrics["version"].to_numpy().max(initial=1)
     fraction = min(1.0, max(SCREENING_FRACTION, MIN_ROUNDS / rounds))
     if _has_schedule(run, duration):  # the start is not representative
         fraction = 1.0
-    samples = math.ceil(fraction * baseline.metrics["samples"].to_numpy().max(initial=0))
+    samples = math.ceil(fraction * metrics["samples"].to_numpy().max(initial=0))
     samples = max(samples, 2 * len(run.network.workers) * run.workload.batch_size)
     time = float(min(MAX_DURATION, max(run.horizon.time, math.ceil(MAX_SLOWDOWN * fraction * duration))))
     limits = {"samples": samples, "time": time, "rounds": None, "until_target": False}
@@ -128,11 +139,18 @@ def compare_throughput(changed: Results, baseline: Results) -> Speedup | None:
 
 
 def compare_traffic(changed: Results, baseline: Results) -> float:
-    """Return the ratio of the payload bytes per second that two screening runs delivered; 1 if there are none."""
+    """Return the ratio of the rates at which two screening runs delivered updates; 1 if there are none.
 
-    def get_rate(results: Results) -> float:
-        size = float(results.messages.dropna(subset="arrived")["bytes"].sum())
-        return size and size / get_duration(results)
+    More streams add bytes of headers, and a ring may split a vector into more messages, so both rates must rise.
+    """
 
-    base_rate = get_rate(baseline)
-    return get_rate(changed) / base_rate if base_rate else 1.0
+    def get_rates(results: Results) -> tuple[float, float]:
+        sizes = results.messages.dropna(subset="arrived")["bytes"]
+        sizes = sizes[sizes > MAX_CONTROL_BYTES]
+        if sizes.empty:
+            return 0.0, 0.0
+        duration = get_duration(results)
+        return float(sizes.sum()) / duration, len(sizes) / duration
+
+    pairs = zip(get_rates(changed), get_rates(baseline), strict=True)
+    return min(rate / base_rate if base_rate else 1.0 for rate, base_rate in pairs)

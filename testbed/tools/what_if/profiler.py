@@ -1,8 +1,9 @@
 """The search for the change that speeds up each algorithm most.
 
-1. Run the unchanged experiment to its target.
+1. Run the unchanged experiment to its target, unless the user has.
 2. Screen each change with one short run, which gives its gain in samples per second.
-3. Run the most promising change to the target, on the same seeds as in step 1. Repeat while another could beat it.
+3. Run the promising changes to the target, on the same seeds as in step 1.
+4. Do the same for the free changes together, and for any change that could beat the confirmed ones.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import itertools
 import math
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from functools import reduce
 from pathlib import Path
 
 from testbed.analysis.algorithm_names import format_algorithm
@@ -20,7 +22,6 @@ from testbed.analysis.text.formatting import format_count, join_names, list_name
 from testbed.errors import EmulationUnavailableError, IncompleteError, UserError
 from testbed.network.dynamics import RANDOM_KINDS
 from testbed.record.results import Results
-from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, tune_experiment
 from testbed.runner.loading import install_builtin_datasets
@@ -34,8 +35,10 @@ from testbed.spec.sections.seeds import MAX_NUM_SEEDS
 from testbed.spec.sim_limits import PACKETS, list_unsupported
 from testbed.spec.sweep import Sweep
 from testbed.tools.what_if import measurement
-from testbed.tools.what_if.candidates import SUBJECTS, describe_change, format_relax, list_candidates
-from testbed.tools.what_if.findings import MIN_SPEEDUP, SUFFIX, AlgorithmGains, Findings, Gain
+from testbed.tools.what_if.candidates import SUBJECTS, list_candidates
+from testbed.tools.what_if.findings import SUFFIX, AlgorithmGains, Findings
+from testbed.tools.what_if.free_changes import BBR
+from testbed.tools.what_if.selection import ChangeSelection, ChangeSet
 from testbed.tools.what_if.stages import StageRunner
 
 LATENCY_FRACTION = 0.4
@@ -65,53 +68,6 @@ class Request:
                 raise UserError(f"invalid {name}: expected a count from 1 to {MAX_NUM_SEEDS}, got {value!r}")
 
 
-@dataclass
-class _Candidates:
-    """The changes of one algorithm, and what is known about them so far."""
-
-    experiment: Experiment
-    """The unchanged experiment, with only this algorithm."""
-    times: measurement.Times
-    screening: Experiment | None
-    """Its shortened version; None if every change runs in full."""
-    errors: list[str]
-    """Reasons why the unchanged runs are invalid, such as a stall."""
-    gains: dict[Relaxation, Gain] = field(default_factory=dict)
-    pending: dict[Relaxation, float] = field(default_factory=dict)
-    """The speedup that each unconfirmed change might give."""
-
-    def take_best(self, count: int, threshold: float = 0.0) -> list[Relaxation]:
-        """Remove and return up to `count` of the most promising changes that might reach `threshold`.
-
-        Without screening, nothing is known about the changes, so all are returned.
-        """
-        ranked = sorted(self.pending, key=lambda change: -self.pending[change])
-        if self.screening:
-            ranked = [change for change in ranked[:count] if self.pending[change] >= threshold]
-        for change in ranked:
-            del self.pending[change]
-        return ranked
-
-    def take_rival(self) -> list[Relaxation]:
-        """Remove and return the next change, if it might beat those that are confirmed."""
-        best = max([1.0, *(gain.speedup.factor for gain in self.gains.values() if gain.speedup)])
-        kinds = {change.kind for change, gain in self.gains.items() if gain.time is not None}
-        # Changes of one kind affect learning alike, so screening has already ranked them.
-        self.pending = {change: promise for change, promise in self.pending.items() if change.kind not in kinds}
-        return self.take_best(1, threshold=max(MIN_SPEEDUP, best / MIN_SPEEDUP))
-
-    def summarise(self) -> AlgorithmGains:
-        run = expand(self.experiment)[0]
-        return AlgorithmGains(
-            label=run.algorithm.label,
-            name=format_algorithm([run.algorithm]),
-            measure=self.times.measure,
-            time=self.times.median,
-            gains=tuple(sorted(self.gains.values(), key=lambda gain: gain.rank)),
-            baseline=str(RunDir.for_run(Path(), run).path),
-        )
-
-
 def find_gains(
     sweep: Sweep, request: Request, results: Path, options: ExecutionOptions, listener: Listener
 ) -> tuple[Findings, int]:
@@ -127,21 +83,29 @@ def find_gains(
     install_builtin_datasets(sweep)
     warn_about_ignored_settings(sweep)
     experiment = _prepare(tune_experiment(sweep, results, options, listener).first, request)
-    runner = StageRunner(sweep.tuning_dir + SUFFIX, results, options, listener)
+    _, slash, cell = sweep.first.name.partition("/")
+    runner = StageRunner(sweep.tuning_dir + SUFFIX, results, options, listener, source=sweep.tuning_dir + slash + cell)
 
-    algorithms = _run_unchanged(experiment, request.factor, runner)
-    if not algorithms:
-        raise IncompleteError(f"the unchanged experiment failed; {runner.failures[0]}")
+    may_emulate = request.engine is None and sweep.first.engine == "virtual" and experiment.engine == "sim"
+    # Until the engine of the confirmation is known, further seeds might run in vain.
+    pilot = experiment.model_copy(update={"seeds": experiment.seeds[:1]}) if may_emulate else experiment
+    algorithms = _run_unchanged(pilot, request.factor, runner)
     _screen(algorithms, runner)
     notes = []
-    if request.engine is None and sweep.first.engine == "virtual" and any(map(_depends_on_slow_start, algorithms)):
+    if may_emulate and (reason := _explain_emulation(algorithms)):
         with suppress(EmulationUnavailableError):  # the simulated times then get a warning
-            algorithms = _emulate_unchanged(algorithms, runner)
+            algorithms = _repeat_unchanged(algorithms, "virtual", experiment.seeds, runner)
             experiment = experiment.model_copy(update={"engine": "virtual"})
-            notes.append("The short runs are simulated; the others are emulated, because latency dominates")
-    _confirm([(item, change) for item in algorithms for change in item.take_best(request.confirm or 1)], runner)
+            notes.append(f"The short runs are simulated; the others are emulated, because {reason}")
+    if may_emulate and experiment.engine == "sim":
+        algorithms = _repeat_unchanged(algorithms, "sim", experiment.seeds, runner)
+
+    _confirm([(item, changes) for item in algorithms for changes in item.choose_first(request.confirm)], runner)
+    chosen = [(item, changes) for item in algorithms for changes in item.add_combination()]
     if request.confirm is None:
-        _confirm([(item, change) for item in algorithms for change in item.take_rival()], runner)
+        chosen += [(item, changes) for item in algorithms for changes in item.choose_rivals()]
+    _confirm(chosen, runner)
+    notes += _iter_bbr_notes(algorithms)
 
     summaries = tuple(item.summarise() for item in algorithms)
     warnings = tuple(dict.fromkeys(_iter_warnings(experiment, algorithms, runner.failures)))
@@ -180,87 +144,139 @@ def _list_unsimulated(experiment: Experiment) -> list[str]:
     return [label for label in list_unsupported(expand(experiment)[0]) if label != PACKETS]
 
 
-def _run_unchanged(experiment: Experiment, factor: float, runner: StageRunner) -> list[_Candidates]:
+def _run_unchanged(experiment: Experiment, factor: float, runner: StageRunner) -> list[ChangeSelection]:
     """Run each algorithm to the target, and choose the changes to try on those that finish."""
-    variants = []
+    singles = []
     for entry in experiment.algorithms:
         horizon = experiment.horizon.model_copy(update={"until_target": _can_screen(experiment, entry)})
-        single = experiment.model_copy(update={"algorithms": (entry,), "horizon": horizon})
-        variants.append(runner.build_variant(single, None, "full"))
-    runner.run("Running the unchanged experiment", variants)
-    return [_choose_changes(variant, results, factor) for variant in variants if (results := runner.load(variant))]
+        singles.append(experiment.model_copy(update={"algorithms": (entry,), "horizon": horizon}))
+    baselines = _run_baselines(singles, runner)
+    return [_choose_changes(*baseline, factor) for baseline in baselines if baseline]
 
 
-def _choose_changes(experiment: Experiment, results: Results, factor: float) -> _Candidates:
+def _repeat_unchanged(
+    algorithms: Sequence[ChangeSelection], engine: str, seeds: tuple[int, ...], runner: StageRunner
+) -> list[ChangeSelection]:
+    """Run the unchanged experiment on the engine and the seeds that will confirm the changes."""
+    experiments = [item.experiment.model_copy(update={"engine": engine, "seeds": seeds}) for item in algorithms]
+    repeated = []
+    for item, baseline in zip(algorithms, _run_baselines(experiments, runner), strict=True):
+        if baseline:
+            experiment, results = baseline
+            times = measurement.read_times(results)
+            repeated.append(replace(item, experiment=experiment, times=times, errors=measurement.list_errors(results)))
+    return repeated
+
+
+def _run_baselines(experiments: Sequence[Experiment], runner: StageRunner) -> list[tuple[Experiment, Results] | None]:
+    """Return each experiment, named after the directory of its runs, and its results; None for those that fail."""
+    engine = experiments[0].engine
+    variants = [runner.build_baseline(experiment) for experiment in experiments]
+    runner.run(f"Running the unchanged experiment on {engine}", variants)
+    baselines = []
+    for experiment, variant in zip(experiments, variants, strict=True):
+        results = runner.load(variant)
+        named = experiment.model_copy(update={"name": variant.name})
+        baselines.append((named, results) if results else None)
+    if not any(baselines):
+        raise IncompleteError(f"the unchanged experiment failed on the {engine} engine; {runner.failures[-1]}")
+    return baselines
+
+
+def _choose_changes(experiment: Experiment, results: Results, factor: float) -> ChangeSelection:
     (entry,) = experiment.algorithms
     first = results.of_run(entry.label, experiment.seeds[0])
     screening = measurement.shorten(experiment, first) if _can_screen(experiment, entry) else None
-    candidates = _Candidates(experiment, measurement.read_times(results), screening, measurement.list_errors(results))
-    for change in list_candidates(experiment, first, measurement.get_duration(first), factor):
-        is_local = bool(change.between or change.lan or change.workers)
-        candidates.gains[change] = Gain(describe_change(change), format_relax([*experiment.relax, change]), is_local)
-        candidates.pending[change] = 0.0
-    return candidates
+    item = ChangeSelection(experiment, measurement.read_times(results), screening, measurement.list_errors(results))
+    for change in list_candidates(experiment, first, measurement.get_training_time(first), factor):
+        item.add((change,))
+    return item
 
 
-def _screen(algorithms: Sequence[_Candidates], runner: StageRunner) -> None:
+def _screen(algorithms: Sequence[ChangeSelection], runner: StageRunner) -> None:
     """Measure each change's gain in samples per second."""
-    plans = []
-    for item in algorithms:
-        if item.screening:
-            variants = {change: runner.build_variant(item.screening, change, "short") for change in (None, *item.gains)}
-            plans.append((item, variants))
-    runner.run("Screening the changes", [variant for _, variants in plans for variant in variants.values()])
-    for item, variants in plans:
-        baseline = runner.load(variants[None])
-        for change, gain in item.gains.items():
-            results = runner.load(variants[change])
+    plans = [(item, dict(_plan_short_runs(item, runner))) for item in algorithms]
+    runner.run("Screening the changes", [variant for _, pairs in plans for pair in pairs.values() for variant in pair])
+    for item, pairs in plans:
+        references = {reference.name: reference for reference, _ in pairs.values()}
+        baselines = {name: runner.load(reference) for name, reference in references.items()}
+        for changes, (reference, variant) in pairs.items():
+            baseline = baselines[reference.name]
+            results = runner.load(variant)
             if baseline is None or results is None:
                 continue
+            gain = item.gains[changes]
             throughput = measurement.compare_throughput(results, baseline)
-            item.gains[change] = replace(gain, throughput=throughput)
+            if BBR not in changes or variant.engine != "sim":  # simulated BBR is too rough to be shown
+                item.gains[changes] = replace(gain, throughput=throughput)
             # Workers that never wait process no more samples on a faster network, but exchange more updates.
             promise = max(throughput.factor if throughput else 0.0, measurement.compare_traffic(results, baseline))
-            item.pending[change] = gain.compute_priority(promise)
+            item.promises[changes] = gain.compute_priority(promise)
 
 
-def _depends_on_slow_start(item: _Candidates) -> bool:
+def _plan_short_runs(
+    item: ChangeSelection, runner: StageRunner
+) -> Iterator[tuple[ChangeSet, tuple[Experiment, Experiment]]]:
+    """Yield each change that can be screened, with the short runs without and with it."""
+    if item.screening is None:
+        return
+    unchanged = runner.build_variant(item.screening, None, "short")
+    for (change,) in item.gains:
+        reference = unchanged
+        if change == BBR and unchanged.engine == "live":
+            continue
+        if change == BBR and unchanged.engine == "sim":  # only the flow model has BBR, so both runs use that
+            sim = unchanged.sim.model_copy(update={"model": "flow"})
+            reference = runner.build_variant(unchanged.model_copy(update={"sim": sim}), None, "short")
+        yield (change,), (reference, runner.build_variant(reference, change, "short"))
+
+
+def _explain_emulation(algorithms: Sequence[ChangeSelection]) -> str:
+    """Return why the simulator cannot confirm the changes, or an empty string if it can."""
+    if any(map(_depends_on_slow_start, algorithms)):
+        return "latency dominates"
+    if any(item.may_gain_from_bbr for item in algorithms):
+        return "the simulator only approximates BBR"
+    return ""
+
+
+def _iter_bbr_notes(algorithms: Sequence[ChangeSelection]) -> Iterator[str]:
+    """Explain why BBR has no figure, unless the changes were confirmed on the virtual engine."""
+    untested = [item for item in algorithms if (BBR,) in item.gains and item.experiment.engine != "virtual"]
+    if any(item.may_gain_from_bbr or (BBR,) not in item.promises for item in untested):
+        yield "BBR is free and may help, but only --engine virtual can confirm it"
+    elif untested:
+        yield "BBR did not help in a rough simulation; --engine virtual can confirm that"
+
+
+def _depends_on_slow_start(item: ChangeSelection) -> bool:
     """Return whether simulated times depend on TCP's window after an idle period, which can be a round trip off."""
     if item.experiment.engine != "sim" or not item.experiment.network.tcp.slow_start_after_idle:
         return False
-    for change, gain in item.gains.items():
+    for (change, *_), gain in item.gains.items():
         if change.latency and gain.throughput:
             fraction = (1 - 1 / gain.throughput.factor) / (1 - 1 / change.latency)  # Amdahl's law
             return fraction >= LATENCY_FRACTION
     return False
 
 
-def _emulate_unchanged(algorithms: Sequence[_Candidates], runner: StageRunner) -> list[_Candidates]:
-    """Repeat the unchanged runs on the virtual engine, so that the changes are confirmed there."""
-    experiments = [item.experiment.model_copy(update={"engine": "virtual"}) for item in algorithms]
-    variants = [runner.build_variant(experiment, None, "full") for experiment in experiments]
-    runner.run("Emulating the unchanged experiment", variants)
-    emulated = []
-    for item, variant in zip(algorithms, variants, strict=True):
-        if results := runner.load(variant):
-            times = measurement.read_times(results)
-            emulated.append(replace(item, experiment=variant, times=times, errors=measurement.list_errors(results)))
-    if not emulated:
-        raise IncompleteError(f"the emulated runs failed; use --engine sim, or see {runner.failures[-1]}")
-    return emulated
-
-
-def _confirm(chosen: Sequence[tuple[_Candidates, Relaxation]], runner: StageRunner) -> None:
+def _confirm(chosen: Sequence[tuple[ChangeSelection, ChangeSet]], runner: StageRunner) -> None:
     """Measure the chosen changes in time to target."""
-    variants = [runner.build_variant(item.experiment, change, "full") for item, change in chosen]
+    variants = []
+    for item, (*others, last) in chosen:
+        experiment = reduce(Experiment.apply_relaxation, others, item.experiment)
+        variants.append(runner.build_variant(experiment, last, "full"))
     runner.run(f"Confirming {format_count(len(chosen), 'change')}", variants)
-    for (item, change), variant in zip(chosen, variants, strict=True):
+    for (item, changes), variant in zip(chosen, variants, strict=True):
+        item.tried.add(changes)
         if results := runner.load(variant):
             times = measurement.read_times(results)
-            item.gains[change] = replace(item.gains[change], speedup=times.compare(item.times), time=times.median)
+            item.gains[changes] = replace(item.gains[changes], speedup=times.compare(item.times), time=times.median)
 
 
-def _iter_warnings(experiment: Experiment, algorithms: Sequence[_Candidates], failures: Sequence[str]) -> Iterator[str]:
+def _iter_warnings(
+    experiment: Experiment, algorithms: Sequence[ChangeSelection], failures: Sequence[str]
+) -> Iterator[str]:
     if failures:
         yield f"{format_count(len(failures), 'run')} failed, so the ranking is incomplete; see {failures[0]}"
     if experiment.engine == "sim" and (ignored := _list_unsimulated(experiment)):
@@ -290,7 +306,7 @@ def _iter_notes(experiment: Experiment, algorithms: Sequence[AlgorithmGains]) ->
         yield "To narrow the intervals, raise --seeds; finished runs are kept"
     has_unconfirmed = any(gain.time is None for item in algorithms for gain in item.gains)
     if has_unconfirmed and any(event.kind in RANDOM_KINDS for event in experiment.network.events):
-        yield "Short runs see few of the random events; to run more changes to the target, use --confirm 4"
+        yield "Short runs see few of the random events; to run more changes to the target, use --confirm 8"
     absent = []
     for kind, subject in SUBJECTS.items():
         if not Relaxation.model_validate({kind: 2}).has_effect(experiment.network, experiment.compute):
@@ -299,5 +315,7 @@ def _iter_notes(experiment: Experiment, algorithms: Sequence[AlgorithmGains]) ->
         yield f"Not tried, because the experiment sets no such limit: {join_names(absent)}"
     if experiment.tune:
         yield "Every change keeps the tuned hyperparameters, whereas testbed run tunes a changed experiment again"
+    elif any(_can_screen(experiment, entry) for entry in experiment.algorithms):
+        yield "Hyperparameters, such as local steps, are also free; to search them, add tune: {trials: 12}"
     if experiment.workload.scale != 1:
         yield "workload.scale can distort the effects of latency, loss and queues"

@@ -14,7 +14,7 @@ from testbed.analysis.report.section import ReportSection
 from testbed.record.results import Results
 from testbed.tools.what_if.figure import plot_gains
 from testbed.tools.what_if.findings import read_findings
-from testbed.tools.what_if.text import describe_gains, list_remarks
+from testbed.tools.what_if.text import PASTE_HINT, describe_gains, list_lines_to_paste, list_remarks
 
 
 def build_what_if(results: Results) -> dict[str, Any] | None:
@@ -27,6 +27,8 @@ def build_what_if(results: Results) -> dict[str, Any] | None:
     return {
         "algorithms": [(item.label, describe_gains(item), item.best) for item in findings.algorithms],
         "image": b64encode(png.getvalue()).decode(),
+        "hint": PASTE_HINT,
+        "lines": list_lines_to_paste(findings),
         "remarks": list_remarks(findings),
     }
 

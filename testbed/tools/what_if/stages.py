@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from testbed.analysis.algorithm_names import format_algorithm
 from testbed.analysis.text.formatting import format_count
 from testbed.record.results import Results, load_results
 from testbed.record.run_dir import RunDir
@@ -21,6 +22,7 @@ from testbed.spec.hidden_values import hash_hidden_values
 from testbed.spec.sections.relax import Relaxation
 from testbed.spec.serialisation import serialise
 from testbed.spec.sweep import Sweep, SweepConfig
+from testbed.tools.what_if.reuse import copy_finished_runs, find_finished_run
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +37,20 @@ class StageRunner:
     listener: Listener
     failures: list[str] = field(default_factory=list)
     """The directory and the reason of each run that did not finish."""
+    source: str = ""
+    """Name of the user's experiment or configuration, whose finished runs are reused."""
+
+    def build_baseline(self, experiment: Experiment) -> Experiment:
+        """Return the unchanged variant, and give it the user's finished runs. Those need not stop at the target."""
+        variant = self.build_variant(experiment, None, "full")
+        if not all(RunDir.for_run(self.results, run).done for run in expand(variant)):
+            horizon = experiment.horizon.model_copy(update={"until_target": False})
+            unstopped = experiment.model_copy(update={"horizon": horizon})
+            if all(find_finished_run(run, self.results, self.source) for run in expand(unstopped)):
+                variant = self.build_variant(unstopped, None, "full")
+        if count := copy_finished_runs(variant, self.results, self.source):
+            log.info("Reusing %s of %s", format_count(count, "finished run"), format_algorithm(variant.algorithms))
+        return variant
 
     def build_variant(self, experiment: Experiment, change: Relaxation | None, length: str) -> Experiment:
         """Apply a change to an experiment with one algorithm, and name its directory after its settings.
@@ -66,7 +82,8 @@ class StageRunner:
         if not configs:
             return
         sweep = Sweep(self.name, tuple(configs.values()), self.name, estimate_scaling=False)
-        log.info("%s: %s", title, format_count(len(sweep.runs), "run"))
+        if missing := sum(not RunDir.for_run(self.results, run).done for run in sweep.runs):
+            log.info("%s: %s", title, format_count(missing, "run"))
         run_experiment(sweep, self.results, replace(self.options, report=False, quiet=True), self.listener)
 
     def load(self, variant: Experiment) -> Results | None:

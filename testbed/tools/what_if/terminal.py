@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
@@ -17,7 +18,7 @@ from testbed.terminal.listener import ProgressListener
 from testbed.terminal.progress import FINAL_STATES
 from testbed.terminal.status_line import StatusLine
 from testbed.tools.what_if.findings import AlgorithmGains, Findings
-from testbed.tools.what_if.text import describe_gains, format_confirmation, list_remarks
+from testbed.tools.what_if.text import HEADINGS, describe_gains, format_confirmation, list_remarks
 
 
 class CountingListener(ProgressListener):
@@ -47,9 +48,13 @@ def format_findings(findings: Findings) -> Iterator[Block]:
 def _build_table(algorithm: AlgorithmGains) -> Table:
     table = Table(box=None, pad_edge=False)
     table.add_column(Text(f"Speedup of {algorithm.name}"), overflow="fold")
-    table.add_column("Samples/s", justify="right", no_wrap=True)
     table.add_column(Text(capitalise(algorithm.measure)), no_wrap=True)
-    for gain in algorithm.gains:
-        cells = capitalise(gain.change), format_short_speedup(gain.throughput), format_confirmation(gain)
-        table.add_row(*map(Text, cells))
+    table.add_column("Samples/s", justify="right", no_wrap=True)
+    for group, heading in HEADINGS.items():
+        gains = algorithm.select(group)
+        if gains:
+            table.add_row(Text(heading, style="bold"))
+        for gain in gains:
+            name = Padding.indent(Text(capitalise(gain.change)), 2)
+            table.add_row(name, Text(format_confirmation(gain) or "-"), Text(format_short_speedup(gain.throughput)))
     return table

@@ -7,31 +7,62 @@ import math
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.outcomes import format_speedup
-from testbed.tools.what_if.findings import MIN_SPEEDUP, AlgorithmGains, Findings, Gain
+from testbed.tools.what_if.findings import MIN_SPEEDUP, AlgorithmGains, Findings, Gain, Group
 
 THROUGHPUT = "samples per second"
+HEADINGS: dict[Group, str] = {"free": "Free", "paid": "What money buys", "diagnosis": "Diagnosis only"}
+"""The groups of changes, in the order in which they are shown."""
+PASTE_HINT = 'To apply a change, paste its line into the experiment file, in place of any other "relax" key:'
 
 
 def describe_gains(algorithm: AlgorithmGains) -> str:
-    """State the best change for an algorithm and its rivals, and what each figure measures."""
-    confirmed = [gain for gain in algorithm.gains if gain.speedup]
-    screened = [gain for gain in algorithm.gains if gain.throughput and not gain.speedup]
-    best = algorithm.best
-    if best:
-        text = _describe_best(algorithm, best)
-    elif math.isinf(algorithm.time):
-        text = f"{algorithm.name} misses the target, and no change was shown to reach it"
-    elif algorithm.time == 0:
-        text = f"{algorithm.name} meets the target before it trains, so choose a harder horizon.target"
+    """State the best free change for an algorithm, then the best paid one, and then what latency costs."""
+    free, paid, latency = (_find_helpful(algorithm, group) for group in HEADINGS)
+    sentences = []
+    if free:
+        sentences.append(f"{_describe_best(algorithm, free)}, and is free.")
+        if paid:
+            sentences.append(f"Of what money buys, {paid.change} gives {format_speedup(paid.speedup)}.")
+    elif paid:
+        sentences += ["No free change was shown to help.", f"{_describe_best(algorithm, paid)}."]
     else:
-        text = f"No single change was shown to make {algorithm.name} {MIN_SPEEDUP}x as fast in {algorithm.measure}"
-    for gain in confirmed[:2]:
-        if gain is not best:
-            text += f"; {gain.change}, {format_speedup(gain.speedup)}"
-    text += "."
-    if screened:
-        text += f" In {THROUGHPUT} only, {screened[0].change} gives {format_speedup(screened[0].throughput)}."
-    return text
+        sentences.append(_explain_no_gain(algorithm))
+    if latency:
+        effect = f"{latency.change} would give {format_speedup(latency.speedup)}"
+        sentences.append(f"Distance limits it, but cannot be changed: {effect}.")
+    for gain in algorithm.gains:
+        if gain.time is None and gain.group != "diagnosis" and gain.throughput:
+            if gain.throughput.factor >= MIN_SPEEDUP:
+                sentences.append(f"In {THROUGHPUT} only, {gain.change} gives {format_speedup(gain.throughput)}.")
+            break
+    return " ".join(sentences)
+
+
+def list_lines_to_paste(findings: Findings) -> list[str]:
+    """Return the `relax` line of each change that helps, below comments on what it is and what real hosts need."""
+    helpful: dict[str, Gain] = {}
+    for group in ("free", "paid"):
+        for algorithm in findings.algorithms:
+            helpful |= {gain.relax: gain for gain in algorithm.gains if gain.helps and gain.group == group}
+    lines = []
+    for gain in helpful.values():
+        lines += ["", f"# {capitalise(gain.change)}"]
+        lines += [f"#   on real hosts: {text}" for text in gain.requirements]
+        lines.append(f"relax: {gain.relax}")
+    return lines[1:]
+
+
+def _find_helpful(algorithm: AlgorithmGains, group: Group) -> Gain | None:
+    return next((gain for gain in algorithm.select(group) if gain.helps), None)
+
+
+def _explain_no_gain(algorithm: AlgorithmGains) -> str:
+    if math.isinf(algorithm.time):
+        return f"{algorithm.name} misses the target, and no change that can be made was shown to reach it."
+    if algorithm.time == 0:
+        return f"{algorithm.name} meets the target before it trains, so choose a harder horizon.target."
+    effect = f"{algorithm.name} {MIN_SPEEDUP}x as fast in {algorithm.measure}"
+    return f"No single change that can be made was shown to make {effect}."
 
 
 def _describe_best(algorithm: AlgorithmGains, gain: Gain) -> str:

@@ -75,7 +75,8 @@ def test_python_resumes_the_command(project, output):
     assert list_runs() == before
     assert result.best == {"ssgd": {"compute": 2}}
     assert "time to 80%" in str(result) and "samples per second only" in str(result)
-    assert len(result.plot().axes[0].patches) == len(result.table)
+    (bar,) = result.plot().axes[0].patches
+    assert bar.get_x() + bar.get_width() == pytest.approx(result.table["speedup"].max())
 
 
 def test_report_shows_findings_of_the_same_settings(project, output):
@@ -103,6 +104,16 @@ def test_seeds_are_paired_and_misses_are_bounds():
     missed = Times("time", [math.inf] * 3, 100)
     assert changed.compare(missed) == Speedup(5, ">")
     assert missed.compare(missed) is None
+
+
+def test_free_change_leads_and_latency_is_never_the_best():
+    latency = Gain("halving latency", "[{server: a}, {latency: 2}]", speedup=Speedup(2), time=6)
+    paid = Gain("doubling all bandwidth", "{bandwidth: 2}", speedup=Speedup(1.5), time=8)
+    free = Gain("using BBR", "[{latency: 2}, {tcp: {congestion: bbr}}]", speedup=Speedup(1.2), time=10)
+    algorithm = AlgorithmGains("ssgd", "SSGD", "time to 80%", 12, (latency, paid, free), "")
+    assert algorithm.best is paid
+    assert describe_gains(algorithm).startswith("Using BBR makes SSGD")
+    assert replace(algorithm, gains=(latency,)).best is None
 
 
 def test_throughput_alone_is_not_recommended():
