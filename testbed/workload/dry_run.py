@@ -11,7 +11,7 @@ import json
 import math
 import os
 import sys
-from contextlib import redirect_stdout, suppress
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -96,7 +96,11 @@ def _load_or_execute(workload: Workload, device: str) -> DryRunReport:
         with suppress(OSError, ValueError, TypeError):
             return _parse_report(_get_report_path(workload, device).read_text())
     if "torch" in sys.modules:
-        report = call_confined(_execute, workload, device)
+        output = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", errors="replace")  # user code may use its buffer
+        with redirect_stdout(output), redirect_stderr(output):
+            report = call_confined(_execute, workload, device)
+        output.seek(0)
+        _show_output_of_failure(report, output.read())
     else:
         report = _execute_in_subprocess(workload, device)
     if report.error and DEBUG_CHECKS.get():
@@ -107,6 +111,12 @@ def _load_or_execute(workload: Workload, device: str) -> DryRunReport:
         with ensure_writable(path.parent):
             write_atomically(path, json.dumps(serialise(report)))
     return report
+
+
+def _show_output_of_failure(report: DryRunReport, output: str) -> None:
+    """Show what the user's code printed if it failed. Otherwise, the runs show it."""
+    if report.error and output and not DEBUG_CHECKS.get():
+        print("Last output of the workload's test:", *output.splitlines()[-10:], sep="\n", file=sys.stderr)
 
 
 def _get_report_path(workload: Workload, device: str) -> Path:
@@ -135,8 +145,7 @@ def _execute_in_subprocess(workload: Workload, device: str = "") -> DryRunReport
     output, _, rest = result.stdout.decode(errors="replace").partition(_REPORT_MARKER)
     if rest:
         report = _parse_report(rest.partition("\n")[0])
-        if report.error and output and not DEBUG_CHECKS.get():
-            print("Last output of the workload's test:", *output.splitlines()[-10:], sep="\n", file=sys.stderr)
+        _show_output_of_failure(report, output)
         return report
     reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
     return DryRunReport(f"{workload.model} cannot be built for {workload.data}: {reason}", "model")

@@ -31,7 +31,7 @@ def score(folder):
 
 def measure_largest_messages():
     """Return the size of each algorithm's largest message during its first steps."""
-    settings = ["horizon.time=2 s", "compute.step=300 ms", "workload.batch_size=1"]
+    settings = ["horizon.time=3 s", "compute.step=500 ms", "workload.batch_size=1"]
     runs = read_experiment(Path("tune.yaml"), "sim", settings=settings).runs
     objective = Objective.from_run(runs[0])
     sizes = {}
@@ -44,14 +44,14 @@ def measure_largest_messages():
 def main():
     experiment = read_yaml(Path("tune.yaml")).value | {
         "name": "tune",
-        "algorithms": ["adpsgd"],
-        "horizon": {"time": "6 s", "evaluate_every": "6 s", "target": "90%"},
+        "algorithms": [{"fedavg": {"local_steps": 5}}],
+        "horizon": {"time": "12 s", "evaluate_every": "5 s", "target": "90%"},
         "torch": {"processes": 1},
     }
     results = call_without_report(tb.run, experiment, engine="sim", progress=False)
     saved = results.models.merge(results.metrics, on=["node", "time", "version"])
     template = runpy.run_path(str(Path("lora.py").resolve()))
-    template["export"]("results/tune-sim", "adpsgd", "tuned")
+    template["export"]("results/tune-sim", "fedavg", "tuned")
 
     template["build_model"].__globals__.update(MODEL="./tuned", LORA_RANK=0)
     model = template["build_model"](template["read_data"]())
