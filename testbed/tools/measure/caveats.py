@@ -32,6 +32,10 @@ def _check_tests(network: FittedNetwork) -> Iterator[str]:
     for option, affected in unsettled.items():
         problem = f"the goodput {_format_pairs(sorted(affected))} had not settled"
         yield f"{problem}; measure again with --replace and a larger {option}"
+    uncertain = [pair for pair in pairs if estimates.is_loss_uncertain(measurements, pair)]
+    if uncertain:
+        problem = f"the loss {_format_pairs(uncertain)} is estimated from few lost packets"
+        yield f"{problem}; measure again with --replace and about five times the --duration"
     unfilled = [pair for pair in pairs if estimates.scales_with_streams(measurements, pair)]
     if unfilled:
         problem = f"the streams {_format_pairs(unfilled)} may not have filled the path"

@@ -18,6 +18,8 @@ _FULL = 0.9
 _SAWTOOTH_MEAN = 0.75
 """Fraction of a path's capacity that one stream gets if it overflows even the shortest queue."""
 _MIN_LOSS_EVENTS = 3
+_MIN_LOSS_SAMPLE = 25
+"""Losses that give a standard error of 20% in the loss rate, and thus of 10% in a stream's goodput."""
 
 
 def format_rate(rate: float) -> str:
@@ -125,6 +127,12 @@ def estimate_connection_limit(measurements: Measurements, pair: Pair) -> float |
         if goodput * measurements.get_rtt(pair) < 3 * loss_limited:
             return None
     return goodput
+
+
+def is_loss_uncertain(measurements: Measurements, pair: Pair) -> bool:
+    """Return whether a path's random loss was estimated from too few retransmissions."""
+    (single,) = measurements.find_test([pair], is_parallel=False)
+    return estimate_loss(measurements, pair) > 0 and sum(_list_losses(single)) < _MIN_LOSS_SAMPLE
 
 
 def estimate_loss(measurements: Measurements, pair: Pair) -> float:

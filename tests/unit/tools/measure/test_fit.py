@@ -92,6 +92,13 @@ def test_random_loss_and_a_policer_are_told_apart(tmp_path: Path) -> None:
     assert (policed.connection_bandwidth, policed.loss) == (100e6, 0)
 
 
+@pytest.mark.parametrize(("loss", "warns"), [(0.005, True), (0.04, False)])
+def test_loss_from_a_small_sample_warns(loss: float, warns: bool) -> None:
+    """At 1.5 Mbit/s, about 900 segments follow the warm-up, of which 5 or 36 are lost."""
+    warnings = iter_warnings(FittedNetwork(measure_pair(5e6, 1.5e6, loss), "ab"))
+    assert any("few lost packets" in warning for warning in warnings) == warns
+
+
 def test_lost_pings_alone_are_not_loss(tmp_path: Path) -> None:
     measurements = measure_pair(100e6)
     measurements.pings[0].rtts[:5] = [None] * 5
