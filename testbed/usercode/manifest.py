@@ -265,7 +265,8 @@ class _Tracer:
             for directory in dict.fromkeys((self._root, file.parent)):
                 self.add_named_input(text, directory)
         self._outputs |= observed.writes
-        for path in map(Path, sorted(filter(os.path.isfile, observed.reads))):
+        reads = observed.reads - observed.writes  # without generated modules, such as PyTorch Geometric's
+        for path in map(Path, sorted(filter(os.path.isfile, reads))):
             if path.suffix == ".py":
                 self._add_source(self._name_path(path), path, "", is_local=False)
             else:

@@ -21,6 +21,7 @@ from testbed.runner.staleness import find_pending_runs
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.serialisation import serialise
+from testbed.spec.user_files import build_manifest
 from testbed.usercode.loader import import_file
 from testbed.workload.checks import find_workload_caveats
 from testbed.workload.datasets.registry import get_dataset_info
@@ -50,6 +51,12 @@ def graphs():
 
 def lazy():
     return nn.LazyLinear(3)
+
+def generated():
+    import runpy, tempfile
+    with tempfile.NamedTemporaryFile("w", suffix=".py", dir=__file__.rpartition("/")[0], delete=False) as file:
+        file.write("WIDTH = 2")
+    return nn.Linear(4, runpy.run_path(file.name)["WIDTH"])
 
 def node_step(model, batch):
     logits = model(batch.x)
@@ -191,6 +198,11 @@ def test_nodes_of_graphs_are_scored_per_site(tmp_path, user):
     assert not before.caveats
     edit(tmp_path, "1.0 * torch.randn", "2.0 * torch.randn")
     assert get_dataset_info(run.workload.data).objects_digest != before.objects_digest
+
+
+def test_module_that_a_model_generates_is_not_a_dependency(tmp_path):
+    manifest = build_manifest(make_run(tmp_path, model=":generated"))
+    assert [file.name for file in manifest.files if file.role == "model"] == ["user.py"]
 
 
 def test_step_equals_the_inferred_one_with_flipped_labels_and_cuts(tmp_path):
