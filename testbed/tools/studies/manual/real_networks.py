@@ -79,7 +79,8 @@ class Predictions:
 
 def list_changes_since(num_revisions: int, kernel: str, components: tuple[str, ...]) -> list[str]:
     """Return the changes to the guest kernel, and to components with the given prefixes, since a benchmark ran."""
-    later = REVISION_LOG[num_revisions:]
+    # The programs of these benchmarks send real tensors.
+    later = [(name, reason) for name, reason in REVISION_LOG[num_revisions:] if name != "engine.programs.timing_only"]
     changes = [f"{name} has changed ({reason})" for name, reason in later if name.startswith(components)]
     if kernel != compute_guest_digest():
         changes.append("the patch or configuration of the guest kernel has changed")
