@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, skip_if_read_only
 from testbed.record.display_names import write_display_names
+from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import Provenance, hash_user_files
 from testbed.record.provenance.pooling import diff_shared_code
 from testbed.record.run_dir import RunDir
@@ -81,6 +82,19 @@ def describe_edited_code(run_dir: RunDir, run: RunSpec, name: str, current: Prov
     return f"{name}: produced by an earlier version of {', '.join(changed)}" if changed else ""
 
 
+def _list_misread_outputs(run: RunSpec, run_dir: RunDir) -> list[str]:
+    """Return a warning if the version that produced a run scored or trained this model wrongly."""
+    from testbed.engines.inputs import describe_misread_outputs
+
+    try:
+        cause = describe_misread_outputs(run, read_json(run_dir.path / "env.json"))
+    except UserError:  # the results stay readable, although the model is now refused
+        return [f"{run.algorithm.label} was scored without checking the model's outputs; run testbed check"]
+    if not cause:
+        return []
+    return [f"{run.algorithm.label} was produced by {cause}; run the experiment again"]
+
+
 def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Results:
     """Return the results with warnings about user code, tuned settings or an experiment file that have changed.
 
@@ -101,6 +115,8 @@ def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Result
                 if warning := describe_edited_code(RunDir(Path(str(path))), run, label, current):
                     lines.append(warning)
                     break
+            if label in requested:
+                lines += _list_misread_outputs(run, run_dir)
     lines += list_outdated_settings(records, runs)
     if run_dirs and not runs:
         root = next(iter(run_dirs.values())).path.parents[1]

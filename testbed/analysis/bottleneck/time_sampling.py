@@ -33,7 +33,7 @@ class RunSampler:
 
     def __init__(self, results: Results, label: str, seed: int, end: float) -> None:
         def select(frame: pd.DataFrame) -> pd.DataFrame:
-            return frame[(frame["algorithm"] == label).to_numpy() & (frame["seed"].to_numpy() == seed)]
+            return frame[(frame["algorithm"] == label) & (frame["seed"] == seed)]
 
         self.spec = results.specs[label, seed]
         self._end = end
