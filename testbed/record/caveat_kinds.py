@@ -97,6 +97,7 @@ KINDS = {
     "queue": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),
     "loss": CaveatKind(Consequence.TIMES),
     "routes": CaveatKind(Consequence.TIMES),
+    "source": CaveatKind(Consequence.TIMES),
     "script": CaveatKind(Consequence.TIMES),
     "controller": CaveatKind(Consequence.TIMES),
     # Simulation and timing

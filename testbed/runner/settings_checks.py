@@ -45,6 +45,14 @@ def check_reading(sweep: Sweep) -> Iterator[Caveat]:
             yield Caveat("input", "note", text)
 
 
+def check_network_source(sweep: Sweep) -> Iterator[Caveat]:
+    """Repeat the warnings in a network's `source`, such as a failed check against the real network."""
+    for config in sweep.configs:
+        _, *warnings = config.experiment.network.source.split("Warning: ")
+        for text in warnings:
+            yield Caveat("source", "warning", f"network.source: {text.strip().removesuffix('.')}")
+
+
 def check_lr_override(sweep: Sweep) -> Iterator[Caveat]:
     """Find algorithms to which `--set workload.lr` does not apply."""
     settings = [value for option, value in pairwise(sweep.arguments) if option == "--set"]
@@ -96,6 +104,7 @@ def check_training(sweep: Sweep) -> Iterator[Caveat]:
 
 SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (
     check_reading,
+    check_network_source,
     check_lr_override,
     check_training,
     check_engine,

@@ -17,6 +17,7 @@ import testbed as tb
 from testbed.cluster.code_bundle import pack
 from testbed.cluster.handlers import handle_run
 from testbed.engines.inputs import CHECKED_OUTPUTS, describe_data
+from testbed.runner.comparison import load_runs
 from testbed.runner.staleness import find_pending_runs
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
@@ -338,6 +339,8 @@ def test_unchecked_runs_are_repeated_only_if_they_were_wrong(tmp_path, loss, was
     (file,) = (tmp_path / "results").rglob("env.json")
     file.write_text(file.read_text().replace(CHECKED_OUTPUTS, "unknown"))
     assert bool(find_pending_runs([run], tmp_path / "results")) == was_wrong
+    warnings = load_runs(tmp_path / "results", run.experiment, [run]).warnings
+    assert any("broadcast the labels" in line for line in warnings) == was_wrong
 
 
 @pytest.mark.exhaustive

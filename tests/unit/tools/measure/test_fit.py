@@ -19,6 +19,7 @@ from testbed.tools.measure.fit import FittedNetwork
 from testbed.tools.measure.network_file import format_network_file
 from testbed.tools.measure.records import FlowRecord, HostRecord, Measurements, Pair, PingRecord
 from testbed.tools.measure.survey import list_pending_tests
+from tests.support.cli import run_cli
 
 STOCK = HostRecord(
     address="192.0.2.1", congestion="cubic", slow_start_after_idle=True, receive_buffer=6 << 20, send_buffer=4 << 20
@@ -161,3 +162,16 @@ def test_doubtful_measurements_warn() -> None:
 @pytest.mark.parametrize(("emulated", "warns"), [(8.9, True), (9.1, False), (10.9, False), (11.1, True)])
 def test_check_warns_beyond_a_tenth_of_the_median(emulated: float, warns: bool) -> None:
     assert bool(ExchangeCheck(10**6, [9.8, 10, 10.6], emulated, "virtual").list_warnings()) == warns
+
+
+def test_experiments_repeat_the_warnings_of_the_measurement(tmp_path: Path) -> None:
+    findings = ["It took 2 s.", "Warning: the times differ; measure again."]
+    network = FittedNetwork(measure_pair(1e7), ["a", "b"])
+    (tmp_path / "measured.yaml").write_text(format_network_file(network, findings))
+    (tmp_path / "e.yaml").write_text(
+        "network: ./measured.yaml\nworkload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}\n"
+        "compute: {step: 20 ms}\nalgorithms: [ssgd]\nhorizon: {time: 9 s, evaluate_every: 1 s, target: 80%}\n"
+    )
+    result = run_cli(tmp_path, "check", "e.yaml")
+    assert "network.source: the times differ; measure again" in result.stderr
+    assert "It took" not in result.stderr
