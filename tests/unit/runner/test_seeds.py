@@ -72,7 +72,7 @@ def test_selects_algorithms_by_label(tmp_path: Path) -> None:
     [
         ("algorithms.local.max_seeds=0", "expected a number of seeds, such as 2, got 0"),
         ("algorithms.local.seeds=1..2", 'to run this one on only the first two, use "max_seeds: 2"'),
-        ("seeds=Auto", 'did you mean "auto"'),
+        ("seeds=Auot", 'did you mean "auto"'),
         ("seeds={max_seeds: 9}", r'use e.g. "seeds: \{auto: \{max_seeds: 30, margin: 10%\}\}"'),
         ("seeds={auto: {max_seeds: 3}}", "seeds.auto.max_seeds: must be at least 4"),
         ("tune={lr: [0.1, 0.2], seeds: auto}", 'invalid seed "auto"'),
