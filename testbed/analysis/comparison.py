@@ -45,7 +45,7 @@ from testbed.analysis.measures.phases import (
     compute_mean_phases,
     compute_worker_breakdown,
 )
-from testbed.analysis.measures.program_usage import describe_usage, get_active_ends, list_silent_programs, read_timings
+from testbed.analysis.measures.program_usage import describe_usage, get_active_ends, list_silent_programs
 from testbed.analysis.measures.replicas import ScoreOutcome, compare_scores, summarise_replicas
 from testbed.analysis.measures.resilience import Incidents, find_incidents, summarise_outages
 from testbed.analysis.measures.retarget import retarget
@@ -67,6 +67,7 @@ from testbed.analysis.measures.sequential import SequentialTest
 from testbed.analysis.measures.significance import compute_speedup
 from testbed.analysis.measures.speedup import find_slowest
 from testbed.analysis.measures.stalls import truncate_at_stalls
+from testbed.analysis.measures.step_timings import read_timings
 from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.time_intervals import FloatArray

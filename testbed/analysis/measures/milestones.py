@@ -19,7 +19,7 @@ from testbed.analysis.measures.energy import compute_energy
 from testbed.analysis.measures.epochs import compute_epoch_times
 from testbed.analysis.measures.job_cost import compute_job_cost
 from testbed.analysis.measures.network_bytes import get_network_messages
-from testbed.analysis.measures.program_usage import read_timings
+from testbed.analysis.measures.step_timings import read_timings
 from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 

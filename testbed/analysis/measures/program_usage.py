@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
-from testbed.analysis.measures.ddp_estimate import estimate_ddp, resembles_ddp
-from testbed.record.host_usage import TIMING_NOTES, USAGE_NOTES, HostUsage, StepTiming
+from testbed.record.host_usage import USAGE_NOTES, HostUsage
 from testbed.record.results import Results
 from testbed.spec.run import DEFAULT_INTERCONNECT, RunSpec
 
@@ -37,26 +35,6 @@ def describe_timing_model(run: RunSpec) -> str:
         "Timing only: losses are placeholders, and collectives follow NCCL's ring (its tree on two multi-GPU hosts) "
         f"with {connections} and {rate:g} GB/s within a host"
     )
-
-
-def read_timings(results: Results) -> dict[tuple[str, int], StepTiming]:
-    """Return the mean step of each run that only times steps, by label and seed."""
-    from testbed.analysis.measures.round_timing import measure_rounds  # it depends on `get_active_ends`
-
-    keys = [key for key, run in results.specs.items() if run.algorithm.is_timing_only]
-    notes = results.notes
-    timings = {}
-    for key, rounds in measure_rounds(results).items():
-        timings[key] = rounds.step
-        if resembles_ddp(results.specs[key], rounds.step):
-            timings[key] = replace(rounds.step, ddp=estimate_ddp(results.specs[key]))
-    for key in keys:
-        rows = notes[(notes["algorithm"] == key[0]) & (notes["seed"] == key[1])]
-        if len(rows := rows[rows["name"].isin(TIMING_NOTES.values())]):
-            by_name = dict(zip(rows["name"], rows["value"], strict=True))
-            values = {field: by_name[name] for field, name in TIMING_NOTES.items()}
-            timings[key] = StepTiming(steps=int(values.pop("steps")), port=rows["peer"].iloc[0], **values)
-    return timings
 
 
 def list_silent_programs(results: Results) -> set[str]:

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from testbed.analysis.bottleneck.transfer_limits import MAX_CONTROL_BYTES
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.confidence_intervals import compute_ratio_interval, sample_median
-from testbed.analysis.measures.program_usage import read_timings
 from testbed.analysis.measures.speedup import Speedup, compare_times
+from testbed.analysis.measures.step_timings import read_timings
 from testbed.record.caveat import select_caveats
 from testbed.record.results import Results
 from testbed.record.tables import EXIT_CODE
