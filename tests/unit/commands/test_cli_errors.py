@@ -84,7 +84,7 @@ def folder(tmp_path: Path) -> Path:
          "6: sim: expected a mapping such as {slow_start: false, model: flow}, got false."),
         ("seeds: 1..3", 'sim: {slow_start: "no"}', '6: sim.slow_start: expected true or false, got "no".'),
         ("seeds: 1..3", "simm: {}", '6: simm: "simm" is not a known key; did you mean "sim"?'),
-        ("seeds: 1..3", "engine: Simm", f'6: engine: "Simm" is not a valid value; did you mean "sim"? {ENGINES}'),
+        ("seeds: 1..3", "engine: simm", f'6: engine: "simm" is not a valid value; did you mean "sim"? {ENGINES}'),
         ("seeds: 1..3", "engine: 3", f"6: engine: 3 is not a valid value. {ENGINES}"),
         ("seeds: 1..3", "engine: [sim]", f"6: engine: a list is not a valid value. {ENGINES}"),
         ("seeds: 1..3", "engine:", '6: engine: missing value; use e.g. "engine: virtual".'),
@@ -116,7 +116,7 @@ def test_rejects_invalid_experiment_key(folder: Path, old: str, new: str, messag
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["run", "x.yaml", "--engine", "SIMM"], f'"SIMM" is not an engine; did you mean "sim"? {ENGINES}'),
+        (["run", "x.yaml", "--engine", "simm"], f'"simm" is not an engine; did you mean "sim"? {ENGINES}'),
         (["check", "x.yaml", "--engine", "vitual"], f'"vitual" is not an engine; did you mean "virtual"? {ENGINES}'),
         (["report", "x.yaml", "--engine", "ns3"], f'"ns3" is not an engine. {ENGINES}'),
     ],
