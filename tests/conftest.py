@@ -84,3 +84,9 @@ def pytest_runtestloop():
     """Collect garbage as rarely as the command line does."""
     with throttle_gc():
         return (yield)
+
+
+@pytest.fixture
+def unconfined(monkeypatch):
+    """Read user code in this process, for a test with many cases. Each confined call forks all of pytest's memory."""
+    monkeypatch.setenv("TESTBED_CONFINE", "0")

@@ -115,6 +115,7 @@ def find_refusal(entry) -> str:
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.usefixtures("unconfined")
 def test_all_forms_get_the_same_caveats_and_refusals(name, tmp_path):
     entries = [make_entry(use, name) for use in write_forms(tmp_path / "code", name)]
     refusals = {find_refusal(entry) for entry in entries}

@@ -217,6 +217,7 @@ def compute_loss(loss, logits, classes, is_soft):
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (1, 2))])
 @pytest.mark.parametrize(("encoding", "model", "loss"), TASKS)
+@pytest.mark.usefixtures("unconfined")
 def test_plain_pytorch_reproduces_the_scores(tmp_path, encoding, model, loss, seed):
     rng = random.Random(f"{encoding}{model}{loss}{seed}")
     (num_classes, encode, _), container, size = ENCODINGS[encoding], rng.choice(CONTAINERS), rng.choice([100, 340])
