@@ -22,7 +22,7 @@ endif
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
 .PHONY: studies check-published update-notebook
 .PHONY: bytecode clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
-.PHONY: test-parallel test-overlapped long-test-tools
+.PHONY: test-parallel test-overlapped long-test-tools test-image
 # The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
 
@@ -214,6 +214,10 @@ long-test-tools: setup
 	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
 	@testbed/setup/programs.sh
 	@testbed/setup/packages.sh --optional bootstrap qemu capture measure
+
+# Builds the image ahead of the container tests. They reuse its layers only with the same variables, such as TORCH.
+test-image:
+	@$(BIN)/python -m tests.containers.image
 
 # These tests are skipped if Docker is unavailable.
 test-containers: setup

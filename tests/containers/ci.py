@@ -46,7 +46,7 @@ def main() -> int:
             outcomes.append(Outcome("test-containers", 1, 0))
             environment = dict(os.environ)
         # Installations leave the cores partly idle, so the image is built meanwhile. Its tests report any failure.
-        with subprocess.Popen([".venv/bin/python", "-m", "tests.containers.image"], env=environment):
+        with subprocess.Popen(["make", "test-image"], env=environment):
             outcomes.append(run_target("long-test-tools", os.environ))
             outcomes.append(run_target("test", os.environ))
         outcomes += [run_target(target, environment) for target in ("test-parallel", "test-overlapped")]
