@@ -227,7 +227,7 @@ def _plan_short_runs(
             continue
         if change == BBR and unchanged.engine == "sim":  # only the flow model has BBR, so both runs use that
             sim = unchanged.sim.model_copy(update={"model": "flow"})
-            reference = runner.build_variant(unchanged.model_copy(update={"sim": sim}), None, "short")
+            reference = runner.build_variant(unchanged.model_copy(update={"sim": sim}), None, "short-flow")
         yield (change,), (reference, runner.build_variant(reference, change, "short"))
 
 
