@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cli import VENV_PATH, run_cli
+from tests.support.cli import VENV_PATH, run_cli, run_without_report
 from tests.support.manual import PAGES, apply_diff, iter_blocks
 from tests.support.orphans import ROOT
 
@@ -25,6 +25,7 @@ def test_guides_are_run() -> None:
     assert len(pages) == 6 and pages <= {page.name for page in RUNNABLE_PAGES}
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("page", RUNNABLE_PAGES, ids=lambda page: page.name)
 def test_page_examples_run(page: Path, tmp_path: Path) -> None:
     """Block quotes on the page must appear in the output of its commands."""
@@ -37,7 +38,7 @@ def test_page_examples_run(page: Path, tmp_path: Path) -> None:
         elif block.runnable and block.language == "sh":
             expected = 2 if block.directive == "fails" else 0
             for argv in block.commands:
-                result = run(argv, tmp_path)
+                result = run(argv, tmp_path, report=reads_report(page))
                 assert result.returncode == expected, f"{block}: {' '.join(argv)}\n{result.stdout}\n{result.stderr}"
                 output += result.stdout
         elif block.runnable and block.language == "python":
@@ -48,8 +49,16 @@ def test_page_examples_run(page: Path, tmp_path: Path) -> None:
     assert [text for text in quotes if text not in output] == []
 
 
-def run(argv: list[str], cwd: Path) -> subprocess.CompletedProcess[str]:
+def reads_report(page: Path) -> bool:
+    """Return whether a page depends on the figures and the report that `testbed run` draws."""
+    commands = [block.text for block in iter_blocks(page) if block.runnable and block.language == "sh"]
+    return page.name == "README.md" or any("testbed gallery" in text for text in commands)
+
+
+def run(argv: list[str], cwd: Path, report: bool = True) -> subprocess.CompletedProcess[str]:
     """Run a command in `cwd`, using the current virtual environment."""
+    if argv[:2] == ["testbed", "run"] and not report:
+        return run_without_report(cwd, *argv[2:], PATH=VENV_PATH)
     if argv[0] == "testbed":
         return run_cli(cwd, *argv[1:], PATH=VENV_PATH)
     programs = {"python": [sys.executable], "pytest": [sys.executable, "-m", "pytest"]}
