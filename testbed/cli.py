@@ -53,15 +53,15 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )  # fmt: skip
 for heading, commands in {
-    Heading.RUN: (run, check, report, serve, advise, algorithms),
-    Heading.RESULTS: (what_if, watch, export, trace),
-    Heading.INSPECT: (models, profiles),
+    Heading.RUN: (run, check, report, what_if, advise),
+    Heading.INSPECT: (algorithms, models, profiles, measure_step, mininet),
+    Heading.RESULTS: (serve, watch, export, trace),
+    Heading.SYSTEM: (doctor, clean),
     Heading.VALIDATE: (calibrate, atlas, claims, gallery),
-    Heading.SYSTEM: (doctor, measure_step, mininet, clean),
 }.items():
     for command in commands:
         app.command(rich_help_panel=heading, cls=SectionedCommand)(command)
-app.command("exec", rich_help_panel=Heading.RESULTS, cls=SectionedCommand)(execute)
+app.command("exec", rich_help_panel=Heading.RUN, cls=SectionedCommand)(execute)
 app.add_typer(new, name="new", rich_help_panel=Heading.RUN)
 app.add_typer(network, name="network", rich_help_panel=Heading.INSPECT)
 app.add_typer(data_app, name="data", rich_help_panel=Heading.INSPECT)

@@ -14,14 +14,26 @@ from testbed.commands.options import check_path
 from testbed.paths import list_custom_templates, list_templates
 from testbed.terminal.console import echo_unwrapped
 
+_MAIN_TEMPLATES = {
+    "template": "A starting point with four sites and commented keys.",
+    "default": "NBSync, NetMax, FedAvg, AD-PSGD and SSGD on four regions.",
+    "cross-silo": "Federated learning with a CSV file at each site.",
+    "lora": "Fine-tuning of a pretrained Hugging Face model.",
+    "sweep": "A sweep over bandwidth and worker speed, with tuning.",
+    "churn": "Workers that fail and restart.",
+}
+
 new = typer.Typer(no_args_is_help=True, help="Create an experiment, an algorithm or a notebook.")
 
 
 class _ExperimentCommand(TyperCommand):
     def format_epilog(self, ctx: Any, formatter: Any) -> None:
         names = list_templates() | list_custom_templates()
+        others = sorted(names.keys() - _MAIN_TEMPLATES.keys())
         with formatter.section("Templates"):
-            for line in textwrap.wrap(", ".join(names), formatter.width - 4, break_on_hyphens=False):
+            formatter.write_dl(list(_MAIN_TEMPLATES.items()))
+        with formatter.section("Other templates, described in experiments/README.md"):
+            for line in textwrap.wrap(", ".join(others), formatter.width - 4, break_on_hyphens=False):
                 formatter.write_text(line)
 
 

@@ -22,10 +22,10 @@ class Heading(StrEnum):
 
     RUN = "Everyday commands"
     CREATE = RUN  # backward-compatible alias
-    RESULTS = "Monitor, export and run programs"
-    INSPECT = "Models, devices, networks and data"
-    VALIDATE = "Validation and studies"
+    INSPECT = "Networks, algorithms, models and data"
+    RESULTS = "Monitor and export"
     SYSTEM = "System"
+    VALIDATE = "Validation and studies"
 
 
 _REDIRECTS = {

@@ -8,6 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from testbed.cli import app
+from testbed.paths import list_custom_templates, list_templates
 from testbed.terminal.help import Heading
 
 
@@ -23,6 +24,14 @@ def test_lists_one_command_per_line_by_section(monkeypatch: pytest.MonkeyPatch) 
     assert {line.split()[0] for line in rows} >= {"run", "new", "data", "claims", "doctor"}
     assert all(re.fullmatch(r"  [a-z-]+ +[A-Z].*\.", line) for line in rows)  # neither truncated nor wrapped
     assert [line for line in listing if line and line not in rows] == [f"{heading}:" for heading in Heading]
+
+
+def test_lists_every_template_once_and_describes_the_main_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = "\n".join(render_help(monkeypatch, "new", "experiment"))
+    _, main, others = re.split(r"\n(?:Templates|Other templates.*):\n", text)
+    described = re.findall(r"^  (\S+) +[A-Z].*\.$", main, re.MULTILINE)
+    assert "lora" in described
+    assert sorted(described + re.findall(r"[\w-]+", others)) == sorted(list_templates() | list_custom_templates())
 
 
 def test_groups_run_options_into_sections(monkeypatch: pytest.MonkeyPatch) -> None:
