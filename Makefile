@@ -148,6 +148,7 @@ update-notebook: environment
 # Search requires `zensical serve`, because browsers block it on file:// pages.
 docs: environment
 	@$(BIN)/python docs/generate_api.py
+	@$(BIN)/python docs/generate_contents.py
 	@$(BIN)/zensical build --clean --strict
 	@echo 'built site/index.html; to enable search, run: $(BIN)/zensical serve'
 

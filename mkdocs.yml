@@ -4,16 +4,66 @@ site_description: A WAN emulation testbed for distributed training
 docs_dir: docs
 site_dir: site
 use_directory_urls: false # allows browsing over file://
-nav:
+nav: # generated from docs/index.md by docs/generate_contents.py
   - Overview: index.md
-  - installing.md
-  - concepts.md
-  - Guides: [compare-algorithms.md, bring-a-model.md, fine-tuning.md, tutorial.md, run-a-program.md, planning.md]
-  - "Reference: experiments": [experiments.md, networks.md, measuring.md, mininet.md, controllers.md, failures.md, data.md, custom.md, own-code.md, targets.md, sweeps.md, what-if.md, energy.md, cost.md, programs.md, flower.md, collectives.md]
-  - "Reference: algorithms": [algorithms.md, baselines.md, stages.md, node.md, debugging.md]
-  - "Reference: running": [commands.md, network-tools.md, python.md, api.md, clusters.md, results.md, bottlenecks.md, warnings.md, troubleshooting.md, compatibility.md]
-  - "Reference: design": [architecture.md, engines.md, packet-model.md, fidelity.md]
-  - Studies: [default-experiment.md, gallery.md, claims.md, atlas.md, transfer.md, link-speed.md, methodology.md, artefact.md]
+  - Start:
+    - "Installation": installing.md
+    - "Concepts": concepts.md
+    - "Troubleshooting": troubleshooting.md
+  - Guides:
+    - "Compare algorithms": compare-algorithms.md
+    - "Measure your network": measuring.md
+    - "Bring your model": bring-a-model.md
+    - "Fine-tune a pretrained model": fine-tuning.md
+    - "Choose a target": targets.md
+    - "Write an algorithm": tutorial.md
+    - "Make training faster": what-if.md
+    - "Run torchrun, MPI or Flower": run-a-program.md
+    - "Estimate days and cost": planning.md
+    - "Use a Mininet script": mininet.md
+    - "Run an SDN controller": controllers.md
+  - Reference:
+    - Experiments:
+      - "Experiment files": experiments.md
+      - "Networks": networks.md
+      - "Failures": failures.md
+      - "Datasets and models": data.md
+      - "Custom data and models": custom.md
+      - "Sweeps and tuning": sweeps.md
+      - "External programs": programs.md
+      - "NCCL collectives": collectives.md
+    - Algorithms:
+      - "Built-in algorithms": algorithms.md
+      - "Federated options": baselines.md
+      - "Pipelines and split learning": stages.md
+      - "Node interface": node.md
+      - "Debugging": debugging.md
+      - "Your own code": own-code.md
+    - Running:
+      - "Commands": commands.md
+      - "Python and notebooks": python.md
+      - "API": api.md
+      - "Clusters": clusters.md
+      - "Network tools": network-tools.md
+      - "Compatibility": compatibility.md
+    - Output:
+      - "Results and figures": results.md
+      - "Warnings": warnings.md
+      - "Bottlenecks": bottlenecks.md
+      - "Duration and cost": cost.md
+      - "Energy": energy.md
+    - Design:
+      - "Engines": engines.md
+      - "Architecture": architecture.md
+  - Evidence:
+    - "Fidelity": fidelity.md
+    - "The default experiment": default-experiment.md
+    - "NBSync's and NetMax's claims": claims.md
+    - "Rankings by network": atlas.md
+    - "Rankings by model": transfer.md
+    - "Bandwidth requirements": link-speed.md
+    - "Methodology": methodology.md
+    - "Artefact evaluation": artefact.md
 theme:
   name: material
   language: en

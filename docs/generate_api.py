@@ -30,6 +30,9 @@ HEADER = """\
 This page defines the public Python API, which remains backward compatible. `testbed.Algorithm` and `testbed.Node` are
 aliases of the classes in `testbed.api`.
 
+Two classes are named `Results`. `testbed.run` and `testbed.load` return `testbed.Results`, which has the answer and the
+plots. `testbed.record.Results` holds only the stored runs, and is the one that `Comparison` takes.
+
 Everything else is internal, and may change or be removed. Internal modules, classes, functions, members and keyword
 arguments that were renamed remain available under their old names, with a `DeprecationWarning`. `testbed/compat.json`
 lists them. Where a replacement takes other arguments, the names that this file maps to `testbed.deprecated` accept the

@@ -38,7 +38,7 @@ algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_id
   - ssgd
   - fedavg: {local_steps: 10}
   # - {use: fedavg, label: fedavg-50, local_steps: 50}    # a second configuration needs a label
-  - local             # no-communication baseline; if it reaches the target, the task is too easy
+  - local             # no-communication baseline; if no algorithm beats it, the target is too easy
 
 fair: true            # the same score, weighting of workers and gossip graph for all algorithms
 seeds: 1..3

@@ -213,17 +213,32 @@ def list_anchors(page: Path) -> set[str]:
 
 def test_readme_links_resolve() -> None:
     """Links in docs/ are checked by the site build."""
-    for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md"):
+    for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "experiments" / "README.md"):
         for link in re.findall(r"\]\((?!https?:)([^)]+)\)", page.read_text()):
-            file, _, anchor = link.partition("#")
-            assert (ROOT / file).is_file(), link
-            assert not anchor or anchor in list_anchors(ROOT / file), link
+            assert_link_resolves(link, page.parent)
+
+
+def test_links_in_messages_and_comments_resolve() -> None:
+    links = set()
+    for pattern in ("testbed/**/*.py", "algorithms/*.py", "experiments/**/*.yaml"):
+        for path in ROOT.glob(pattern):
+            links.update(re.findall(r"(?<!/)docs/[\w-]+\.md(?:#[\w-]+)?", path.read_text()))
+    assert "docs/installing.md#gpus" in links
+    for link in links:
+        assert_link_resolves(link, ROOT)
+
+
+def assert_link_resolves(link: str, directory: Path) -> None:
+    """Assert that the file of a relative link exists, and has the link's heading."""
+    file, _, anchor = link.partition("#")
+    assert (directory / file).is_file(), link
+    assert not anchor or anchor in list_anchors(directory / file), link
 
 
 def test_headline_figures_match_manual() -> None:
     """Each measurement in the README must appear on the page that it links to."""
     text = (ROOT / "README.md").read_text().split("## Headline figures\n")[1].split("\n## ")[0]
-    bullets = text.split("\n* ")[1:]
+    bullets = re.findall(r"^\* (.+)$", text, re.MULTILINE)
     assert bullets
     for bullet in bullets:
         (page,) = set(re.findall(r"\((docs/[\w-]+\.md)", bullet))

@@ -17,6 +17,14 @@ def test_api_reference_is_up_to_date() -> None:
     assert (ROOT / "docs" / "api.md").read_text() == generate(), "run `make docs`"
 
 
+def test_one_table_of_contents_lists_every_page_once() -> None:
+    generate = runpy.run_path(str(ROOT / "docs" / "generate_contents.py"))["generate"]
+    for path, text in generate().items():
+        assert path.read_text(encoding="utf-8") == text, "run `make docs`"
+    listed = re.findall(r": ([\w-]+\.md)$", (ROOT / "mkdocs.yml").read_text(), re.MULTILINE)
+    assert sorted(listed) == sorted(page.name for page in (ROOT / "docs").glob("*.md"))
+
+
 def test_site_builds_without_broken_links_or_external_assets(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "docs", tmp_path / "docs")
     shutil.copy(ROOT / "mkdocs.yml", tmp_path)

@@ -6,19 +6,13 @@ from collections.abc import Iterable
 
 from testbed.analysis.measures.significance import compute_speedup
 from testbed.analysis.measures.speedup import Speedup
-from testbed.analysis.text.formatting import join_names
-from testbed.tools.studies.manual.learning import MNIST_TARGETS, LearningResults
+from testbed.tools.studies.manual.learning import LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH
 from testbed.tools.studies.manual.real_networks import Predictions, format_median
 from testbed.tools.studies.published import Publication
 
 FAST_LINK = 5e9
 """Bandwidth, in bit/s, at which compute utilisation is quoted."""
-NETMAX_BASELINES = {
-    "no-monitor": "without its monitor",
-    "adpsgd-blocking": "blocking AD-PSGD",
-    "adpsgd": "non-blocking AD-PSGD, whose passive workers keep computing during an exchange",
-}
 
 
 def format_highlights(
@@ -28,89 +22,89 @@ def format_highlights(
     netmax: Publication,
     learning: LearningResults | None = None,
 ) -> str:
-    """Format one line each on real networks, learning, NBSync's experiment, NetMax's experiment and socket buffers."""
-    utilisation = {
-        curve.axis_values["tcp"]: point.stats.utilisation
-        for curve in link_speed.sweep.bandwidth_curves
-        for point in curve.points
-        if curve.axis_values["rtt"] == LONG_PATH and point.rate == FAST_LINK
-    }
+    """Format one finding each on real networks, learning, TCP settings, NBSync and NetMax, with its main limit."""
     lines = [_format_fidelity(predictions)]
     if learning:
         lines.append(_format_learning(learning))
-    lines += [
-        "[NBSync](docs/default-experiment.md#one-experiment-per-paper) lets workers keep training while a server "
-        "averages their updates. With unequal workers behind slow links, and scored by the average of their "
-        "models, it is "
-        f"{_format_speedup(nbsync, 'nbsync', _find_closest_rival(nbsync, 'nbsync'))}, its closest rival, on a small "
-        "MLP: `testbed run nbsync`.",
-        _format_netmax(netmax),
-        f"At {FAST_LINK / 1e9:g} Gbit/s and {LONG_PATH}, DiLoCo [computes](docs/link-speed.md) "
-        f"{utilisation['CUBIC stock']:.1%} of the time with Linux's default TCP settings, and "
-        f"{utilisation['BBR tuned']:.1%} with BBR and tuned buffers.",
-    ]
+    lines += [_format_tcp(link_speed), _format_nbsync(nbsync), _format_netmax(netmax)]
     return "\n".join(f"* {line}" for line in lines)
 
 
-def _format_netmax(publication: Publication) -> str:
+def format_closest_rival(publication: Publication) -> str:
+    """State how the fastest algorithm of an experiment compares with the next."""
     ((_, summary),) = publication.sweep.configs
-    rows = {row.algorithm: row for row in summary.algorithms}
-    speedups = []
-    for label, description in NETMAX_BASELINES.items():
-        if label in rows:
-            speedup = format_speedup_range([compute_speedup(rows["netmax"], rows[label])])
-            is_tie = rows["netmax"] in summary.winners and rows[label] in summary.winners
-            remark = " (a tie)" if is_tie else ""
-            speedups.append(f"{speedup} times as fast{remark} as {description}")
-    return (
-        "[NetMax](docs/claims.md#netmax) lets each worker mix its model with a random peer's, and favours peers on "
-        f"fast links. On three servers, and by the same score, our reconstruction is {join_names(speedups)}: "
-        "`testbed run netmax`."
-    )
-
-
-def _find_closest_rival(publication: Publication, algorithm: str) -> str:
-    ((_, summary),) = publication.sweep.configs
-    return next(row.algorithm for row in summary.ranked if row.algorithm != algorithm)
+    leader = summary.ranked[0].algorithm
+    return f"{summary.get_name(leader)} {_compare_with_closest_rival(publication, leader)}, its closest rival."
 
 
 def _format_fidelity(predictions: Predictions) -> str:
     errors = [error for item in predictions.sets for error in item.errors]
-    informed = sum(len(item.points) for item in predictions.sets if item.informed_design)
-    calibrated = sum(len(item.points) for item in predictions.sets if item.is_calibrated)
-    real_wan = sum(len(item.points) for item in predictions.sets if item.is_real_wan)
     text = (
-        f"Against {len(errors)} [transfers and steps on real machines](docs/fidelity.md#real-networks), the median "
-        f"error is {format_median(errors)}, and the range is {min(errors):+z.0%} to {max(errors):+z.0%}. "
-        "Most use stock socket buffers, whereas the testbed's default is tuned."
+        f"**Emulated transfers and steps have a median error of {format_median(errors)}** against {len(errors)} "
+        f"[real measurements](docs/fidelity.md#real-networks). The worst error is {max(map(abs, errors)):.0%}"
     )
-    if informed or calibrated or real_wan:  # older summaries do not record these
-        text += (
-            f" Of these points, {informed} informed the design, {calibrated} use calibrated hosts, and {real_wan} "
-            "crossed a real WAN."
-        )
-    return text
+    if any(item.informed_design or item.is_calibrated for item in predictions.sets):
+        text += ", and not every measurement is an independent test"
+    return f"{text}."
 
 
 def _format_learning(results: LearningResults) -> str:
-    flower = results.flower
-    ddp = results.ddp
-    target = MNIST_TARGETS[-1]
-    ours = join_names([curve.format_rounds_to(target) for curve in results.mnist])
-    theirs = join_names([str(rounds[f"{target:.0%}"]) for rounds in results.published_rounds.values()])
+    frameworks = (results.flower, results.ddp)
+    rounds = sum(item.rounds for item in frameworks)
+    equal_rounds = sum(item.equal_rounds for item in frameworks)
+    scope = "every round" if equal_rounds == rounds else f"{equal_rounds} of {rounds} rounds"
+    low, high = sorted(item.slowdown for item in frameworks)
     return (
-        "FedAvg and all-reduce have [exactly Flower's and DDP's accuracy](docs/fidelity.md#learning) in "
-        f"{flower.equal_rounds + ddp.equal_rounds} of {flower.rounds + ddp.rounds} rounds. On the same network, "
-        f"Flower's rounds take {flower.slowdown:.1f} times as long, and DDP's {ddp.slowdown:.1f} times. "
-        f"On MNIST, our FedAvg runs need {ours} rounds to {target:.0%}, against {theirs} in published runs."
+        f"**FedAvg and all-reduce match Flower's and DDP's accuracy** in {scope} of "
+        f"[our comparison](docs/fidelity.md#learning). Those frameworks' rounds take {low:.1f} to {high:.1f} times "
+        "as long."
     )
+
+
+def _format_tcp(publication: Publication) -> str:
+    utilisation = {
+        curve.axis_values["tcp"]: point.stats.utilisation
+        for curve in publication.sweep.bandwidth_curves
+        for point in curve.points
+        if curve.axis_values["rtt"] == LONG_PATH and point.rate == FAST_LINK
+    }
+    return (
+        f"**Tuning TCP raises DiLoCo's compute utilisation from {utilisation['CUBIC stock']:.1%} to "
+        f"{utilisation['BBR tuned']:.1%}** on a [fast, long path](docs/link-speed.md) without packet loss."
+    )
+
+
+def _format_nbsync(publication: Publication) -> str:
+    return (
+        f"**NBSync {_compare_with_closest_rival(publication, 'nbsync')}**, its closest rival, with "
+        "[unequal workers on slow links](docs/default-experiment.md#one-experiment-per-paper). Its workers keep "
+        "training while the server aggregates. This scores their averaged model; the server's own lags behind. "
+        "Try `testbed run nbsync`."
+    )
+
+
+def _format_netmax(publication: Publication) -> str:
+    return (
+        f"**NetMax {_compare_with_closest_rival(publication, 'netmax')}**, its closest rival, on "
+        "[three servers](docs/claims.md#netmax) and by the same score. Its workers favour peers on fast links, which "
+        f"is {_format_speedup(publication, 'netmax', 'no-monitor')} choosing them uniformly. Try `testbed run netmax`."
+    )
+
+
+def _compare_with_closest_rival(publication: Publication, algorithm: str) -> str:
+    """Return a phrase such as "ties with FedAvg" or "is 1.50 times as fast as FedAvg"."""
+    ((_, summary),) = publication.sweep.configs
+    rival = next(row.algorithm for row in summary.ranked if row.algorithm != algorithm)
+    if {algorithm, rival} <= {row.algorithm for row in summary.winners}:
+        return f"ties with {summary.get_name(rival)}"
+    return f"is {_format_speedup(publication, algorithm, rival)} {summary.get_name(rival)}"
 
 
 def _format_speedup(publication: Publication, algorithm: str, baseline: str) -> str:
     ((_, summary),) = publication.sweep.configs
     rows = {row.algorithm: row for row in summary.algorithms}
     speedup = format_speedup_range([compute_speedup(rows[algorithm], rows[baseline])])
-    return f"{speedup} times as fast as {summary.get_name(baseline)}"
+    return f"{speedup} times as fast as"
 
 
 def format_speedup_range(speedups: Iterable[Speedup | None]) -> str:

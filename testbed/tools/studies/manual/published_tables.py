@@ -23,6 +23,15 @@ from testbed.tools.studies.pages.gallery import WIDTH
 from testbed.tools.studies.pages.rankings import format_time_table
 from testbed.tools.studies.published import Publication
 
+PLAIN_NAMES = {
+    "fedavg-published": "FedAvg, paper's settings",
+    "fedasync-published": "FedAsync, paper's settings",
+    "fedavg-strict": "Strict FedAvg",
+    "nbsync-extended": "Extended NBSync (ours)",
+    "netmax-servers": "three servers",
+}
+"""What the manual calls the entries and experiments whose summaries have only a label."""
+
 
 def _wrap(text: str) -> str:
     return fill(text, WIDTH, break_on_hyphens=False, break_long_words=False)
@@ -32,7 +41,8 @@ def get_columns(publication: Publication, suffix: str = "") -> dict[str, Summary
     """Name the configurations by their axis values. With a `suffix`, this includes axes that have only one value."""
     axes = [axis for axis, values in publication.sweep.axes.items() if len(values) > 1 or suffix]
     axes = axes or list(publication.sweep.axes)
-    names = publication.sweep.display_names  # these cover the extensions of all configurations
+    # The sweep's names cover the extensions of all configurations.
+    names = {**publication.sweep.display_names, **PLAIN_NAMES}
     return {
         (", ".join(_format_value(axis, values[axis]) for axis in axes) or "Median") + suffix: replace(
             summary, display_names=names
@@ -52,17 +62,28 @@ def _get_confirmations(publications: tuple[Publication, ...]) -> dict[str, Summa
         if item.sweep.axes:
             columns |= get_columns(item, f", {item.engine} engine")
         else:
-            (columns[f"{item.sweep.name}, {item.engine} engine"],) = get_columns(item).values()
+            name = PLAIN_NAMES.get(item.sweep.name, item.sweep.name)
+            (columns[f"{name}, {item.engine} engine"],) = get_columns(item).values()
     return columns
 
 
 def format_caption(*publications: Publication) -> str:
     """Format the command and the number of runs of each summary."""
-    parts = []
-    for item in publications:
-        trials = f" after {format_count(item.num_trials, 'trial')}" if item.num_trials else ""
-        parts.append(f"`{item.command}`: {format_count(item.num_runs, 'run')} on `{item.engine}`{trials}.")
+    parts = [f"`{item.command}`: {_describe_runs(item)}." for item in publications]
     return _wrap(f"*{' '.join(parts)}*")
+
+
+def format_commands(*publications: Publication) -> str:
+    """Format the command and the number of runs of each summary as a code block."""
+    entries = [f"# {_describe_runs(item).replace('`', '')}\n{item.command}" for item in publications]
+    return "\n".join(["<!-- not run: takes hours -->", "```sh", *entries, "```"])
+
+
+def _describe_runs(publication: Publication) -> str:
+    text = f"{format_count(publication.num_runs, 'run')} on `{publication.engine}`"
+    if publication.num_trials:
+        text += f" after {format_count(publication.num_trials, 'trial')}"
+    return text
 
 
 def format_headline(publication: Publication) -> str:
@@ -106,23 +127,8 @@ def format_both_scores(held: Publication, averaged: Publication) -> str:
         for result in summary.algorithms:
             time = format_time_or_failure(result, result.time.value, result.bounds.value)
             rows.setdefault(summary.get_name(result.algorithm), []).append(time.removesuffix(" s"))
-    lines = [f"| *{name}, by its workers' average* | {' | '.join(times)} |" for name, times in sorted(rows.items())]
+    lines = [f"| *{name}, averaged model* | {' | '.join(times)} |" for name, times in sorted(rows.items())]
     return "\n".join([format_time_table(columns).rstrip(), *lines])
-
-
-def format_held_scores(publication: Publication, *confirmations: Publication) -> str:
-    """Format the final score of the held models in each configuration."""
-    columns = get_columns(publication) | _get_confirmations(confirmations)
-    cells: dict[str, dict[str, str]] = {}
-    for column, summary in columns.items():
-        for result in sorted(summary.algorithms, key=lambda result: (result.is_control, result.algorithm)):
-            row = cells.setdefault(summary.get_name(result.algorithm), {})
-            if held := result.scores.get(WORKERS):
-                row[column] = summary.metric.format_value(held.final, 1)
-            elif result.final:  # all nodes hold the model that is scored
-                row[column] = summary.metric.format_value(result.final.value, 1)
-    rows = [[name, *(row.get(column, "") for column in columns)] for name, row in cells.items()]
-    return format_markdown_table(["Algorithm", *columns], rows)
 
 
 def format_leads(*publications: Publication) -> str:
@@ -182,7 +188,7 @@ def format_targets(centralised: Publication, control: Publication) -> str:
         scores = result.final.value, validation, *(outcome.final for outcome in local.scores.values())
         cells = [f"{score:.1%}" for score in scores]
         rows.append([*values.values(), *cells[:2], f"{result.time.value / result.epoch.value:.1f}", *cells[2:]])
-    header = ["Task", "Centralised, test", "Validation", "Epochs to target", "Control, consensus", "Control, workers"]
+    header = ["Task", "Centralised, test", "Validation", "Epochs to target", "Control, averaged", "Control, held"]
     return format_markdown_table(header, rows) + f"\n{format_caption(centralised, control)}"
 
 
@@ -213,13 +219,13 @@ def _iter_epoch_times(publication: Publication) -> Iterator[tuple[tuple[str, str
 TABLES: Mapping[str, Callable[..., str]] = {
     "both-scores": format_both_scores,
     "caption": format_caption,
+    "commands": format_commands,
     "epoch-speedups": partial(format_speedups, per_epoch=True),
     "gallery": format_gallery_entry,
     "graph-epoch-speedups": partial(format_graph_speedups, per_epoch=True),
     "graph-speedups": format_graph_speedups,
     "graph-times": format_graph_times,
     "headline": format_headline,
-    "held-scores": format_held_scores,
     "leads": format_leads,
     "results": format_results,
     "scaling": format_scaling,

@@ -10,6 +10,7 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary, group_by_leader
 from testbed.analysis.text.formatting import escape_markdown, format_markdown_table, format_text_table
 from testbed.analysis.text.outcomes import format_time_or_failure
+from testbed.spec.horizon import WORKERS
 from testbed.tools.studies.performance_profile import MAX_RATIO, compute_profiles
 
 PROFILE_RATIOS = (1.25, 2.0, MAX_RATIO)
@@ -18,13 +19,14 @@ PROFILE_RATIOS = (1.25, 2.0, MAX_RATIO)
 def format_time_table(columns: Mapping[str, Summary]) -> str:
     """Format the median seconds to target with a row per algorithm, with the fastest and its ties in bold.
 
-    A decentralised algorithm's time under the other score follows in parentheses, unless it repeats the same lower
+    The time of the model that is not ranked follows in parentheses, with its name, unless it repeats the same lower
     bound. A cell is empty if the algorithm did not run in that configuration.
     """
     cells: dict[str, dict[str, str]] = {}
     names: dict[str, str] = {}
     for name, summary in columns.items():
         names |= summary.display_names
+        other_model = "averaged" if summary.ranked_score == WORKERS else "held"
         for result in summary.algorithms:
             time = _format_time(result.time.value, result, result.bounds.value)
             others = [
@@ -35,7 +37,9 @@ def format_time_table(columns: Mapping[str, Summary]) -> str:
             if others == [time] and math.isinf(result.time.value):
                 others = []
             text = f"**{time}**" if result in summary.winners else time
-            cells.setdefault(result.algorithm, {})[name] = "".join([text, *(f" ({other})" for other in others)])
+            for other in others:
+                text += f" ({other_model}: {other})"
+            cells.setdefault(result.algorithm, {})[name] = text
     controls = {result.algorithm for summary in columns.values() for result in summary.algorithms if result.is_control}
     labels = sorted(cells, key=lambda label: (label in controls, -len(cells[label]), label))
     rows = [

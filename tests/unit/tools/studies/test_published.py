@@ -77,7 +77,7 @@ def test_time_table_marks_ties_and_shows_both_scores():
     assert format_time_table(GRID).splitlines()[2:] == [
         "| a | **10** | 40 |",
         "| bb | **10.1** | **20** |",
-        "| gossip | 25 (> 100) |  |",
+        "| gossip | 25 (held: > 100) |  |",
         "| last |  | > 100 |",
     ]
 
@@ -174,7 +174,7 @@ def test_both_scores_are_matched_by_configuration():
     held = Publication("x.yaml", "sim", 35, 0, "", {}, SWEEP)
     configs = (({"network": "far"}, make_summary(a=INF)), ({"network": "near"}, make_summary(a=7.0)))
     averaged = replace(held, sweep=SweepSummary("y", configs), settings=("horizon.score=average",), only=("a",))
-    assert format_both_scores(held, averaged).splitlines()[-1] == "| *a, by its workers' average* | 7 | > 100 |"
+    assert format_both_scores(held, averaged).splitlines()[-1] == "| *a, averaged model* | 7 | > 100 |"
     assert averaged.command == "testbed run x.yaml --set horizon.score=average --only a"
 
 
