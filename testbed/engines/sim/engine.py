@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -33,7 +34,6 @@ from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
-from testbed.usercode.hidden_globals import get_hidden_globals
 from testbed.usercode.open_log import OpenRecorder
 from testbed.workload.layout import get_model_bytes
 
@@ -101,7 +101,7 @@ class _SimRun(RunHandle):
         self.process_indices = [allocation.index]
         """Indices of the compute processes that this run may use."""
         args = run, run_dir, self._writer, replace(allocation, grants=self._grant_reader), self._answer_reader, pdb
-        self._args = (*args, get_hidden_globals())
+        self._args = (*args, dict(os.environ))
         self._process = MP_CONTEXT.Process(target=execute_run, args=self._args, daemon=True)
         self._recorder: OpenRecorder | None = None
         self._progress = Progress(run.title, run.seed, "starting", scale=run.workload.scale)

@@ -69,10 +69,12 @@ def execute_run(
 ) -> None:  # fmt: skip
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED.
 
-    `answers` supplies the input of the debugger, which `post_mortem` also opens at an exception. `variables` are added
-    to the environment, which dates from the start of the fork server. `monitor` records the files that it opens.
+    `answers` supplies the input of the debugger, which `post_mortem` also opens at an exception. `variables` replace
+    the environment, which dates from the start of the fork server. `monitor` records the files that it opens.
     """
-    os.environ.update(variables or {})
+    if variables is not None:
+        os.environ.clear()
+        os.environ.update(variables)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
     enable_determinism(run.torch.arithmetic)
     allocation = allocation or Allocation()
