@@ -19,6 +19,8 @@ MARGIN = 0.05
 """Relative tolerance of the real-time round duration."""
 TIMEOUT = 200
 """Wall-clock timeout in seconds; an idle host needs less than 60."""
+MAX_LATENESS = 0.010
+"""Seconds by which a timer may be late. On an idle host, the mean is below a millisecond."""
 EXPERIMENT = """
 network:
   preset: star
@@ -42,12 +44,25 @@ def measure_round_time(run_dir: RunDir) -> float:
     return float((sent.iloc[-1] - sent[3]) / (sent.index[-1] - 3))
 
 
+def run_undisturbed(kernel: Path, file: Path) -> RunDir:
+    """Run in real time. Repeat the run up to twice if its own timers show that the host suspended it."""
+    for attempt in range(3):
+        results = file.parent / f"attempt{attempt}"
+        results.mkdir()
+        run_live(kernel, file, results, TIMEOUT)
+        run_dir = RunDir.for_run(results, read_single(file, "live")[1][0])
+        assert run_dir.failure is None, run_dir.failure
+        fidelity = json.loads((run_dir.path / "fidelity.json").read_text())
+        if fidelity["punctuality"]["woken_latest"] < MAX_LATENESS:
+            break
+    return run_dir
+
+
 def test_round_time_matches_virtual_engine(kernel: Path, tmp_path: Path) -> None:
     file = tmp_path / "both.yaml"
     file.write_text(EXPERIMENT)
     (virtual,), _ = run_virtual(kernel, tmp_path, read_single(file, "virtual")[1])
-    run_live(kernel, file, tmp_path, TIMEOUT)
-    live = RunDir.for_run(tmp_path, read_single(file, "live")[1][0])
+    live = run_undisturbed(kernel, file)
 
     # One step, plus 30 ms and 42 segments at 8 Mbit/s in each direction. The last GSO packets may arrive early.
     assert measure_round_time(virtual) == pytest.approx(0.2 + 2 * (0.030 + 42 * 1514 * 8 / 8e6), rel=0.03)
