@@ -8,7 +8,7 @@
 #   environment  Python's venv module
 #   programs     MPI, for experiments/programs/
 #   containers   Docker, for the container tests
-#   bootstrap    debootstrap, for the installation tests
+#   bootstrap    mmdebstrap, for the installation tests
 #   qemu         QEMU and the tools that pack its initramfs, for the test on a distribution's kernel
 #   capture      tshark, for the tests of --pcap
 #   measure      OpenSSH, iperf3 and ping, for the tests of `testbed network measure`
@@ -39,7 +39,7 @@ list_packages() {
         kernel) echo gcc libc6-dev make flex bison bc xz-utils patch ;;
         capture) echo tshark ;;
         measure) echo openssh-server openssh-client iperf3 iputils-ping ;;
-        bootstrap) echo debootstrap ;;
+        bootstrap) echo mmdebstrap ;;
         qemu) echo qemu-system-x86 busybox-static kmod cpio ;;
         browser) command -v chromium >/dev/null || echo chromium ;;
         environment) echo python3-venv ;;

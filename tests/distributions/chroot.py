@@ -11,6 +11,7 @@ from testbed.downloads.debian import list_configured_suites
 
 UID = 1000
 HOME = "/home/user"
+PACKAGES = ("base-files", "ca-certificates", "coreutils", "libc-bin", "libstdc++6", "python3-venv")
 HOST_FILES = ("/etc/hosts", "/etc/resolv.conf", "/etc/ssl/certs/ca-certificates.crt")
 # The mounts exist only in the command's mount namespace, so the directory can always be deleted safely.
 ENTER = f"""
@@ -30,13 +31,23 @@ class Chroot:
         self.root, self.home = root, root / HOME.lstrip("/")
 
     def bootstrap(self, release: str, *packages: str) -> None:
-        """Install the system from the host's mirror and create the user."""
+        """Unpack the system from the host's mirror and create the user.
+
+        The packages' installation scripts would take most of the time, and Python needs only two of their steps.
+        """
         mirror = next(uri for uri, suite in list_configured_suites() if "-" not in suite)
-        include = ",".join(("python3-venv", "ca-certificates", *packages))
-        _check_output(["debootstrap", "--variant=minbase", f"--include={include}", release, str(self.root), mirror])
+        include = ",".join((*PACKAGES, *packages))
+        _check_output(["mmdebstrap", "--variant=extract", f"--include={include}", release, str(self.root), mirror])
+        (stdlib,) = self.root.glob("usr/lib/python3.*")
+        enter = ["chroot", str(self.root)]
+        _check_output([*enter, "/usr/sbin/ldconfig"])
+        _check_output([*enter, "/usr/bin/python3", "-m", "compileall", "-q", f"/usr/lib/{stdlib.name}"])
         for path in HOST_FILES:
             shutil.copyfile(path, self.root / path.lstrip("/"))
-        _check_output(["chroot", str(self.root), "/usr/sbin/useradd", "--create-home", f"--uid={UID}", "user"])
+        (self.root / "etc/passwd").write_text(f"root:x:0:0::/root:\nuser:x:{UID}:{UID}::{HOME}:\n")
+        (self.root / "etc/group").write_text(f"root:x:0:\nuser:x:{UID}:\n")
+        self.home.mkdir()
+        os.chown(self.home, UID, UID)
 
     def remove_programs(self) -> None:
         """Delete every program except Python and env."""

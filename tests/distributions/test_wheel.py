@@ -98,10 +98,10 @@ def test_corresponding_source_matches_the_kernel(dist, wheel):
 
 @pytest.fixture
 def debian_13(tmp_path):
-    if os.getuid() != 0 or shutil.which("debootstrap") is None:
+    if os.getuid() != 0 or shutil.which("mmdebstrap") is None:
         if os.environ.get("CI"):
-            pytest.fail("CI must run as root, with debootstrap installed")
-        pytest.skip("requires root and debootstrap")
+            pytest.fail("CI must run as root, with mmdebstrap installed")
+        pytest.skip("requires root and mmdebstrap")
     system = Chroot(tmp_path / "root")
     system.bootstrap("trixie")
     yield system
