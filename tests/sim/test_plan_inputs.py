@@ -80,6 +80,29 @@ def test_window_agrees_with_the_packet_model(buffer: str) -> None:
     assert flows == pytest.approx(packets, rel=0.05)
 
 
+@pytest.mark.parametrize(
+    ("model", "streams", "queue", "action"),
+    [
+        ("packet", 8, "1 MB", "fewer tcp.streams"),
+        ("packet", 8, "100 MB", None),
+        ("packet", 1, "1 MB", None),
+        ("flow", 8, "1 MB", "model: packet"),
+        ("flow", 8, "100 MB", None),
+    ],
+)
+def test_streams_that_overflow_a_queue_get_a_warning(
+    tmp_path: Path, model: str, streams: int, queue: str, action: str | None
+) -> None:
+    change = {
+        "network": {"links": [LINK | {"bandwidth": "1 Gbit/s", "queue": queue}], "tcp": {"streams": streams}},
+        "workload": {"parameters": "20M"},  # 40 MB, which only the deeper queue holds
+        "sim": {"model": model},
+    }
+    (caveats,) = run_plan(tmp_path, change).cost["caveats"]
+    assert ("parallel streams" in caveats) == bool(action)
+    assert action is None or action in caveats
+
+
 def test_a_plan_that_needs_packets_says_so() -> None:
     for change, count in (({}, 0), ({"network": {"mtu": 9000}}, 1)):
         sweep = read_document(Document("x.yaml", merge(PLAN, change)), Path("x.yaml"))

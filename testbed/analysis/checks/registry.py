@@ -40,6 +40,7 @@ from testbed.analysis.checks.settings import check_settings, check_stored
 from testbed.analysis.checks.simulation import (
     check_simulation,
 )
+from testbed.analysis.checks.streams import check_streams
 from testbed.analysis.checks.timing import check_payload, check_scaling, check_timed_rounds
 from testbed.record.caveat import Caveat, select_caveats, sort_caveats
 
@@ -75,6 +76,7 @@ CHECKS = (
     check_settings,
     # Network
     check_buffers,
+    check_streams,
     check_network,
     check_controller,
     check_script,

@@ -113,7 +113,8 @@ def describe_ddp(configs: Configs) -> str:
     if settings:
         sentences.append(f"With {list_names(settings, 3)}, it takes {format_time(ddp.tuned_seconds)} at best")
     if any(estimate.may_overflow for _, estimate in estimates):
-        sentences.append("\">\": NCCL's bursts can overflow a link's queue, and the drops add time; enlarge the queue")
+        sentences.append("\">\": NCCL's bursts can overflow a link's queue, and the drops add time")
+        sentences.append("Enlarge the queue, or give the hosts a lan of the link's rate")
     return " ".join(f"{sentence}." for sentence in sentences)
 
 
