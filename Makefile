@@ -214,7 +214,7 @@ test-long: bytecode long-test-tools
 long-test-tools: setup
 	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
 	@testbed/setup/programs.sh
-	@testbed/setup/packages.sh --optional bootstrap qemu capture measure
+	@testbed/setup/packages.sh --optional bootstrap qemu capture measure latex
 
 # Builds the image ahead of the container tests. They reuse its layers only with the same variables, such as TORCH.
 test-image:

@@ -13,6 +13,7 @@
 #   capture      tshark, for the tests of --pcap
 #   measure      OpenSSH, iperf3 and ping, for the tests of `testbed network measure`
 #   browser      Chromium, for the tests of the report
+#   latex        pdflatex, for the tests of `testbed report --paper`
 # With --optional, a machine without apt or root is not an error: later steps name whatever they lack.
 # Exit status: 0 on success, 1 if the installation failed, 2 if it cannot be attempted.
 set -eu
@@ -42,6 +43,7 @@ list_packages() {
         bootstrap) echo mmdebstrap ;;
         qemu) echo qemu-system-x86 busybox-static kmod cpio ;;
         browser) command -v chromium >/dev/null || echo chromium ;;
+        latex) command -v pdflatex >/dev/null || echo texlive-latex-base ;;
         environment) echo python3-venv ;;
         programs) command -v mpirun >/dev/null || echo openmpi-bin ;;
         # Docker may be installed from another source. mmdebstrap builds the base image if it cannot be pulled.
