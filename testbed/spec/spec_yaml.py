@@ -8,6 +8,7 @@ which names are numbered consecutively and other values repeat: `network.workers
 from __future__ import annotations
 
 import json
+import pickle
 import re
 from dataclasses import replace
 from functools import lru_cache
@@ -59,13 +60,6 @@ _Representer.add_representer(str, _Representer.represent_text)
 def write_spec_yaml(run: RunSpec) -> str:
     """Serialise a run. It round-trips exactly through `read_spec_yaml`, except that hidden values become digests."""
     run = hash_hidden_values(run)
-    yaml = YAML(typ="safe", pure=True)
-    yaml.Representer = _Representer
-    yaml.default_flow_style = False
-    yaml.sort_base_mapping_type_on_output = False  # type: ignore[assignment]
-    yaml.allow_unicode = True
-    yaml.width = 10_000
-    text = StringIO()
     run = deserialise(RunSpec, serialise(run))  # coerce ints in float fields, so that the text is stable
     plain = serialise_settings(run)
     lines = []
@@ -73,8 +67,22 @@ def write_spec_yaml(run: RunSpec) -> str:
         parent, key = _locate(plain, path)
         if len(parent[key]) > MAX_LIST_ITEMS:
             lines.append(f"{path}: {json.dumps(_encode_column(parent.pop(key)))}\n")
-    yaml.dump(plain, text)
-    return _HEADER + text.getvalue() + (_LISTS_HEADER + "".join(lines) if lines else "")
+    text = "".join(_dump_cached(pickle.dumps({key: value})) for key, value in plain.items())
+    return _HEADER + text + (_LISTS_HEADER + "".join(lines) if lines else "")
+
+
+@lru_cache(maxsize=128)
+def _dump_cached(section: bytes) -> str:
+    """Convert a section, pickled to make it hashable, to YAML. This is slow, and runs share most of their sections."""
+    yaml = YAML(typ="safe", pure=True)
+    yaml.Representer = _Representer
+    yaml.default_flow_style = False
+    yaml.sort_base_mapping_type_on_output = False  # type: ignore[assignment]
+    yaml.allow_unicode = True
+    yaml.width = 10_000
+    text = StringIO()
+    yaml.dump(pickle.loads(section), text)
+    return text.getvalue()
 
 
 def _locate(spec: Any, path: str) -> tuple[Any, str]:
