@@ -97,16 +97,21 @@ class Curve:
     high: FloatArray
     median: FloatArray = field(default_factory=lambda: np.empty(0))
     """The line that figures draw, because times to target are medians too. Defaults to `mean`."""
+    crossing: float = math.inf
+    """The median `x` at the target, as tables give it. Infinite if there is none or the algorithm is not ranked."""
 
     def __post_init__(self) -> None:
         if not len(self.median):
             object.__setattr__(self, "median", self.mean)
 
     def downsample(self, max_points: int) -> Curve:
-        """Keep at most `max_points` evenly spaced points, including the first and last."""
+        """Keep at most `max_points` evenly spaced points, including the first, the last and the crossing."""
         kept = np.linspace(0, len(self.x) - 1, min(max_points, len(self.x))).round().astype(int)
-        columns = (values[kept] for values in (self.x, self.mean, self.low, self.high, self.median))
-        return Curve(self.label, self.num_seeds, *columns)
+        at_crossing = np.searchsorted(self.x, self.crossing)
+        if len(kept) > 2 and 0 < at_crossing < len(self.x) - 1:
+            nearest = 1 + np.abs(kept[1:-1] - at_crossing).argmin()
+            kept[nearest] = at_crossing
+        return replace(self, **{name: getattr(self, name)[kept] for name in ("x", "mean", "low", "high", "median")})
 
 
 class Comparison:
@@ -349,7 +354,8 @@ class Comparison:
     def get_curves(self, x: str) -> list[Curve]:
         """Return the learning curves against a column of `get_steps`.
 
-        A curve against time ends with the algorithm's last run. Others omit 0 and end with the shortest run.
+        A curve ends with the algorithm's longest run, and the other runs keep their last score. Only curves against
+        time include 0.
         """
         if x not in self._curves:
             curves = []
@@ -358,13 +364,42 @@ class Comparison:
                 if x == "time":
                     points = np.union1d(points, [self.summary.get_curve_end(str(label))])
                 else:
-                    points = points[(points > 0) & (points <= runs.groupby("seed")[x].max().min())]
+                    points = points[points > 0]
                 curve = compute_mean_curve(runs, points, x)
                 if len(curve):
-                    columns = (curve[name].to_numpy(float) for name in (x, "mean", "low", "high", "median"))
-                    curves.append(Curve(str(label), runs["seed"].nunique(), *columns))
+                    curve = curve.rename(columns={x: "x"})
+                    columns = {name: curve[name].to_numpy(float) for name in ("x", "mean", "low", "high", "median")}
+                    crossing = self._get_crossing(str(label), x)
+                    curves.append(Curve(str(label), runs["seed"].nunique(), crossing=crossing, **columns))
             self._curves[x] = curves
         return self._curves[x]
+
+    def _get_crossing(self, label: str, x: str) -> float:
+        row = next((row for row in self.summary.ranked if row.algorithm == label), None)
+        if row is None:
+            return math.inf
+        values = {"time": row.time.value, "sent": row.bytes_to_target, "rounds": row.rounds, "samples": row.samples}
+        if row.energy:
+            values[ENERGY] = row.energy.to_target.value
+        value = values.get(x)
+        return math.inf if value is None else value
+
+    def _find_identical(self, row: AlgorithmSummary) -> str:
+        """Return the first better-ranked algorithm with the same evaluations and costs in every seed, or ""."""
+
+        def get_evaluations(label: str) -> pd.DataFrame:
+            metrics = self._get_metrics(label).drop(columns="algorithm")
+            return metrics.sort_values(["seed", "time", "node", "version"], ignore_index=True)
+
+        if not (row.is_ranked and row.num_reached and row.final):
+            return ""
+        for label, other in self.ranking.items():
+            if label == row.algorithm:
+                break
+            has_same_costs = (other.times, other.bytes_to_target) == (row.times, row.bytes_to_target)
+            if has_same_costs and get_evaluations(label).equals(get_evaluations(row.algorithm)):
+                return label
+        return ""
 
     def _get_metrics(self, label: str) -> pd.DataFrame:
         """Return an algorithm's evaluations within the horizon."""
@@ -490,6 +525,7 @@ class Comparison:
                 scores=self.scores[label],
                 incidents=self.incidents.get(label, Incidents()),
                 outages=outages.get(label),
+                identical_to=self._find_identical(row),
             )
             rows.append(row)
         return tuple(rows)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,14 +12,20 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.significance import RATIO_INTERVAL_NAME
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
-from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
+from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_count, format_text_table
+from testbed.analysis.text.latex import format_latex_table
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.atomic_write import write_atomically
-from testbed.record.caveat import Caveat, select_quoted_caveats
+from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats
 from testbed.record.results import Results
+from testbed.spec.horizon import AVERAGE, CONSENSUS
+
+MAX_WARNING_WORDS = 20
+"""Number of words of warnings that the note of a LaTeX table has room for. Errors are always shown."""
 
 
 def comparison_frame(results: Results | Comparison, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
@@ -61,9 +66,7 @@ def format_comparison(results: Results | Comparison, baseline: str = "", targets
     columns = {}
     for comparison in comparisons:
         summary = comparison.summary
-        by_label = {result.algorithm: result for result in summary.algorithms}
-        rows = [ResultRow(summary, by_label[label], costs=costs) for label, costs in comparison.costs.items()]
-        layout = ResultLayout(rows, View.PAPER, summary.goal)
+        layout = ResultLayout(_list_rows(comparison, comparisons[0].ranking), View.PAPER, summary.goal)
         if len(comparisons) > 1:
             layout = replace(layout, suffix=f" to {summary.goal}")
         table = tabulate_results(layout)
@@ -72,11 +75,17 @@ def format_comparison(results: Results | Comparison, baseline: str = "", targets
     return pd.DataFrame(columns)
 
 
+def _list_rows(comparison: Comparison, labels: Iterable[str]) -> list[ResultRow]:
+    summary = comparison.summary
+    by_label = {result.algorithm: result for result in summary.algorithms}
+    return [ResultRow(summary, by_label[label], costs=comparison.costs[label]) for label in labels]
+
+
 def export(results: Results | Comparison, folder: Path, baseline: str = "") -> list[Path]:
     """Write the comparison as `comparison.csv`, `comparison.md` and `comparison.tex`.
 
-    The CSV file contains `comparison_frame` at full precision. The other two are formatted tables with a footnote that
-    explains the intervals and lists all errors and warnings.
+    The CSV file contains `comparison_frame` at full precision. The other two are formatted tables in rank order. The
+    Markdown table has every quantity and warning. The LaTeX table fits one column of a paper.
 
     Args:
         results: Runs of the experiment.
@@ -105,38 +114,83 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
     base = comparison.baseline
     headings = [heading.replace(f"over {base}", f"over {names.get(base, base)}", 1) for heading in table.columns]
     rows = [[names[label], *cells] for label, *cells in table.itertuples(index=False)]
-    return [paths[0], *_write_tables(paths[1], [headings, *rows], 1, legend, comparison.caveats)]
+    write_atomically(paths[1], _format_markdown([headings, *rows], legend, comparison.caveats))
+    write_atomically(paths[2], _format_latex_comparison(comparison))
+    return paths
 
 
 def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
     """Write the table of a sweep as `sweep.md` and `sweep.tex`, and return their paths."""
     legend = [f"Median time to {sweep.goal}. The speedup is that of the fastest algorithm over the second fastest."]
     legend += filter(None, dict.fromkeys(name_score(summary) for _, summary in sweep.configs))
-    return _write_tables(folder / "sweep.md", format_sweep_rows(sweep), len(sweep.axes), legend, sweep.caveats)
+    rows = format_sweep_rows(sweep)
+    markdown = write_atomically(folder / "sweep.md", _format_markdown(rows, legend, sweep.caveats))
+    remarks, comments = _split_caveats(sweep.caveats, markdown.name)
+    table = format_latex_table(rows, len(sweep.axes), " ".join(legend + remarks))
+    return [markdown, write_atomically(folder / "sweep.tex", comments + table)]
 
 
-def _write_tables(
-    path: Path, rows: Sequence[Sequence[str]], num_labels: int, legend: Sequence[str], caveats: Iterable[Caveat]
-) -> list[Path]:
-    """Write a heading row and data rows as Markdown and LaTeX. The LaTeX footnote omits the caveats' actions."""
-    problems = select_quoted_caveats(list(caveats))
+def _format_markdown(rows: Sequence[Sequence[str]], legend: Sequence[str], caveats: Collection[Caveat]) -> str:
     headings, *body = rows
-    notes = " ".join([*legend, *(f"{caveat}." for caveat in problems)])
-    table = format_text_table(headings, body)
-    write_atomically(path, table + (f"\n{escape_markdown(notes)}\n" if notes else ""))
-    lines = []
-    for row in rows:
-        line = " & ".join(map(escape_latex, row)) + " \\\\"
-        if line.startswith(("[", "*")):  # would be read as an argument of the preceding line break
-            line = "{}" + line
-        lines.append(line)
-    alignment = "l" * num_labels + "r" * (len(headings) - num_labels)
-    lines = [f"\\begin{{tabular}}{{{alignment}}}", "\\toprule", lines[0], "\\midrule", *lines[1:], "\\bottomrule"]
-    if notes := " ".join([*legend, *(f"{caveat.text}." for caveat in problems)]):
-        lines.append(
-            f"\\multicolumn{{{len(headings)}}}{{p{{\\linewidth}}}}{{\\footnotesize {escape_latex(notes)}}} \\\\"
-        )
-    return [path, write_atomically(path.with_suffix(".tex"), "\n".join([*lines, "\\end{tabular}\n"]))]
+    notes = " ".join([*legend, *(f"{caveat}." for caveat in select_quoted_caveats(caveats))])
+    return format_text_table(headings, body) + (f"\n{escape_markdown(notes)}\n" if notes else "")
+
+
+def _format_latex_comparison(comparison: Comparison) -> str:
+    remarks, comments = _split_caveats(comparison.caveats, "comparison.md")
+    if not comparison.costs:
+        return comments + format_latex_table([["Algorithm"]], 1, " ".join(remarks))
+    summary = comparison.summary
+    layout = ResultLayout(_list_rows(comparison, comparison.ranking), View.PAPER, summary.goal, is_narrow=True)
+    table = tabulate_results(layout)
+    rows = [table.headings, *([cell.text for cell in row] for row in table.rows)]
+    note = " ".join(_describe_narrow_table(summary) + remarks)
+    return comments + format_latex_table(rows, 1, note, bold=table.highlighted, wrap=True)
+
+
+def _describe_narrow_table(summary: Summary) -> list[str]:
+    goal = summary.goal
+    if summary.metric.is_percentage:
+        goal = f"{summary.short_goal} {summary.metric.label}"
+    if summary.ranked_score == CONSENSUS and any(row.scores for row in summary.ranked):
+        goal += " (averaged model)" if summary.score == AVERAGE else " (global or averaged model)"
+    sentences = ["Values are per step." if summary.is_timing_only else f"Target: {goal}."]
+    counts = sorted({row.num_seeds for row in summary.ranked or summary.algorithms})
+    if counts == [1]:
+        sentences.append("One seed.")
+    else:
+        seeds = " to ".join(map(str, dict.fromkeys([counts[0], counts[-1]])))
+        intervals = "95% CI"
+        if describe_interval(counts[-1]) == describe_interval(1):
+            intervals = "range of times, 95% CI of speedups"
+        elif describe_interval(counts[0]) == describe_interval(1):
+            intervals = describe_interval(counts[-1])
+        sentences.append(f"Medians of {seeds} seeds [{intervals}].")
+    if len(summary.ranked) > 1 and summary.winners:
+        sentences.append(f"Baseline: {summary.get_name(summary.baseline)}.")
+        sentences.append(f"Bold: fastest ({summary.verdict}).")
+    if summary.scale_errors:
+        sentences.append("Traffic is reported at full size.")
+    return sentences
+
+
+def _split_caveats(caveats: Collection[Caveat], full_table: str) -> tuple[list[str], str]:
+    """Return sentences for the note of a LaTeX table, and comments with the caveats that the note has no room for."""
+    sentences = []
+    if any(caveat.kind == "simulation" for caveat in caveats):
+        sentences.append("Times are simulated.")
+    omitted = []
+    room = MAX_WARNING_WORDS
+    for caveat in select_quoted_caveats(caveats):
+        length = len(caveat.text.split())
+        if caveat.severity == "error" or (caveat.severity == "warning" and length <= room):
+            sentences.append(f"{caveat.text}.")
+            room -= length
+        else:
+            omitted.append(caveat)
+    if warnings := select_caveats(omitted):
+        sentences.append(f"See {full_table} for {format_count(len(warnings), 'warning')}.")
+    return sentences, "".join(f"% {' '.join(caveat.text.split())}.\n" for caveat in omitted)
 
 
 def escape_formulas(frame: pd.DataFrame) -> pd.DataFrame:
@@ -147,10 +201,3 @@ def escape_formulas(frame: pd.DataFrame) -> pd.DataFrame:
 
     text_columns = [str(name) for name in frame if frame[name].dtype.kind not in "fiub"]
     return frame.assign(**{name: frame[name].map(escape) for name in text_columns})
-
-
-def escape_latex(text: str) -> str:
-    """Escape characters that LaTeX treats specially or renders incorrectly."""
-    special = {"\\": r"\textbackslash{}", "~": r"\textasciitilde{}", "^": r"\textasciicircum{}", "<": "$<$", ">": "$>$"}
-    special |= {"|": r"\textbar{}"}
-    return re.sub(r"[%&_#${}\\~^<>|]", lambda match: special.get(match[0], f"\\{match[0]}"), text)

@@ -149,7 +149,9 @@ def format_span(values: Collection[float], formatter: Callable[[float], str]) ->
     return Cell(f"{first.removesuffix(unit)} to {last}", low)
 
 
-def format_interval(numbers: Iterable[float], formatter: Callable[[float], str], limit: str | Sequence[str]) -> str:
+def format_interval(
+    numbers: Iterable[float], formatter: Callable[[float], str], limit: str | Sequence[str], separator: str = " "
+) -> str:
     """Format a median and its interval, substituting `limit`, or one for each number, for censored values."""
     median, low, high = numbers
     if isinstance(limit, str):
@@ -160,7 +162,7 @@ def format_interval(numbers: Iterable[float], formatter: Callable[[float], str],
             texts[index] = formatter(value)
     if low == high or not (math.isfinite(low) or math.isfinite(high)):
         return texts[0]
-    return "{} [{}, {}]".format(*texts)
+    return f"{texts[0]}{separator}[{texts[1]}, {texts[2]}]"
 
 
 class View(Enum):
@@ -199,6 +201,13 @@ class ResultLayout:
     goal: str
     suffix: str = ""
     """Text that tells the columns of several targets apart."""
+    is_narrow: bool = False
+    """Whether `View.PAPER` must fit one column of a page."""
+
+    @property
+    def separator(self) -> str:
+        """The text between a value and its interval."""
+        return "\n" if self.is_narrow else " "
 
     @cached_property
     def is_partly_reached(self) -> bool:
@@ -253,16 +262,22 @@ class ResultColumn:
     brief: str = ""
     full: str = ""
     paper: str = ""
+    narrow: str | None = None
+    """Replaces `paper` in a narrow layout."""
 
     def bind(self, layout: ResultLayout) -> Column[ResultRow] | None:
         """Return the column of one table, or None if its view does not show this column."""
         heading = {View.BRIEF: self.brief, View.FULL: self.full, View.PAPER: self.paper}[layout.view]
+        if layout.is_narrow and self.narrow is not None:
+            heading = self.narrow
         if not heading:
             return None
         return heading.format_map(layout.words), lambda row: self.read(row, layout)
 
 
 def _format_name(row: ResultRow, layout: ResultLayout) -> str:
+    if layout.is_narrow:
+        return row.summary.get_name(row.result.algorithm)
     if layout.view is View.PAPER:
         return row.result.algorithm
     name = row.summary.get_name(row.result.algorithm)
@@ -277,7 +292,7 @@ def _format_time(row: ResultRow, layout: ResultLayout) -> Cell | str:
         return Cell(format_outcome(result), result.time.value)
     limits = [f"> {format_number(end)}" for end in astuple(result.bounds)]
     limits[0] = describe_failure(result) or limits[0]
-    return format_interval(astuple(result.time), format_number, limits)
+    return format_interval(astuple(result.time), format_number, limits, layout.separator)
 
 
 def _format_range(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
@@ -329,8 +344,8 @@ def _format_speedup(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
         if speedup is None:
             return MISSING
         text = f"{speedup.bound} {speedup.rounded:.2f}".strip()
-        if speedup.interval:
-            text += format_speedup_interval(*speedup.interval)
+        if speedup.interval and (interval := format_speedup_interval(*speedup.interval).strip()):
+            text += layout.separator + interval
         return text
 
     if row.result.algorithm == row.summary.baseline:
@@ -385,6 +400,9 @@ def _format_cost(quantity: str, row: ResultRow, layout: ResultLayout) -> str | N
     if quantity not in row.costs:
         return None
     _, formatter = FORMATS[quantity]
+    if layout.is_narrow:
+        median = row.costs[quantity].value
+        return formatter(median) if math.isfinite(median) else None
     return format_interval(astuple(row.costs[quantity]), formatter, MISSING)
 
 
@@ -416,26 +434,34 @@ def _format_timing(heading: str, row: ResultRow, layout: ResultLayout) -> Cell |
     return Cell(*format_timing_cells(row.result.timing)[heading])
 
 
-_NAME = ResultColumn(_format_name, brief="Algorithm", full="Algorithm", paper="algorithm")
+_NAME = ResultColumn(_format_name, brief="Algorithm", full="Algorithm", paper="algorithm", narrow="Algorithm")
 RESULT_COLUMNS = [
     _NAME,
-    ResultColumn(_format_time, brief="Time to {goal}", full="Time to {goal}", paper="time to {goal} (s)"),
+    ResultColumn(
+        _format_time, brief="Time to {goal}", full="Time to {goal}", paper="time to {goal} (s)", narrow="Time\n(s)"
+    ),
     ResultColumn(_format_range, brief="Range{of_seeds}", full="Range over seeds"),
     ResultColumn(_format_time_interval, full="95% CI of time"),
     ResultColumn(_format_seeds, brief="Seeds", full="Seeds"),
     ResultColumn(_format_reached, brief="Reached", full="Seeds that reach it"),
     ResultColumn(
-        _format_speedup, brief="{Speedup}", full="{Speedup}{over_baseline}", paper="speedup over {baseline}{suffix}"
+        _format_speedup,
+        brief="{Speedup}",
+        full="{Speedup}{over_baseline}",
+        paper="speedup over {baseline}{suffix}",
+        narrow="Speedup",
     ),
     ResultColumn(_format_speedup_interval, full="95% CI of speedup"),
-    ResultColumn(_format_traffic, brief="Traffic", full="Traffic", paper=HEADINGS["bytes"] + "{suffix}"),
-    ResultColumn(partial(_format_cost, "rounds"), paper="rounds{suffix}"),
-    ResultColumn(partial(_format_cost, "samples"), paper="samples{suffix}"),
-    ResultColumn(partial(_format_cost, "epoch"), paper=HEADINGS["epoch"] + " (s)"),
-    ResultColumn(_format_energy, brief="Energy", full="Energy", paper="energy{suffix} (kJ)"),
-    ResultColumn(partial(_format_cost, "cost"), paper="cost{suffix}"),
+    ResultColumn(
+        _format_traffic, brief="Traffic", full="Traffic", paper=HEADINGS["bytes"] + "{suffix}", narrow="Traffic\n(MB)"
+    ),
+    ResultColumn(partial(_format_cost, "rounds"), paper="rounds{suffix}", narrow=""),
+    ResultColumn(partial(_format_cost, "samples"), paper="samples{suffix}", narrow=""),
+    ResultColumn(partial(_format_cost, "epoch"), paper=HEADINGS["epoch"] + " (s)", narrow=""),
+    ResultColumn(_format_energy, brief="Energy", full="Energy", paper="energy{suffix} (kJ)", narrow="Energy\n(kJ)"),
+    ResultColumn(partial(_format_cost, "cost"), paper="cost{suffix}", narrow="Cost"),
     ResultColumn(_format_final_score, brief="{Metric}", full="Final {metric}"),
-    ResultColumn(_format_held_score, full="Held model"),
+    ResultColumn(_format_held_score, brief="Held", full="Held model", paper="held model", narrow="Held\nmodel"),
     ResultColumn(_format_incidents, full="Incidents"),
 ]
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from types import MappingProxyType
 
+import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 
@@ -18,6 +19,15 @@ from testbed.analysis.report import build, curves
 from testbed.analysis.report.plotly_helpers import Chart
 from testbed.deprecated.comparison import build_comparison
 from testbed.record.results import Results
+
+COLOURS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#000000")
+"""Okabe-Ito colour-blind-safe palette, without yellow, which is too pale for lines on white."""
+MARKER_SPACING = 0.12
+"""Minimum distance between the markers of a curve, as a fraction of the axes width."""
+MARKER_MARGIN = 0.03
+"""Minimum distance of a marker from the frame, as a fraction of the axes height."""
+MAX_HELD = 5
+"""Number of algorithms whose held models a sentence lists."""
 
 
 def save_energy_figure(results: Results, out_dir: Path, summary: Summary | None = None) -> list[Path]:
@@ -57,6 +67,33 @@ def draw_curve(axes: Axes, label: str, curve: pd.DataFrame, column: str, style: 
 def _convert_curve(label: str, curve: pd.DataFrame, column: str) -> Curve:
     columns = (curve[name].to_numpy(float) for name in (column, "mean", "low", "high", "median") if name in curve)
     return Curve(label, 1, *columns)  # drawing ignores the number of seeds
+
+
+def place_markers(axes: Axes, styles: dict[str, Style]) -> None:
+    """Draw markers along each curve, and omit markers that the frame would clip.
+
+    Markers are staggered so that they do not overlap on nearby curves. The axis limits must be final.
+    """
+    to_axes = axes.transScale + axes.transLimits
+    targets = [
+        np.asarray(line.get_ydata())[0] for line in axes.get_lines() if line.get_gid() == metric_vs_time.TARGET_GID
+    ]
+    for line in axes.get_lines():
+        if style := styles.get(str(line.get_label())):
+            x, y = to_axes.transform(np.asarray(line.get_xydata())).T
+            inside = np.flatnonzero((y > MARKER_MARGIN) & (y < 1 - MARKER_MARGIN) & (x <= 1))
+            for target in targets:  # a marker on the target line would look like the time to target
+                is_clear = abs(y[inside] - to_axes.transform((1, target))[1]) > MARKER_MARGIN
+                if is_clear.any():
+                    inside = inside[is_clear]
+            next_x = x[inside[0]] + MARKER_SPACING * (0.3 * style.index % 1) if len(inside) else 0.0
+            indices = list(inside[-1:]) if len(inside) and x[inside[-1]] < next_x else []
+            for index in inside:
+                if x[index] >= next_x:
+                    indices.append(index)
+                    next_x = x[index] + MARKER_SPACING
+            line.set_marker(style.marker)
+            line.set_markevery([int(index) for index in indices])
 
 
 def spread_labels(positions: dict[str, float], gap: float) -> dict[str, float]:

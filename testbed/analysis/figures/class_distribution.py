@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.fonts import escape_text
 from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.styles import BLACK, COLOURS, GREY, style_axes
+from testbed.analysis.figures.styles import BLACK, GREY, SLATE, style_axes
 from testbed.analysis.figures.worker_groups import MAX_WORKERS, average_similar_workers
 from testbed.analysis.measures.label_skew import describe_skew
 from testbed.analysis.quantities import format_number
@@ -85,7 +85,7 @@ def _draw_bubbles(axes: Axes, counts: pd.DataFrame) -> None:
     values = counts.to_numpy(dtype=float)
     row, column = np.nonzero(values)
     areas = (0.95 * cell) ** 2 * values[row, column] / values.max()
-    axes.scatter(column, row, s=areas, color=COLOURS[0], linewidth=0, zorder=2)
+    axes.scatter(column, row, s=areas, color=SLATE, linewidth=0, zorder=2)
     axes.set_xlim(-0.5, num_workers - 0.5)
     axes.set_ylim(-0.5, num_classes - 0.5)
     stride = -(-num_classes // 20)

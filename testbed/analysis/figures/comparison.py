@@ -31,10 +31,12 @@ from testbed.analysis.figures.metric_axis import describe_off_scale, find_first_
 from testbed.analysis.figures.network_panel import draw_network
 from testbed.analysis.figures.outages import draw_downtime, mark_stalls
 from testbed.analysis.figures.paper_layout import PaperFigure
+from testbed.analysis.figures.png import render_png
 from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.ranking_panel import draw_ranking, list_rows, measure_names
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import BLACK, GREY, LOG_SCALE_RATIO, RED, Style, get_styles, style_axes
+from testbed.analysis.figures.target_markers import mark_crossings
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.caption import describe_replica_scores, format_paper_caption
 from testbed.analysis.text.explanation import describe_bottleneck
@@ -93,15 +95,15 @@ def save_figure(figure: Figure, out_dir: Path, name: str, vector: str = "pdf") -
     """
     sanitise_figure(figure)
     freeze_layout(figure)
-    png, vector_data = BytesIO(), BytesIO()
-    figure.savefig(png, format="png", dpi=200, metadata={"Software": None})
+    png = render_png(figure, dpi=200)
+    vector_data = BytesIO()
     # Type 42 fonts keep the text selectable, and most venues require them.
     with matplotlib.rc_context({"pdf.fonttype": 42, "svg.hashsalt": name}), omit_layout_tables():
         figure.savefig(vector_data, format=vector, metadata=REPRODUCIBLE_METADATA[vector])
     if isinstance(figure, PaperFigure):
         write_atomically(out_dir / f"{name}.txt", f"{figure.caption}\n")
-    buffers = {"png": png, vector: vector_data}
-    return [write_atomically(out_dir / f"{name}.{suffix}", buffer.getvalue()) for suffix, buffer in buffers.items()]
+    files = {"png": png, vector: vector_data.getvalue()}
+    return [write_atomically(out_dir / f"{name}.{suffix}", data) for suffix, data in files.items()]
 
 
 @escape_text
@@ -244,17 +246,6 @@ def _draw_curve(axes: Axes, curve: Curve, style: Style, has_band: bool) -> None:
     axes.step(curve.x, curve.median, where="post", color=style.colour, linestyle=style.dash, linewidth=1.6)
 
 
-def _mark_crossings(axes: Axes, summary: Summary, styles: dict[str, Style], faint: list[str]) -> list[float]:
-    """Draw each algorithm's marker on the target line, at the time that its bar shows. Return the times."""
-    left, right = axes.get_xlim()
-    rows = [row for row in summary.ranked if left <= row.time.value <= right and row.algorithm not in faint]
-    for row in reversed(rows):  # the fastest is on top
-        style = styles[row.algorithm]
-        marker: dict[str, Any] = {"marker": style.marker, "color": style.colour, "ms": 8.5, "mec": "white", "mew": 0.9}
-        axes.plot(row.time.value, summary.target, zorder=5.5, clip_on=False, **marker)
-    return [row.time.value for row in rows]
-
-
 def _draw_time(axes: Axes, comparison: Comparison, styles: dict[str, Style], faint: list[str]) -> None:
     """Draw the score against time. The axis ends with the last ranked run, and the curves in `faint` are grey."""
     results, summary, steps = comparison.results, comparison.summary, comparison.get_steps("time")
@@ -295,7 +286,8 @@ def _draw_time(axes: Axes, comparison: Comparison, styles: dict[str, Style], fai
     draw_downtime(axes, results)
     mark_stalls(axes, steps, summary, styles)
     _mark_link_changes(axes, results.changes)
-    crossings = _mark_crossings(axes, summary, styles, faint)
+    coloured = [curve for curve in curves if curve.label not in faint]
+    crossings = mark_crossings(axes, coloured, styles, summary.target, size=8.5)
     label_hline(
         axes, f"target {summary.short_goal}", summary.target, [(curve.x, curve.median) for curve in curves],
         crossings, above=summary.metric.higher_is_better, fontsize=9, color=BLACK, zorder=5, path_effects=HALO,

@@ -9,10 +9,11 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.metric_axis import set_score_axis
-from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_handles, place_markers
+from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handle
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, FigureLike, PaperFigure
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import get_styles
+from testbed.analysis.figures.target_markers import describe_curves, mark_outcomes
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import choose_energy_unit, format_joules
 from testbed.analysis.text.energy import describe_power
@@ -34,7 +35,8 @@ def save_energy_figure(results: Results | Comparison, out_dir: Path) -> list[Pat
         for suffix in ("png", "pdf", "txt"):
             (out_dir / f"{FILE_STEM}.{suffix}").unlink(missing_ok=True)
         return []
-    fig = create_screen_figure(comparison, _format_title(comparison.summary), 2.7, [describe_power(results)])
+    notes = [*describe_curves(comparison.summary), describe_power(results)]
+    fig = create_screen_figure(comparison, _format_title(comparison.summary), 2.7, notes)
     _draw_panel(fig, comparison)
     return save_figure(fig.figure, out_dir, FILE_STEM)
 
@@ -42,13 +44,14 @@ def save_energy_figure(results: Results | Comparison, out_dir: Path) -> list[Pat
 def plot_energy_to_accuracy(results: Results | Comparison, width: float = PAGE_WIDTH) -> PaperFigure | None:
     """Plot the median and range of the score against energy, marking the median energy to target.
 
-    Curves are truncated to the shortest run. Return None if no power model is configured.
+    Return None if no power model is configured.
     """
     comparison = Comparison.of(results)
     results = comparison.results
     if not results.power or results.metrics.empty:
         return None
-    fig = paper.create_figure(comparison, _format_title(comparison.summary), 2.5, width, [describe_power(results)])
+    notes = [*describe_curves(comparison.summary), describe_power(results)]
+    fig = paper.create_figure(comparison, _format_title(comparison.summary), 2.5, width, notes)
     _draw_panel(fig, comparison)
     return fig
 
@@ -66,13 +69,12 @@ def _draw_panel(fig: FigureLike, comparison: Comparison) -> None:
     draw_curves(axes, comparison.get_curves("energy"), styles, size)
     draw_target(axes, summary.target)
     set_score_axis(axes, steps, summary.metric, summary.target)
-    place_markers(axes, styles)
+    mark_outcomes(axes, comparison.get_curves("energy"), styles, summary, size)
     axes.set_xlabel(f"Total device energy ({unit})", fontsize=LABEL_SIZE)
     axes.set_ylabel(capitalise(summary.metric.label), fontsize=LABEL_SIZE)
     medians = {result.algorithm: result.energy.to_target.value for result in summary.algorithms if result.energy}
-    handles = make_handles(styles, summary.short_goal)
-    for handle, (label, style) in zip(handles[:-1], styles.items(), strict=True):
+    handles = make_curve_handles(comparison)
+    for label, handle in handles.items():
         if math.isfinite(energy := medians.get(label, math.inf)):
-            axes.plot(energy / size, summary.target, "o", ms=5, mfc="white", mec=style.colour, mew=1.4, zorder=4)
-            handle.set_label(f"{style.name}: {format_joules(energy)}")
-    paper.add_legend(fig, handles)
+            handle.set_label(f"{styles[label].name}: {format_joules(energy)}")
+    paper.add_legend(fig, [*handles.values(), make_target_handle(summary.short_goal)])

@@ -8,7 +8,7 @@ import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache, wraps
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 import matplotlib
 from matplotlib.axes import Axes
@@ -26,7 +26,7 @@ MAX_SITE_CHARS = 24
 """Maximum length of a site label in characters."""
 _TICK_FORMULA = re.compile(r"\$\\mathdefault\{[-\u2212\d.]+(\\times10)?(\^\{[-\u2212\d.]+\})?\}\$")
 """Pattern for the mathtext tick labels of a logarithmic axis."""
-_LAYOUT_TABLES = ("GDEF", "GPOS", "GSUB", "MATH")
+_LAYOUT_TABLES = ("GDEF", "GPOS", "GSUB", "MATH", "kern")
 _DEFAULT_FONT = "DejaVu Sans"
 _FALLBACK_FONTS = (
     "Noto Sans CJK SC", "Noto Sans CJK JP", "Noto Sans CJK KR", "Source Han Sans SC", "WenQuanYi Micro Hei",
@@ -44,14 +44,22 @@ def register_fallback_fonts() -> None:
 @contextmanager
 def omit_layout_tables() -> Iterator[None]:
     """Embed fonts without their OpenType layout tables, which are slow to subset and which PDF viewers ignore."""
-    from fontTools.subset import Options  # type: ignore[import-untyped]
+    from fontTools import subset  # type: ignore[import-untyped]
 
-    tables = getattr(Options, "_drop_tables_default", [])  # Matplotlib does not expose the options
-    tables.extend(_LAYOUT_TABLES)
+    load_font = subset.load_font
+
+    def load_without_layout(*args: Any, **kwargs: Any) -> Any:
+        font = load_font(*args, **kwargs)
+        for table in _LAYOUT_TABLES:
+            if table in font:
+                del font[table]
+        return font
+
+    subset.load_font = load_without_layout  # the subsetter parses even the tables that its options drop
     try:
         yield
     finally:
-        del tables[-len(_LAYOUT_TABLES) :]
+        subset.load_font = load_font
 
 
 def sanitise_text(text: str) -> str:

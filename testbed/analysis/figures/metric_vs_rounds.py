@@ -8,9 +8,10 @@ from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.metric_axis import describe_off_scale, set_score_axis
-from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_handles, place_markers
+from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handle
 from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.styles import get_styles
+from testbed.analysis.figures.target_markers import describe_curves, mark_outcomes
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import capitalise
 from testbed.record.results import Results
@@ -19,21 +20,20 @@ X_LABELS = {"rounds": "Rounds (algorithm-specific)", "samples": "Samples process
 
 
 def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WIDTH) -> PaperFigure | None:
-    """Plot the median and range of the score against rounds and samples. Return None if no model was evaluated.
-
-    Curves are truncated to the shortest run.
-    """
+    """Plot the median and range of the score against rounds and samples. Return None if no model was evaluated."""
     comparison = Comparison.of(results)
     results = comparison.results
     if results.metrics.empty or (steps := comparison.steps).empty:
         return None
     horizon = results.horizon
-    metric = comparison.summary.metric
+    summary = comparison.summary
+    metric = summary.metric
     styles = get_styles(results)
     notes = "A round is one model update, which may apply a single gradient or many local steps of every worker."
-    notes += " Medians and ranges over seeds." if results.done["seed"].nunique() > 1 else ""
-    title = _format_title(comparison.summary.with_display_names())
-    fig = paper.create_figure(comparison, title, 2.5 if width == PAGE_WIDTH else 3.8, width, [notes])
+    title = _format_title(summary.with_display_names())
+    fig = paper.create_figure(
+        comparison, title, 2.5 if width == PAGE_WIDTH else 3.8, width, [notes, *describe_curves(summary)]
+    )
     grid = paper.add_panels(fig, len(X_LABELS), len(X_LABELS) if width == PAGE_WIDTH else 1, sharey=True)
     for axes, (column, x_label) in zip(grid, X_LABELS.items(), strict=True):
         draw_curves(axes, comparison.get_curves(column), styles)
@@ -41,13 +41,12 @@ def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WID
         axes.tick_params(labelbottom=True)
         axes.set_xlabel(x_label, fontsize=LABEL_SIZE)
     set_score_axis(grid[0], steps, metric, horizon.target)
-    for axes in grid:
-        place_markers(axes, styles)
+    for axes, column in zip(grid, X_LABELS, strict=True):
+        mark_outcomes(axes, comparison.get_curves(column), styles, summary)
     if off_scale := describe_off_scale(steps, grid[0].get_ylim(), metric, get_display_names(results)):
         fig.caption += f" {off_scale}."
     fig.supylabel(capitalise(metric.label), fontsize=LABEL_SIZE)
-    visible = {label: styles[label] for label in results.algorithms if label in set(steps["algorithm"])}
-    paper.add_legend(fig, make_handles(visible, metric.format_value(horizon.target)))
+    paper.add_legend(fig, [*make_curve_handles(comparison).values(), make_target_handle(summary.short_goal)])
     return fig
 
 

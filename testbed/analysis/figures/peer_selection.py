@@ -27,7 +27,7 @@ from testbed.analysis.figures.paper_layout import CMAP, LABEL_SIZE, PAGE_WIDTH, 
 from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.slow_pulls import SlowPulls, measure_slow_pulls
-from testbed.analysis.figures.styles import BLACK, COLOURS, RED
+from testbed.analysis.figures.styles import DASHES, GREY, RED, get_styles
 from testbed.analysis.figures.worker_groups import MAX_WORKERS, describe_groups, group_workers
 from testbed.analysis.measures.peer_selection import (
     POLICY_METRIC,
@@ -148,20 +148,29 @@ def _average_lines(lines: dict[str, pd.Series[float]]) -> pd.Series[float]:
     return pd.concat(list(lines.values()), axis=1).sort_index().ffill().mean(axis=1)
 
 
+def _get_window(slowdown: Slowdown, horizon: float) -> tuple[float, float]:
+    """Return the period that the figure shows: the slowdown, and as long again on each side."""
+    duration = slowdown.end - slowdown.start
+    return max(0.0, slowdown.start - duration), min(horizon, slowdown.end + duration)
+
+
 def _shows_avoidance(planned: pd.Series[float], pulls: SlowPulls, horizon: float) -> bool:
-    """Return whether the policy uses the slow links clearly less than uniform selection, and than at other times."""
+    """Return whether slow links are used clearly less than uniform selection, and than in the rest of the figure."""
     start = pulls.slowdown.start
     end = pulls.slowdown.end
     if not any(start < time <= end for time in planned.index):
         return False
     settled = compute_time_average(planned, (start + end) / 2, end)  # the policy needs time to react
     reference = pulls.uniform
-    periods = [(first, last) for first, last in ((0.0, start), (end, round(horizon, 2))) if first < last]
+    left, right = _get_window(pulls.slowdown, round(horizon, 2))
+    periods = [(first, last) for first, last in ((left, start), (end, right)) if first < last]
     if pulls.is_event and periods:
         means = [compute_time_average(planned, *period) for period in periods]
         durations = [last - first for first, last in periods]
         reference = min(reference, float(np.average(means, weights=durations)))
-    return pulls.observed < pulls.uniform and settled <= MAX_RELATIVE_USE * reference
+    # A policy that already avoids the link shows no reaction, however large the relative change.
+    min_reduction = (1 - MAX_RELATIVE_USE) * pulls.uniform
+    return pulls.observed < pulls.uniform and reference - settled >= min_reduction
 
 
 def _draw_slow_link(
@@ -177,15 +186,14 @@ def _draw_slow_link(
         key = "The title counts the pulls in the shaded period"
     fig = create_screen_figure(run, title, 2.9, notes, key=key)
     (axes,) = paper.add_panels(fig, 1, 1)
-    duration = slowdown.end - slowdown.start
-    start = max(0.0, slowdown.start - duration)
-    end = min(spec.horizon.time, slowdown.end + duration)
+    start, end = _get_window(slowdown, spec.horizon.time)
     axes.set_xlim(start, end)
-    for (label, line), colour, width in zip(lines.items(), COLOURS, np.linspace(2.2, 1.2, len(lines)), strict=False):
+    colour = get_styles(comparison.results)[spec.algorithm.label].colour
+    for (label, line), dash in zip(lines.items(), DASHES, strict=False):
         text = elide(label, paper.SMALL_SIZE, 2 * MAX_LINK_WIDTH)
         times = [*line.index, spec.horizon.time]
-        axes.step(times, [*line, line.iloc[-1]], where="post", color=colour, linewidth=width, label=text)
-    axes.axhline(uniform, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=3, label="uniform selection")
+        axes.step(times, [*line, line.iloc[-1]], where="post", color=colour, linestyle=dash, linewidth=1.6, label=text)
+    axes.axhline(uniform, color=GREY, linewidth=0.9, zorder=1.5, label="uniform selection")
     highest = max(max(line.loc[:start].iloc[-1], *line.loc[start:end], uniform) for line in lines.values())
     axes.set_ylim(0, 1.2 * highest)
     if pulls.is_event:

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import TypeAlias
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.exports import escape_latex
 from testbed.analysis.figures.breakdown import plot_breakdown
 from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.energy import plot_energy_to_accuracy
@@ -28,6 +27,7 @@ from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import plot_traffic
 from testbed.analysis.figures.utilisation_map import plot_utilisation_map
 from testbed.analysis.guard import ErrorGuard
+from testbed.analysis.text.latex import escape_latex
 from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 

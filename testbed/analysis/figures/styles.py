@@ -14,8 +14,6 @@ from matplotlib.colors import to_rgb
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.record.results import Results
 
-COLOURS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#000000")
-"""Okabe-Ito colour-blind-safe palette, without yellow, which is too pale for lines on white."""
 BUILTIN_COLOURS = {
     "adpsgd": "#0072B2", "fedavg": "#D55E00", "nbsync": "#009E73", "netmax": "#CC79A7", "ssgd": "#000000",
     "diloco": "#880068", "allreduce": "#585000", "asgd": "#00C0F8", "fedasync": "#78C828", "dpsgd": "#9048C8",
@@ -37,6 +35,8 @@ MIN_COLOUR_DISTANCE = 0.25
 DASHES = ("-", "--", "-.", ":")
 """Line styles, which distinguish lines of similar colours."""
 BLACK, GREY, RED = "#222222", "#666666", "#B22222"
+SLATE = "#2F4050"
+"""The colour of data that belongs to no algorithm."""
 CONTROL_GREY = "#8C8C8C"
 LOG_SCALE_RATIO = 8.0
 """Ratio of the largest to the smallest value above which an axis is logarithmic."""

@@ -13,19 +13,22 @@ from matplotlib.ticker import PercentFormatter
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.fonts import escape_text
+from testbed.analysis.figures.metric_vs_time import draw_target
 from testbed.analysis.figures.screen_layout import create_screen_figure
-from testbed.analysis.figures.styles import COLOURS, DASHES, GREY
+from testbed.analysis.figures.styles import DASHES
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.formatting import capitalise
 
 Configurations: TypeAlias = Sequence[tuple[Mapping[str, str], Comparison]]
 COLUMNS = 3
+CONFIG_COLOURS = ("#332288", "#B8860B", "#44AA99", "#882255", "#6699CC", "#117733", "#AA4499")
+"""The colours of configurations, which no algorithm has."""
 
 
 def compares_controllers(configs: Configurations) -> bool:
     """Return whether a sweep has learning curves under different controllers, and few enough to tell apart."""
-    if len(configs) > len(COLOURS) or any(comparison.results.metrics.empty for _, comparison in configs):
+    if len(configs) > len(CONFIG_COLOURS) or any(comparison.results.metrics.empty for _, comparison in configs):
         return False
     controllers = set()
     for _, comparison in configs:
@@ -42,11 +45,11 @@ def plot_sweep_curves(summary: SweepSummary, configs: Configurations) -> Figure:
     labels = sorted(summary.algorithms)
     title = f"Learning curves by {' and '.join(summary.axes)}"
     height = 0.6 + 1.8 * math.ceil(len(labels) / COLUMNS)
-    key = "Median and range over seeds; the dotted line is the target"
+    key = "Median and range over seeds; the black line is the target"
     fig = create_screen_figure(describe_setup(summary, results), title, height, key=key)
     panels = dict(zip(labels, paper.add_panels(fig, len(labels), COLUMNS, sharey=True), strict=True))
     handles = {}
-    for (values, comparison), colour, dashes in zip(configs, COLOURS, cycle(DASHES), strict=False):
+    for (values, comparison), colour, dashes in zip(configs, CONFIG_COLOURS, cycle(DASHES), strict=False):
         name = ", ".join(f"{axis}: {value}" for axis, value in values.items())
         for curve in comparison.get_curves("time"):
             panel = panels[curve.label]
@@ -59,7 +62,7 @@ def plot_sweep_curves(summary: SweepSummary, configs: Configurations) -> Figure:
         panel.set_xlim(left=0)
         panel.tick_params(labelbottom=True, labelleft=True)  # each panel has its own time axis
         for target in {records.horizon.target for records in results}:
-            panel.axhline(target, color=GREY, linestyle=":", linewidth=0.8)
+            draw_target(panel, target)
         if metric.is_percentage:
             panel.yaxis.set_major_formatter(PercentFormatter(1))
     fig.supxlabel("Time (s)", fontsize=paper.LABEL_SIZE)

@@ -104,6 +104,8 @@ class AlgorithmSummary:
     """Median cost to the target or of the total steps; None if the experiment has neither prices nor total steps."""
     stopped_by: str = field(default="", metadata={"omit_default": True})
     """The key, `horizon.rounds` or `horizon.samples`, that ended a run before it met the target; otherwise empty."""
+    identical_to: str = field(default="", metadata={"omit_default": True})
+    """Label of the first better-ranked algorithm that has the same evaluations in every seed; otherwise empty."""
 
     def is_stopped_before(self, time: float) -> bool:
         """Return whether its median time exceeds `time`, but might not if a limit had not stopped its runs."""

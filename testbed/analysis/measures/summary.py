@@ -96,11 +96,15 @@ class Summary:
     def with_display_names(self) -> Summary:
         """Return a copy for titles and captions, with labels replaced by display names."""
         rename = self.get_name
+        algorithms = [
+            replace(row, algorithm=rename(row.algorithm), identical_to=rename(row.identical_to))
+            for row in self.algorithms
+        ]
         return replace(
             self,
             display_names={},
             baseline=rename(self.baseline),
-            algorithms=tuple(replace(result, algorithm=rename(result.algorithm)) for result in self.algorithms),
+            algorithms=tuple(algorithms),
             unfinished=tuple(map(rename, self.unfinished)),
             end_times={rename(label): time for label, time in self.end_times.items()},
             completion_times={rename(label): time for label, time in self.completion_times.items()},
@@ -183,6 +187,9 @@ class Summary:
     @property
     def is_settled(self) -> bool:
         """Whether the verdict needs no more seeds. With fixed seeds, a tie may hide a large difference."""
+        distinct = tuple(row for row in self.algorithms if not row.identical_to)
+        if len(distinct) < len(self.algorithms):  # more seeds would not separate identical results
+            return replace(self, algorithms=distinct).is_settled
         if self.verdict is Verdict.TIE:
             return self.ranked[0].sequential is not None
         return self.verdict is not Verdict.UNCERTAIN

@@ -141,10 +141,15 @@ def write_sweep_report(sweep: SweepSummary, comparisons: Sequence[Comparison], p
     return _write_page(path, "sweep.html.j2", context, comparisons)
 
 
+@cache
+def _get_environment() -> Environment:
+    """Return the environment of the templates, which compiles each of them once."""
+    loader = PackageLoader(str(__package__), "")
+    return Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
+
+
 def _write_page(path: Path, sections: str, context: Mapping[str, Any], comparisons: Sequence[Comparison]) -> Path:
     """Write a report whose middle part is the template `sections`, if given."""
-    loader = PackageLoader(str(__package__), "")
-    env = Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
     defaults: dict[str, Any] = {
         "main_charts": [],
         "chart_note": "",
@@ -156,7 +161,8 @@ def _write_page(path: Path, sections: str, context: Mapping[str, Any], compariso
     }
     assets = {kind: Markup(read_asset(f"shared.{kind}") + read_asset(f"page.{kind}")) for kind in ("css", "js")}
     variables = defaults | dict(context) | assets
-    text = env.get_template("layout.html.j2").render(variables, sections_template=sections, plotly=_compress_plotly())
+    template = _get_environment().get_template("layout.html.j2")
+    text = template.render(variables, sections_template=sections, plotly=_compress_plotly())
     for comparison in comparisons:
         text = provenance.mask_directory_name(text, comparison.results)
     return write_atomically(path, text)

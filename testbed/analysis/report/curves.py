@@ -54,8 +54,9 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     curves, styles = [curve.downsample(MAX_POINTS) for curve in comparison.get_curves(column)], get_line_styles(results)
     traces = [trace for curve in curves for trace in _build_traces(curve, unit, styles[curve.label], summary)]
     ends = [curve.x[-1] for curve in curves]
-    if column == "time":
-        traces += _build_target_markers(results, summary)
+    for curve in curves:
+        if math.isfinite(curve.crossing):
+            traces.append(_build_target_marker(curve, unit, styles[curve.label][0], summary))
     metric, wide = summary.metric, column == "time"
     y: dict[str, Any] = {"tickformat": ".0%"} if metric.is_percentage else {}
     is_loss = not (metric.higher_is_better or metric.custom)
@@ -85,7 +86,7 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     if wide and any(curve.num_seeds > 1 for curve in curves):
         notes.append("Median and range over seeds")
     if wide and summary.leaders:
-        notes.append("Circles mark the time to target")
+        notes.append("Circles mark where the target is reached")
     if wide and summary.stalls:
         notes.append("Crosses mark stalled runs")
     return Chart(f"score-{column}", heading, figure, " ".join(f"{note}." for note in notes if note), wide=wide)
@@ -119,18 +120,13 @@ def _build_traces(curve: Curve, unit: float, style: tuple[str, str], summary: Su
     return [*band, go.Scatter(y=median, line=line, hovertemplate=template, **bounds, **common)]
 
 
-def _build_target_markers(results: Results, summary: Summary) -> list[Any]:
-    """Return a marker at each algorithm's median time to target."""
-    traces = []
-    for result in summary.ranked:
-        if math.isfinite(result.time.value):
-            colour, _ = get_line_styles(results)[result.algorithm]
-            marker = {"color": colour, "size": 10, "symbol": "circle-open", "line": {"width": 3}}
-            hover = f"{summary.goal} after %{{x:,.1f}} s (median)"
-            position = {"x": [result.time.value], "y": [summary.target], "cliponaxis": False}
-            group = {"legendgroup": result.algorithm, "name": escape(summary.display_names[result.algorithm])}
-            traces.append(go.Scatter(mode="markers", marker=marker, hovertemplate=hover, **position, **group))
-    return traces
+def _build_target_marker(curve: Curve, unit: float, colour: str, summary: Summary) -> Any:
+    """Return a marker on the target line, at the value that the table gives."""
+    marker = {"color": colour, "size": 10, "line": {"width": 1, "color": "white"}}
+    hover = f"{summary.goal} at %{{x:,.6~g}} (median)"
+    position = {"x": [curve.crossing / unit], "y": [summary.target], "cliponaxis": False}
+    group = {"legendgroup": curve.label, "name": escape(summary.display_names[curve.label])}
+    return go.Scatter(mode="markers", marker=marker, hovertemplate=hover, **position, **group)
 
 
 def _build_target_line(summary: Summary, above: bool) -> dict[str, Any]:

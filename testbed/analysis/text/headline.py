@@ -15,7 +15,7 @@ from testbed.analysis.quantities import (
 )
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
-from testbed.analysis.text.formatting import join_names, join_truncated
+from testbed.analysis.text.formatting import join_names, join_truncated, list_names
 from testbed.record.caveat import select_caveats
 
 MAX_NAMED = 3
@@ -66,6 +66,7 @@ def format_headline(summary: Summary, brief: bool = False, advice: bool = True) 
     summary = summary.with_display_names()
     sentences = [
         _describe_ranking(summary, advice),
+        *_describe_identical(summary),
         format_stall_headline(summary.incidents),
         format_energy_headline(summary),
         format_cost_headline(summary),
@@ -76,6 +77,16 @@ def format_headline(summary: Summary, brief: bool = False, advice: bool = True) 
         for kind in ("control", "delivery", "snapshot"):
             sentences += [f"{caveat}." for caveat in select_caveats(summary.caveats) if caveat.kind == kind]
     return " ".join(filter(None, sentences))
+
+
+def _describe_identical(summary: Summary) -> list[str]:
+    groups: dict[str, list[str]] = {}
+    for row in summary.ranked:
+        if row.identical_to:
+            groups.setdefault(row.identical_to, [row.identical_to]).append(row.algorithm)
+    if list(groups.values()) == [[row.algorithm for row in summary.ranked]]:
+        return ["The results are identical."]
+    return [f"The results of {list_names(names)} are identical." for names in groups.values()]
 
 
 def _format_limit(summary: Summary) -> str:

@@ -11,8 +11,6 @@ NAMES = {CONSENSUS: "consensus model", WORKERS: "workers' models"}
 AVERAGE_NAMES = {CONSENSUS: "average model", WORKERS: "held model"}
 """`NAMES` under `score: average`, where the model that is held may be a server's."""
 HELD_NOTE = "Held model: the server's, or the mean score of the workers' own."
-MAX_HELD = 5
-"""Number of algorithms whose held models a sentence lists."""
 MIN_GAP, MIN_RELATIVE_GAP = 0.05, 0.1
 """Difference between the two final scores that is reported by default: absolute for fractions, otherwise relative."""
 
@@ -30,20 +28,13 @@ def name_score(summary: Summary) -> str:
 
 
 def describe_scores(summary: Summary) -> str:
-    """Name the score, and give the final scores of the models that are held if they are not the ones that count."""
+    """Name the score, and explain the table's column of held models if they are not the ones that count."""
     if summary.score != AVERAGE:
         has_both_kinds = len({bool(row.scores) for row in summary.ranked}) > 1
         return describe_score_gap(summary) or (name_score(summary) if has_both_kinds else "")
-    items = []
-    for row in summary.ranked:
-        if held := row.scores.get(WORKERS):
-            holder = "server" if held.has_server else "workers"
-            items.append(
-                f"{summary.metric.format_value(held.final, 1)} for {summary.get_name(row.algorithm)}'s {holder}"
-            )
-    if not items:
-        return name_score(summary)
-    return f"{name_score(summary)} The models that are held end at {list_names(items, MAX_HELD)}."
+    if name := name_score(summary):
+        return f"{name} Held: the final score of the server's model, or of the workers' own."
+    return ""
 
 
 def describe_score_gap(summary: Summary) -> str:

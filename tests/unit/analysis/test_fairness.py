@@ -16,6 +16,8 @@ from testbed.record.tables import MEAN
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
+from testbed.terminal.answer import build_answer_table
+from testbed.terminal.console import render_plain
 
 WORKLOAD = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1}
 HORIZON = {"time": "2 s", "evaluate_every": "0.25 s", "target": "60%"}
@@ -72,13 +74,14 @@ def test_outputs_name_the_score_beside_the_held_model(by_score, tmp_path):
     comparison = by_score["average"]
     held = f"{by_score['consensus'].ranking['nbsync'].final.value:.1%}"
     text = describe_scores(comparison.summary)
-    assert text.startswith("The score is that of the average of the workers' models. The models that are held end at ")
-    assert f"{held} for NBSync's server" in text and "for AD-PSGD's workers" in text
+    assert text.startswith("The score is that of the average of the workers' models. Held: ")
+    terminal = render_plain(build_answer_table(comparison.summary), width=120)
     table = build_result_table(comparison.summary)
     cells = {row[0].text: row[table.headings.index("Held model")].text for row in table.rows}
     assert cells["NBSync"] == held and "average of the workers' models" in table.note
     _, markdown, latex = export(comparison, tmp_path)
-    assert all("for NBSync's server" in path.read_text() for path in (markdown, latex))
+    for output in (terminal, markdown.read_text(), latex.read_text().replace("\\%", "%")):
+        assert any("NBSync" in line and held in line[-12:] for line in output.splitlines())
     assert set(comparison.frame["score"]) == {"average"}
 
 

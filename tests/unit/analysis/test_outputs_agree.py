@@ -6,6 +6,7 @@ import html
 import re
 from collections import Counter
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -112,6 +113,12 @@ def sweep_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return root
 
 
+@pytest.fixture(scope="module")
+def compare(sweep_dir: Path) -> Callable[[str], Any]:
+    """A function that analyses a configuration, or the sweep for "", once for all outputs, as a command does."""
+    return cache(lambda name: compare_directory(sweep_dir / name))
+
+
 def read_dashboard(comparison: Any, _: Path) -> str:
     page = load_summary(comparison.path, (), "")
     return " ".join([page.headline, *page.caption, *page.warnings])
@@ -155,9 +162,9 @@ SWEEP_OUTPUTS: dict[str, Output] = {
 
 
 @pytest.mark.parametrize("name", [*EXPERIMENT_OUTPUTS, *SWEEP_OUTPUTS])
-def test_output_has_the_caveats_of_its_severities(name: str, sweep_dir: Path, tmp_path: Path) -> None:
+def test_output_has_the_caveats_of_its_severities(name: str, compare: Callable[[str], Any], tmp_path: Path) -> None:
     severities, read = (EXPERIMENT_OUTPUTS | SWEEP_OUTPUTS)[name]
-    text = flatten(read(compare_directory(sweep_dir if name in SWEEP_OUTPUTS else sweep_dir / "case=a"), tmp_path))
+    text = flatten(read(compare("" if name in SWEEP_OUTPUTS else "case=a"), tmp_path))
     expected = {line: severity in severities for severity, lines in CAVEATS.items() for line in lines}
     if "figure" in name or "caption" in name or name == "latex":  # a caption gives no advice
         expected = {
@@ -169,9 +176,9 @@ def test_output_has_the_caveats_of_its_severities(name: str, sweep_dir: Path, tm
 
 
 @pytest.mark.parametrize("name", ["figure", "dashboard", "markdown", "latex", "gallery and manual"])
-def test_output_says_that_times_are_simulated(name: str, sweep_dir: Path, tmp_path: Path) -> None:
+def test_output_says_that_times_are_simulated(name: str, compare: Callable[[str], Any], tmp_path: Path) -> None:
     _, read = (EXPERIMENT_OUTPUTS | SWEEP_OUTPUTS)[name]
-    assert flatten(read(compare_directory(sweep_dir / "case=a"), tmp_path)).count("Not calibrated") == 1
+    assert flatten(read(compare("case=a"), tmp_path)).count("Not calibrated") == 1
 
 
 def test_caveats_are_data_and_the_most_severe_come_first(sweep_dir: Path) -> None:
@@ -215,6 +222,7 @@ def test_summarises_once_per_configuration_and_target(sweep_dir: Path, monkeypat
 
     for name in (functions := ("summarise", "milestones")):
         count(name)
+    monkeypatch.setattr("testbed.runner.report_files.save_figure", lambda *_: [])
     for module in ("comparison", "energy", "render"):  # drawing the pixels takes most of the time
         monkeypatch.setattr(f"testbed.analysis.figures.{module}.save_figure", lambda *_: [])
     monkeypatch.setattr("testbed.analysis.figures.render.finalise_layout", lambda _: None)
@@ -263,6 +271,6 @@ def test_rejects_invalid_caveats(arguments: Any) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "case=a"])
-def test_image_itself_shows_an_error(name: str, sweep_dir: Path) -> None:
-    (footnote,) = compare_directory(sweep_dir / name).plot().subfigs[2].texts
+def test_image_itself_shows_an_error(name: str, compare: Callable[[str], Any]) -> None:
+    (footnote,) = compare(name).plot().subfigs[2].texts
     assert "No model was delivered" in footnote.get_text() and "more warnings in the caption" in footnote.get_text()

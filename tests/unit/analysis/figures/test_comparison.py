@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import sys
 from dataclasses import replace
+from io import BytesIO
 from itertools import combinations
 from pathlib import Path
 
 import pytest
 from matplotlib.axes import Axes
 from matplotlib.colors import same_color
+from matplotlib.figure import Figure
 from matplotlib.text import Annotation
+from PIL import Image
 
 from testbed.analysis.bottleneck.bottleneck import Bottleneck, Cause
 from testbed.analysis.comparison import Comparison, summarise
 from testbed.analysis.exports import export
 from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comparison
+from testbed.analysis.figures.png import render_png
 from testbed.analysis.figures.screen_layout import create_screen_figure
 from testbed.analysis.figures.styles import RED
 from testbed.analysis.text.caption import format_seeds, format_subtitle, list_warnings
@@ -47,6 +51,15 @@ def test_output_is_reproducible(tmp_path: Path) -> None:
     assert b"CreationDate" not in first[1].read_bytes()
     assert "Network: 2 workers, star" in (tmp_path / "one/time_to_accuracy.txt").read_text()
     assert "matplotlib.pyplot" not in sys.modules
+
+
+def test_png_has_the_pixels_and_resolution_of_matplotlib() -> None:
+    figure = Figure(figsize=(1.013, 0.29))
+    figure.text(0.1, 0.3, "Text", color="#D55E00")
+    expected = BytesIO()
+    figure.savefig(expected, format="png", dpi=200)
+    ours, theirs = Image.open(BytesIO(render_png(figure, 200))), Image.open(expected)
+    assert (ours.size, ours.info["dpi"], ours.tobytes()) == (theirs.size, theirs.info["dpi"], theirs.tobytes())
 
 
 def read_texts(axes: Axes) -> list[str]:

@@ -51,8 +51,8 @@ def write_rounds(folder: Path, label: str, time: float, compute: tuple[int, int]
     write_run(folder, label, time, spans=spans, messages=messages)
 
 
-def write_policies(folder: Path, slow_from: float) -> None:
-    """Write a mesh of three whose link a-b is 10 times slower from `slow_from`. Both ends react at 60 s."""
+def write_policies(folder: Path, slow_from: float, policy_times: tuple[float, ...] = (60.0,)) -> None:
+    """Write a mesh of three whose link a-b is 10 times slower from `slow_from`. Both policies avoid it."""
     channel = Channel(1e6, 0.01)
     slow = Channel(1e5, 0.01, queue=100_000)
     sites = tuple(Site(name, (f"w{name}",)) for name in "abc")
@@ -60,7 +60,8 @@ def write_policies(folder: Path, slow_from: float) -> None:
     changes = [{"time": slow_from, "port": port, **slow.state} for port in ("a>b", "b>a")]
     policies = {"wa": {"wa": 0.1, "wb": 0.1, "wc": 0.8}, "wb": {"wa": 0.3, "wb": 0.0, "wc": 0.7}}
     notes = [
-        {"time": 60.0, "node": worker, "name": "chance", "peer": peer, "value": value}
+        {"time": time, "node": worker, "name": "chance", "peer": peer, "value": value}
+        for time in policy_times
         for worker, policy in policies.items()
         for peer, value in policy.items()
     ]
@@ -121,6 +122,12 @@ def test_slow_link_shows_both_ends_and_their_mean_probability(tmp_path: Path) ->
 
 def test_slow_link_needs_a_policy_during_the_slowdown(tmp_path: Path) -> None:
     write_policies(tmp_path, 100)
+    assert plot_slow_link(load_results(tmp_path, "demo")) is None
+
+
+def test_slow_link_that_was_already_avoided_is_not_drawn(tmp_path: Path) -> None:
+    """The figure would start at 80 s, and show constant probabilities."""
+    write_policies(tmp_path, 100, (60.0, 105.0))
     assert plot_slow_link(load_results(tmp_path, "demo")) is None
 
 

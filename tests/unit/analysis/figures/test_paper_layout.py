@@ -7,7 +7,6 @@ from functools import partial
 from itertools import combinations
 from pathlib import Path
 
-import numpy as np
 import pandas as pd
 import pytest
 from matplotlib.figure import Figure
@@ -15,6 +14,7 @@ from matplotlib.text import Text
 from matplotlib.transforms import Bbox
 from pypdf import PdfReader
 
+from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.breakdown import plot_breakdown
 from testbed.analysis.figures.layout import finalise_layout
 from testbed.analysis.figures.metric_axis import get_score_limits, set_score_axis
@@ -57,12 +57,13 @@ def make_results(directory: Path, labels: tuple[str, ...]) -> Results:
 
 
 @pytest.fixture(scope="module")
-def all_results(tmp_path_factory: pytest.TempPathFactory) -> Results:
-    return make_results(tmp_path_factory.mktemp("many"), LABELS)
+def comparison(tmp_path_factory: pytest.TempPathFactory) -> Comparison:
+    """Tests share the analysis, which takes longer than most figures."""
+    return Comparison(make_results(tmp_path_factory.mktemp("many"), LABELS))
 
 
-def test_pdf_width_fonts_and_captions(all_results: Results, tmp_path: Path) -> None:
-    plots = {stem: partial(EXPERIMENT_PLOTS[stem], all_results) for stem in ("time_to_target", "breakdown")}
+def test_pdf_width_fonts_and_captions(comparison: Comparison, tmp_path: Path) -> None:
+    plots = {stem: partial(EXPERIMENT_PLOTS[stem], comparison) for stem in ("time_to_target", "breakdown")}
     paths = write_figures(plots, tmp_path)
     assert len(paths) == 2 * (2 * 3 + 1)
     for file in (path for path in paths if path.suffix == ".pdf"):
@@ -99,8 +100,10 @@ def get_text_boxes(figure: Figure) -> list[tuple[Text, Bbox]]:
 @pytest.mark.parametrize("width", [3.3, 7.0])
 @pytest.mark.parametrize("count", [2, 11])
 @pytest.mark.exhaustive
-def test_text_and_legends_do_not_overlap_or_overflow(all_results: Results, count: int, width: float) -> None:
-    subset = all_results.only([(label, seed) for label in LABELS[:count] for seed in (1, 2)])
+def test_text_and_legends_do_not_overlap_or_overflow(comparison: Comparison, count: int, width: float) -> None:
+    subset = comparison
+    if count < len(LABELS):
+        subset = Comparison(comparison.results.only([(label, seed) for label in LABELS[:count] for seed in (1, 2)]))
     plots = EXPERIMENT_PLOTS | (RUN_PLOTS if count == 2 else {})
     figures = [plot(subset, width=width) for plot in plots.values()]
     assert sum(figure is not None for figure in figures) >= 5
@@ -109,6 +112,8 @@ def test_text_and_legends_do_not_overlap_or_overflow(all_results: Results, count
         texts = get_text_boxes(figure)
         assert all(7 <= text.get_fontsize() <= 9 for text, _ in texts)
         for (first, box), (other, other_box) in combinations(texts, 2):
+            if not box.overlaps(other_box):
+                continue
             overlap = Bbox.intersection(box, other_box)
             # Bounding boxes include space for descenders, so allow a small overlap.
             touching = (
@@ -177,16 +182,12 @@ def test_elides_long_panel_titles(tmp_path: Path) -> None:
     assert ["\N{HORIZONTAL ELLIPSIS}" in axes.get_title(loc="left") for axes in figure.axes] == [True, True]
 
 
-def test_every_curve_has_unclipped_markers(all_results: Results) -> None:
-    figure = plot_metric_vs_rounds(all_results)
+def test_every_curve_has_an_unclipped_marker(comparison: Comparison) -> None:
+    figure = plot_metric_vs_rounds(comparison)
     assert figure is not None
-    finalise_layout(figure)
     for axes in figure.axes:
-        frame = axes.get_window_extent()
-        for line in axes.get_lines():
-            if line.get_label() in LABELS:
-                indices = line.get_markevery()
-                assert isinstance(indices, list) and indices
-                heights = axes.transData.transform(np.asarray(line.get_xydata())[indices])[:, 1]
-                half = line.get_markersize() / 2 * figure.dpi / 72
-                assert heights.min() >= frame.y0 + half and heights.max() <= frame.y1 - half
+        colours = [line.get_color() for line in axes.lines if line.get_label() in LABELS]
+        markers = [line for line in axes.lines if line.get_marker() != "None"]
+        assert len(markers) == len(LABELS) and {marker.get_color() for marker in markers} == set(colours)
+        for marker in markers:
+            assert axes.viewLim.contains(*marker.get_xydata()[0]) and not marker.get_clip_on()

@@ -91,12 +91,12 @@ def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> N
 
 
 def test_curves_end_at_last_evaluation(results: Results) -> None:
-    """At 100 s FedAvg has used 30 * 10 + 70 * 3 + 100 * 3 + 10 J. The shortest SSGD run uses 40 + 6 * 50 J."""
+    """At 100 s FedAvg has used 30 * 10 + 70 * 3 + 100 * 3 + 10 J. The longest SSGD run uses 40 + 6 * 66 J."""
     figure = plot_energy_to_accuracy(results)
     assert figure is not None
     (axes,) = figure.axes
     ends = {line.get_label(): max(line.get_xdata()) for line in axes.lines}
-    assert (ends["fedavg"], ends["ssgd"]) == pytest.approx((820, 340))
+    assert (ends["fedavg"], ends["ssgd"]) == pytest.approx((820, 436))
 
 
 def test_overlapping_spans_local_messages_and_host_failure() -> None:

@@ -73,7 +73,9 @@ def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
     assert note.startswith("Medians with the range over seeds; speedups with the 95% confidence interval.")
     assert heading.startswith("| algorithm | time to 80% (s) | speedup over SSGD |")
     assert fedavg.startswith("| FedAvg | 22 [20, 24] | 2.50 [2.24, 3.05] | 1.0")
-    assert r"FedAvg & 22 [20, 24] & 2.50 [2.24, 3.05] & 1.0 & 2 & 640 \\" in latex.read_text()
+    assert fedavg.endswith("| 2 | 640 |")
+    cells = r"\twolines{\textbf{22}}{[20, 24]} & \twolines{\textbf{2.50}}{[2.24, 3.05]} & \textbf{1.0} \\"
+    assert r"\textbf{FedAvg} & " + cells in latex.read_text()
 
 
 def test_formats_one_sided_interval(tmp_path: Path) -> None:

@@ -52,7 +52,7 @@ def make_headline(directory: Path, times: dict[str, list[float | None]]) -> str:
         ),
         (
             {name: [20.0] for name in "abcde"},
-            "a (20 s), b (20 s), c (20 s) and 2 more tie for the shortest time to 80%.",
+            "a (20 s), b (20 s), c (20 s) and 2 more tie for the shortest time to 80%. The results are identical.",
         ),
         (
             {"a": [24.0, 24.0], "b": [None, None]},
@@ -108,3 +108,24 @@ def test_no_finished_runs(tmp_path: Path) -> None:
 
 def test_formats_finite_and_censored_times() -> None:
     assert [format_seconds(time, 120) for time in (9.04, 1234.5, float("inf"))] == ["9.04 s", "1,234 s", "> 120 s"]
+
+
+@pytest.mark.parametrize(
+    ("early_score", "rival_times", "sentence", "is_settled"),
+    [
+        (0.5, (), "The results are identical.", True),
+        (0.6, (), "", False),
+        (0.5, (90.0, 95.0, 99.0), "The results of mine and NBSync are identical.", True),
+        (0.5, (25.0, 21.0, 23.0), "The results of mine and NBSync are identical.", False),
+    ],
+)
+def test_identical_results_need_no_more_seeds(early_score, rival_times, sentence, is_settled, tmp_path):
+    for seed in (1, 2, 3):
+        FakeRun("nbsync", seed, [(10.0, 0.5), (20.0 + seed, 0.9)]).write(tmp_path)
+        FakeRun("mine", seed, [(10.0, early_score), (20.0 + seed, 0.9)]).write(tmp_path)
+    for seed, time in enumerate(rival_times, 1):
+        FakeRun("ssgd", seed, [(time, 0.9)]).write(tmp_path)
+    summary = summarise(load_results(tmp_path, "demo"))
+    headline = format_headline(summary)
+    assert sentence in headline and ("identical" in headline) == bool(sentence)
+    assert summary.is_settled == is_settled
