@@ -7,9 +7,7 @@ from testbed.analysis.text.formatting import list_names
 from testbed.analysis.text.outcomes import format_time_or_failure
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 
-NAMES = {CONSENSUS: "consensus model", WORKERS: "workers' models"}
-AVERAGE_NAMES = {CONSENSUS: "average model", WORKERS: "held model"}
-"""`NAMES` under `score: average`, where the model that is held may be a server's."""
+NAMES = {CONSENSUS: "averaged model", WORKERS: "held model"}
 HELD_NOTE = "Held model: the server's, or the mean score of the workers' own."
 MIN_GAP, MIN_RELATIVE_GAP = 0.05, 0.1
 """Difference between the two final scores that is reported by default: absolute for fractions, otherwise relative."""
@@ -38,7 +36,7 @@ def describe_scores(summary: Summary) -> str:
 
 
 def describe_score_gap(summary: Summary) -> str:
-    """Say if a winner owes its time to the consensus model while its workers' models are far worse; otherwise ""."""
+    """Say if a winner owes its time to the averaged model while its workers' models are far worse; otherwise ""."""
     metric = summary.metric
     for row in summary.winners if summary.score == CONSENSUS else ():
         if not row.scores:
@@ -76,7 +74,7 @@ def describe_winner_score(summary: Summary) -> str:
 def format_score_table(summary: Summary) -> list[list[str]]:
     """Return a heading row and a row for each algorithm with two scores; empty if there is none."""
     rows = [["algorithm"]]
-    for score, name in (AVERAGE_NAMES if summary.score == AVERAGE else NAMES).items():
+    for score, name in NAMES.items():
         name += " (ranked)" if score == summary.ranked_score else ""
         rows[0] += [f"{name}: time to {summary.short_goal}", f"{name}: final {summary.metric.name}"]
     for result in summary.algorithms:
@@ -93,6 +91,6 @@ def format_score_note(summary: Summary) -> str:
     """Explain the columns of `format_score_table`."""
     if summary.score == AVERAGE:
         schedule = "The workers' own models are evaluated every fifth time and at the end."
-        return f"Average model: the average of the workers' models. {HELD_NOTE} {schedule}"
+        return f"Averaged model: the average of the workers' models. {HELD_NOTE} {schedule}"
     frequency = ", measured at every fifth evaluation and at the end" if summary.score == CONSENSUS else ""
-    return f"Consensus model: the average of the workers' models. Workers' models: their mean score{frequency}."
+    return f"Averaged model: the average of the workers' models. Held model: their mean score{frequency}."
