@@ -25,7 +25,7 @@ from testbed.spec.run import Compute
 NUM_SAMPLES = 600
 """Number of instants sampled per algorithm. Fractions are accurate to about two percentage points."""
 NUM_ROUND_SAMPLES = 120
-"""Number of instants that identify what paces overlapped rounds, for which no fraction is shown."""
+"""Number of instants that identify what paces overlapped rounds or a lagging worker, for which no fraction is shown."""
 MIN_SLOWDOWN = 1.25
 """Factor by which waiting or additional samples must lengthen training to be reported."""
 MIN_DOMINANCE = 0.75
@@ -41,6 +41,10 @@ before. Above the second, local training nearly converges within a round."""
 FEW_ROUNDS = 8
 """Number of rounds up to which such convergence decides the time. A longer run may end with slow progress, which more
 local steps do speed up."""
+EARLY_FALL = math.log(2)
+"""Fall of the logarithm of the loss up to which steps on any worker's data help about equally."""
+CLEAR_LEAD = 2
+"""Factor by which one estimated saving must exceed another to be clearly larger."""
 MIN_DOWNTIME = 0.1
 """Fraction of the time from which a failed host is mentioned, although something else limits the algorithm."""
 
@@ -65,6 +69,9 @@ class Bottleneck:
     """What paces the rounds, if workers compute throughout them. It has the same cause, unless that is `overlap`."""
     downtimes: tuple[tuple[str, float], ...] = ()
     """The hosts whose failures matter, and the fraction of the time for which each is down, longest first."""
+    candidates: tuple[Bottleneck, ...] = ()
+    """For `ambiguous`: the limit on the steps per second and that of a lagging worker, or a failure and the largest
+    other limit."""
 
 
 def find_bottleneck(results: Results, label: str, ends: Mapping[int, float], samples: Bottleneck) -> Bottleneck | None:
@@ -101,7 +108,7 @@ def _find_limit(runs: Sequence[RunSampler], samples: Bottleneck) -> Bottleneck |
     critical = _hide_routes(runs[0], critical)
     cause = _choose_cause(critical)
     if cause == "failure":
-        return _summarise(cause, critical, _compute_fraction(critical, cause))
+        return _find_failure_bottleneck(runs, critical)
     if cause == "compute" and (paced := _find_overlap_bottleneck(runs)):
         return paced
 
@@ -111,11 +118,41 @@ def _find_limit(runs: Sequence[RunSampler], samples: Bottleneck) -> Bottleneck |
         return samples
     if 1 - computing < _compute_fraction(critical, "compute") / 2:  # no other cause can save more than all waiting
         cause = "compute"
+    if lagging := _find_lagging_limit(runs, cause):
+        return Bottleneck("ambiguous", candidates=(_describe_wait(cause, runs, worker_time, critical), lagging))
     if cause == "compute" and computing * MIN_SLOWDOWN > 1:
         return samples
     if cause == "compute":
         return _find_compute_bottleneck(runs, worker_time, critical)
     return _describe_wait(cause, runs, worker_time, critical)
+
+
+def _find_failure_bottleneck(runs: Sequence[RunSampler], critical: Sequence[Attribution]) -> Bottleneck:
+    """Describe failures that have the largest estimated saving.
+
+    With stale updates, the other workers continue. The value of their steps is uncertain, so the lead must be clear.
+    """
+    failure = _summarise("failure", critical, _compute_fraction(critical, "failure"))
+    others = [part for part in critical if part.cause != "failure"]
+    second = _choose_cause(others)
+    if not runs[0].spec.algorithm.traits.has_stale_updates or _has_clear_lead(critical, "failure", second):
+        return failure
+    return Bottleneck("ambiguous", candidates=(failure, _describe_wait(second, runs, critical, critical)))
+
+
+def _find_lagging_limit(runs: Sequence[RunSampler], cause: Cause) -> Bottleneck | None:
+    """Return what limits a lagging worker whose data the model may need, unless relaxing `cause` also helps it."""
+    if cause == "timeout":  # the rounds end without that worker's update
+        return None
+    count = math.ceil(NUM_ROUND_SAMPLES / len(runs))
+    paths = [path for run in runs if (path := list(run.sample_lagging_path(count)))]
+    if 2 * len(paths) < len(runs) or np.median([run.compute_total_fall() for run in runs]) < EARLY_FALL:
+        return None
+    parts = _hide_routes(runs[0], [part for path in paths for part in path])
+    own = _choose_cause(parts)
+    if own == "idle" or not _has_clear_lead(parts, own, cause):  # an algorithm may leave a worker idle by design
+        return None
+    return _describe_wait(own, runs, parts, parts)
 
 
 def _find_overlap_bottleneck(runs: Sequence[RunSampler]) -> Bottleneck | None:
@@ -145,7 +182,7 @@ def _find_overlap_bottleneck(runs: Sequence[RunSampler]) -> Bottleneck | None:
 def _describe_wait(
     cause: Cause, runs: Sequence[RunSampler], worker_time: Sequence[Attribution], critical: Sequence[Attribution]
 ) -> Bottleneck:
-    """Describe a cause other than compute."""
+    """Describe a cause, without distinguishing stragglers from compute."""
     item = _summarise(cause, critical, _compute_fraction(worker_time, cause))
     if cause == "latency":
         windows = _compute_fraction(worker_time, "buffer")
@@ -168,13 +205,24 @@ def find_step_bottleneck(timing: StepTiming, has_unknown_routes: bool = False) -
     return Bottleneck(cause, waiting, timing.port, timing.port_rate)
 
 
-def _choose_cause(critical: Sequence[Attribution]) -> Cause:
-    """Return the cause with the largest saving."""
+def _estimate_savings(critical: Sequence[Attribution]) -> dict[Cause, float]:
+    """Return the number of instants that relaxing each cause would save, with a default of 0."""
     savings: dict[Cause, float] = defaultdict(float)
     for part in critical:
         savings[part.cause] += part.weight * part.saving
     # A window lasts one round trip, so lower latency also saves whatever a larger buffer does.
     savings["latency"] += sum(part.weight * part.saving for part in critical if part.cause == "buffer")
+    return savings
+
+
+def _has_clear_lead(critical: Sequence[Attribution], cause: Cause, other: Cause) -> bool:
+    savings = _estimate_savings(critical)
+    return savings[cause] > CLEAR_LEAD * savings[other]
+
+
+def _choose_cause(critical: Sequence[Attribution]) -> Cause:
+    """Return the cause with the largest saving."""
+    savings = _estimate_savings(critical)
     cause = max(savings, key=savings.__getitem__)
     if cause == "latency" and savings["buffer"] > MIN_BUFFER_SAVING * savings["latency"]:
         return "buffer"
@@ -204,6 +252,8 @@ def _find_compute_bottleneck(
         excess_slowdown = busy[item.subject] / pd.Series(busy).mean() / excess_work
         if excess_work > max(MIN_SLOWDOWN, excess_slowdown):
             return replace(item, cause="data")
+    if not item.is_dominant and _has_only_mild_slowdowns(spec.compute):
+        return everyone
     return replace(item, cause="peer" if _has_equal_speeds(spec.compute) else "straggler")
 
 
@@ -257,6 +307,13 @@ def _hide_routes(run: RunSampler, parts: list[Attribution]) -> list[Attribution]
 def _has_dynamics(run: RunSampler) -> bool:
     """Return whether events or background traffic make a link's busy time differ from that of its messages."""
     return bool(run.spec.events or run.spec.traffic)
+
+
+def _has_only_mild_slowdowns(compute: Compute) -> bool:
+    """Return whether speeds differ, but so little that the fastest workers would soon limit the others in turn."""
+    if compute.measured or compute.stragglers or compute.changes or len(set(compute.slowdown)) <= 1:
+        return False
+    return 1 - min(compute.slowdown) / max(compute.slowdown) < MIN_DOMINANCE / 2
 
 
 def _has_equal_speeds(compute: Compute) -> bool:

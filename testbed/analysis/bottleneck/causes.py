@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple, TypeAlias
 Cause: TypeAlias = Literal[
     "compute", "samples", "straggler", "data", "stage", "peer", "bandwidth", "latency", "loss", "buffer", "connection",
     "host", "message", "encrypt", "compress", "aggregate", "timeout", "idle", "transfers", "network",
-    "failure", "overlap",
+    "failure", "overlap", "ambiguous",
 ]  # fmt: skip
 """A limit on the time to target. The names that do not explain themselves are:
 
@@ -18,11 +18,12 @@ Cause: TypeAlias = Literal[
 * `host`, `message`: `processing.throughput` and `processing.per_message`.
 * `failure`: hosts that are down.
 * `overlap`: either the steps or the rounds that they overlap.
+* `ambiguous`: one of two causes, depending on how much each update contributes to learning.
 * `idle`: time that the records do not explain.
 * `transfers`: communication that no known limit explains.
 * `network`: bandwidth or latency on paths that a controller or ECMP chose.
 """
-UNKNOWN_CAUSES = ("idle", "transfers", "network", "overlap")
+UNKNOWN_CAUSES = ("idle", "transfers", "network", "overlap", "ambiguous")
 """Causes that name nothing that could be relaxed."""
 
 

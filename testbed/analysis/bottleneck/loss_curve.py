@@ -25,6 +25,10 @@ class LossCurve:
         self._times = rows["time"].to_numpy(float)
         self._values = np.log(rows["loss"].to_numpy(float))
 
+    def compute_total_fall(self) -> float:
+        """Return the fall from the first evaluation to the lowest, or 0 if there is none."""
+        return float(self._values[0] - self._values[-1]) if len(self._values) else 0.0
+
     def compute_steepest_fall(self, period: float) -> float:
         """Return the largest fall within `period` seconds, or NaN if the loss never falls."""
         if len(self._times) < 2:

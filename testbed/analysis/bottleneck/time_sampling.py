@@ -25,6 +25,10 @@ MAX_PATHS = 12
 """Maximum number of workers whose critical paths are sampled."""
 MIN_COVERAGE = 0.8
 """Fraction of a run from which the path to a worker's last step stands for all of it."""
+MIN_LAG = 2
+"""Factor by which a lagging worker takes fewer steps than the fastest."""
+MIN_LABEL_SKEW = 0.2
+"""Total variation distance between a worker's labels and all labels from which other data cannot replace its own."""
 _GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
 
 
@@ -51,6 +55,7 @@ class RunSampler:
         self.has_messages = not messages.empty
         self.has_stages = bool(messages["tag"].eq("activations").any())
         self._get_curve = cache(lambda: LossCurve(select(results.metrics), end))
+        self._classes = select(results.classes)
         steps = np.concatenate([np.empty(0), *(self._graph.get_steps(worker)[1] for worker in self._graph.workers)])
         exchanges = self._transfers.arrived[self._transfers.is_vector]
         self.failures = FailureCost(self.spec, end, steps, exchanges, self._get_curve)
@@ -81,7 +86,7 @@ class RunSampler:
         workers = self._graph.workers
         if not workers:
             return
-        steps = np.array([self._graph.get_steps(worker)[0].searchsorted(self._end) for worker in workers])
+        steps = self._count_worker_steps().to_numpy()
         order = steps.argsort(kind="stable")
         quantiles = steps.sum() * (np.arange(MAX_PATHS) + 0.5) / MAX_PATHS
         chosen = order[steps[order].cumsum().searchsorted(quantiles)]
@@ -90,14 +95,31 @@ class RunSampler:
         for index in np.unique(owners):
             yield from self._sample_path(workers[index], np.sort(instants[owners == index])[::-1])
 
+    def sample_lagging_path(self, count: int) -> Iterator[Attribution]:
+        """Attribute `count` instants on the critical path of the slowest lagging worker with non-IID data, if any.
+
+        Workers that miss steps because they are down or not sampled do not lag.
+        """
+        if not self.has_messages or not self._from_server.empty:
+            return
+        steps = self._count_worker_steps().sort_values(kind="stable")
+        failed = self.failures.compute_downtimes()
+        for worker in steps.index[MIN_LAG * steps <= steps.max()]:
+            if worker not in failed and self._has_distinct_data(worker):
+                yield from self._sample_path(worker, np.sort(self._list_instants(count))[::-1])
+                return
+
     def count_steps_per_round(self) -> float:
         """Return a worker's mean steps per round if it computes until the next model arrives; otherwise 0."""
         return self._graph.count_steps_per_reply(self._end)
 
     def count_steps(self) -> float:
         """Return the mean number of steps of a worker."""
-        steps = [self._graph.get_steps(worker)[0].searchsorted(self._end) for worker in self._graph.workers]
-        return float(np.mean(steps))
+        return float(self._count_worker_steps().mean())
+
+    def compute_total_fall(self) -> float:
+        """Return the fall of the logarithm of the loss over the run."""
+        return self._get_curve().compute_total_fall()
 
     def compute_fall_per_round(self, steps_per_round: float) -> float:
         """Return the largest fall of the logarithm of the loss in one round, or NaN if it is unknown."""
@@ -126,6 +148,21 @@ class RunSampler:
     def compute_link_times(self) -> dict[str, float]:
         """Return the seconds for which messages keep each port busy."""
         return self._transfers.compute_link_times(0.0, self._end)
+
+    def _count_worker_steps(self) -> pd.Series[int]:
+        workers = self._graph.workers
+        counts = [self._graph.get_steps(worker)[0].searchsorted(self._end) for worker in workers]
+        return pd.Series(counts, index=workers, dtype=int)
+
+    def _has_distinct_data(self, worker: str) -> bool:
+        """Return whether a worker's samples differ from the others' in their origin or their labels."""
+        partition = self.spec.workload.partition
+        if partition in ("iid", "natural"):
+            return partition == "natural"
+        overall = self._classes.groupby("label")["samples"].sum()
+        own = self._classes[self._classes["node"] == worker].groupby("label")["samples"].sum()
+        distance = (own / own.sum() - overall / overall.sum()).abs().sum() / 2
+        return bool(distance >= MIN_LABEL_SKEW)
 
     def _list_instants(self, count: int) -> np.ndarray:
         """Return a low-discrepancy sequence of times, with which rounds do not alias."""

@@ -23,6 +23,8 @@ MIN_OTHER_WAITING = 0.02
 """Fraction of the time above which waiting for other causes than the bottleneck is mentioned."""
 
 _NAMES = {
+    "compute": "compute",
+    "failure": "outages",
     "compress": "compression",
     "aggregate": "aggregation",
     "encrypt": "encryption and decryption",
@@ -59,6 +61,8 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str
 def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief: bool) -> str:
     name = comparison.display_names.get(label, label)
     results = comparison.results
+    if item.candidates:
+        return _describe_candidates(results, name, item, brief)
     if item.pace:
         phrase, cause = _name_cause(results, item.pace)
         text = f"{name} keeps computing, but its rounds wait for {cause}."
@@ -96,6 +100,19 @@ def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief:
     if is_program and item.cause in ("latency", "message", "connection", "buffer"):
         cause += ", judging by the link counters"
     return f"{waits} for {cause}."
+
+
+def _describe_candidates(results: Results, name: str, item: Bottleneck, brief: bool) -> str:
+    """Name two causes between which the records cannot decide."""
+    first, second = item.candidates
+    first_phrase, first_cause = _name_cause(results, first)
+    second_phrase, second_cause = _name_cause(results, second)
+    if brief:
+        return f"{first_phrase} or {second_phrase}"
+    text = f"{name}'s fast workers are limited by {first_cause}, and a slow one with non-IID data by {second_cause}."
+    if first.cause == "failure":
+        text = f"{name} is limited by {first_cause} and by {second_cause}."
+    return f"{text} The records cannot tell which matters more; testbed what-if can."
 
 
 def _describe_waiting(comparison: Comparison, label: str, item: Bottleneck) -> str:

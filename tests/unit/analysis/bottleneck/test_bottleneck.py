@@ -220,6 +220,33 @@ def test_outage_is_named_even_if_workers_keep_computing(tmp_path, kind):
 
 
 @pytest.mark.exhaustive
+def test_outage_needs_a_clear_lead_if_updates_are_stale(tmp_path):
+    """The outage takes 4.8 s, and the steps 3.2 s. Only SSGD's workers certainly achieve nothing in the meantime."""
+    failures = {"w3": {"at": "1 s", "duration": "4.8 s", "kind": "pause"}}
+    comparison = compare(tmp_path, failures=failures, horizon=SHORT, algorithms=["ssgd", "nbsync"])
+    assert describe_bottleneck(comparison, "ssgd", brief=True) == "the outage of w3"
+    assert describe_bottleneck(comparison, "nbsync").startswith("NBSync is limited by outages and by compute. The rec")
+
+
+@pytest.mark.parametrize(("alpha", "expected"), [(0.1, "compute or latency (900 ms round trip)"), (100, "compute")])
+def test_lagging_worker_matters_once_its_data_is_needed(tmp_path, alpha, expected):
+    """w3 takes one step for ten of each other worker. At a tiny learning rate, the model still gains from any data."""
+    links = [FAST, FAST, {**FAST, "rtt": "900 ms"}]
+    algorithms = [{"asgd": {"lr": 0.3}}, {"use": "asgd", "label": "early", "lr": 0.002}]
+    comparison = compare(
+        tmp_path, links, None, {"partition": {"dirichlet": alpha}}, horizon=SHORT, algorithms=algorithms
+    )
+    assert describe_bottleneck(comparison, "asgd", brief=True) == expected
+    assert comparison.bottlenecks["early"].cause == "compute"
+
+
+def test_slightly_slower_worker_is_no_straggler(tmp_path):
+    """Doubling the speed of w3 gains at most 50%, and doubling that of all workers 100%."""
+    comparison = compare(tmp_path, compute={"slowdown": [1, 1, 1.5], "jitter": {"lognormal": 0.3}}, horizon=SHORT)
+    assert describe_bottleneck(comparison, "ssgd").startswith("SSGD is limited by compute, although it waits")
+
+
+@pytest.mark.exhaustive
 def test_crashed_worker_does_not_wait_for_the_others(tmp_path):
     comparison = compare(tmp_path, network={"workers": 4}, failures={"w3": "4 s"}, algorithms=["asgd"])
     expected = "ASGD is limited by compute: its workers rarely wait. Also, w3 is down for 80% of the time."
