@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-import testbed as tb
 from testbed.analysis.bottleneck.time_sampling import RunSampler
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.stalls import find_stalls
 from testbed.analysis.text.explanation import describe_bottleneck
-from tests.support.cli import call_without_report
+from testbed.record.results import load
+from testbed.runner.events import Listener
+from testbed.runner.experiment import ExecutionOptions, run_experiment
+from testbed.scripting.experiment import parse_experiment
 
 FAST = {"bandwidth": "1 Gbit/s", "rtt": "0 ms"}
+
+
+def simulate(directory, experiment):
+    sweep = parse_experiment({**experiment, "engine": "sim"})
+    outcome = run_experiment(sweep, directory, ExecutionOptions(jobs=1, report=False), Listener())
+    assert not outcome.num_failed
+    return load(directory / experiment["name"])
 
 
 def compare(directory, links=FAST, network=None, workload=None, compute=None, **sections):
@@ -24,9 +33,7 @@ def compare(directory, links=FAST, network=None, workload=None, compute=None, **
         "algorithms": ["ssgd"],
         **sections,
     }
-    return Comparison(
-        call_without_report(tb.run, experiment, engine="sim", results=directory, jobs=1, progress=False).records
-    )
+    return Comparison(simulate(directory, experiment))
 
 
 def test_straggler(tmp_path):
@@ -110,7 +117,7 @@ def test_instant_messages_within_a_site_do_not_hide_the_slow_link(tmp_path):
         "horizon": {"time": "30 s", "evaluate_every": "10 s", "target": "100%"},
         "algorithms": ["adpsgd"],
     }
-    results = call_without_report(tb.run, experiment, engine="sim", results=tmp_path, jobs=1, progress=False).records
+    results = simulate(tmp_path, experiment)
     item, spans = Comparison(results).bottlenecks["adpsgd"], results.spans[results.spans["phase"] == "compute"]
     waiting = 1 - (spans["end"] - spans["start"]).sum() / (4 * 30)
     parts = RunSampler(results, *next(iter(results.specs)), end=30).sample_workers(600)

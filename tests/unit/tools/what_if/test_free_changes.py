@@ -26,11 +26,12 @@ failures: {w2: {at: 1 s, duration: 6 s, kind: pause}}
 horizon: {time: 60 s, evaluate_every: 0.1 s, target: 70%}
 engine: sim
 """
+UNTIL_TARGET = FILE.replace("target: 70%", "target: 70%, until_target: true")
 OWN_LINE = "relax: {bandwidth: 2}"
 
 
-def measure_time(file: Path, line: str) -> float:
-    file.write_text(FILE + line)
+def measure_time(file: Path, text: str) -> float:
+    file.write_text(text)
     results = call_without_report(tb.run, file, results=file.parent / "results", jobs=1, progress=False)
     return results.summary["time"].item()
 
@@ -38,7 +39,7 @@ def measure_time(file: Path, line: str) -> float:
 @pytest.fixture(scope="module")
 def project(tmp_path_factory) -> Path:
     directory = tmp_path_factory.mktemp("free")
-    measure_time(directory / "x.yaml", OWN_LINE)
+    measure_time(directory / "x.yaml", FILE + OWN_LINE)
     return directory
 
 
@@ -61,7 +62,7 @@ def test_every_pasted_line_gives_its_time(project, output, table):
     assert not any("latency" in line for line in lines)
     for index, line in enumerate(lines):
         predicted = table["time_after"][line.removeprefix("relax: ")]
-        assert measure_time(project / f"pasted{index}.yaml", line) == pytest.approx(predicted), line
+        assert measure_time(project / f"pasted{index}.yaml", UNTIL_TARGET + line) == pytest.approx(predicted), line
 
 
 def test_free_changes_are_confirmed_together(output, table):
