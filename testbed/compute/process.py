@@ -8,7 +8,6 @@ request pipes, so the first idle one takes the next job.
 
 from __future__ import annotations
 
-import gc
 import importlib
 import json
 import os
@@ -33,6 +32,7 @@ from testbed.compute.service import MAX_PACKET_BYTES, MONITOR_VARIABLE, label_wo
 from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim_files, consume_file
+from testbed.heap import build_frozen_heap
 from testbed.record.output import EVALUATION, SETUP, Origin, OutputLog, capture_output, record_error
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import Horizon
@@ -265,11 +265,9 @@ def serve(control: socket.socket) -> None:
 def main() -> None:
     """Fork one process per inherited socket, serving the first socket in this process."""
     fds = [int(arg) for arg in sys.argv[1:] if arg.isdigit()]
-    gc.disable()  # collections would take a quarter of the time of these imports
-    for module in sys.argv[1 : -len(fds)]:
-        importlib.import_module(module)
-    gc.freeze()
-    gc.enable()
+    with build_frozen_heap():  # collections would take a quarter of the time of these imports
+        for module in sys.argv[1 : -len(fds)]:
+            importlib.import_module(module)
     if MONITOR_VARIABLE in os.environ:
         attach(int(os.environ.pop(MONITOR_VARIABLE)))
     first, *others = (socket.socket(fileno=fd) for fd in fds)

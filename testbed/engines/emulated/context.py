@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 from testbed.api import Tensor
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot, SlotLayout
-from testbed.network.plan import Plan
+from testbed.network.plan import Host
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
 from testbed.node.loop import HighResLoop, NodeLoop
 from testbed.node.participant import RunContext
@@ -42,13 +42,14 @@ class ComputeProvider(ABC):
 
 def build_run_context(config: dict[str, Any], records_dir: Path, provider: ComputeProvider) -> RunContext:
     """Build the shared context of a run from its launch config."""
-    run, plan = deserialise(RunSpec, config["run"]), deserialise(Plan, config["plan"])
+    run = deserialise(RunSpec, config["run"])
+    planned_hosts = deserialise(tuple[Host, ...], config["plan"]["hosts"])  # the whole plan describes every pair
     pin_packages(config.get("user_packages", {}))  # guests and containers lack the user's search path
     os.environ.update(config.get("user_variables", {}))
     participants = place_nodes(run, find_algorithm(run.algorithm))
     tensors = deserialise(tuple[Tensor, ...], config["tensors"])
     slots = provider.map_slots(SlotLayout(len(participants), tensors[-1].stop, run.workload.has_state))
-    hosts = {host.name: host.address for host in plan.hosts}
+    hosts = {host.name: host.address for host in planned_hosts}
     addresses = {node.name: (hosts[node.host], BASE_PORT + node.index) for node in participants}
     make_backend = provider.make_backend_factory(slots, tensors)
     return RunContext(run, participants, addresses, slots, make_backend, provider.loop, records_dir)

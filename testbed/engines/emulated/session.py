@@ -29,6 +29,7 @@ from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.schedule import RunSchedule
 from testbed.engines.emulated.status import report_status
 from testbed.engines.emulated.user_controller import start_user_controller
+from testbed.heap import build_frozen_heap
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.node.participant import Pipes
@@ -49,7 +50,9 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
         report_status(state, **platform.get_timestamps(), **fields)
 
     report_stage("booted")
-    run, plan = deserialise(RunSpec, config["run"]), deserialise(Plan, config["plan"])
+    with build_frozen_heap():
+        run = deserialise(RunSpec, config["run"])
+        plan = deserialise(Plan, config["plan"])
     platform.begin_phase()
     net = platform.build_network(plan)
     apply_shaping(net, plan)

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from testbed.engines.emulated.status import RESULTS_DIR, report_failure
+from testbed.heap import build_frozen_heap
 from testbed.syscall_batch import SyscallBatch
 
 MIN_UPTIME = 11.0
@@ -61,8 +62,9 @@ def power_off() -> NoReturn:
 
 
 def _run_training(config: dict[str, Any]) -> None:
-    from testbed.engines.emulated.session import execute_run  # imported after timer slack is disabled
-    from testbed.engines.virtual.platform import GuestPlatform
+    with build_frozen_heap():
+        from testbed.engines.emulated.session import execute_run  # imported after timer slack is disabled
+        from testbed.engines.virtual.platform import GuestPlatform
 
     execute_run(config, RESULTS_DIR, GuestPlatform(config))
 
@@ -89,7 +91,8 @@ def _run_cli(config: dict[str, Any]) -> None:
 
 
 def _run_programs(config: dict[str, Any]) -> None:
-    from testbed.engines.programs.session import execute_programs
+    with build_frozen_heap():
+        from testbed.engines.programs.session import execute_programs
 
     execute_programs(config, RESULTS_DIR)
 

@@ -27,6 +27,8 @@ MPI_RANK_VARS = (
     ("PMI_RANK", "PMI_SIZE", "MPI_LOCALRANKID", "MPI_LOCALNRANKS"),
 )
 """Global and local rank and size in Open MPI and in MPICH."""
+DEEP_IMPORTS = ("torch", "torch._dynamo", "torch._inductor.lowering", "torch.distributed.tensor.experimental")
+"""Modules that are imported on a reserved stack even if they have no hook; see `testbed_stack`."""
 
 
 class TorchImportHook:
@@ -45,6 +47,8 @@ class TorchImportHook:
         specs = (finder.find_spec(name, path, target) for finder in finders[finders.index(self) + 1 :])
         spec = next(filter(None, specs), None)
         if spec is not None and spec.loader is not None:
+            from testbed_stack import reserve_stack  # type: ignore[import-not-found]
+
             load = spec.loader.exec_module
 
             def load_and_hook(module: Any) -> None:
@@ -53,29 +57,30 @@ class TorchImportHook:
                     hook_module, _, function = hook.partition(":")
                     getattr(importlib.import_module(hook_module), function)()
 
+            reserve_stack(load_and_hook)
             spec.loader.exec_module = load_and_hook  # type: ignore[method-assign]
         return spec
 
 
 def install_hooks() -> None:
     """Register the hooks that the environment enables."""
-    hooks: dict[str, list[str]] = {}
+    hooks: dict[str, list[str]] = {name: [] for name in DEEP_IMPORTS}
     if os.environ.get(SCHEDULE_ENV_VAR):
         hooks["torch"] = ["testbed_compute.backward:install", "testbed_compute.flops:install"]
         hooks["torch.distributed.pipelining.stage"] = ["testbed_compute.pipelining:install"]
         hooks["accelerate.accelerator"] = ["testbed_accelerate:install"]
     if os.environ.get(CUDA_ENV_VAR):
-        hooks.setdefault("torch", []).append("testbed_cuda:install")
+        hooks["torch"].append("testbed_cuda:install")
         hooks.setdefault("torch.distributed.pipelining.stage", []).append("testbed_cuda:map_pipelining")
         hooks["torch.distributed.fsdp"] = ["testbed_cuda:map_fsdp"]
         hooks["torch.distributed.run"] = ["testbed_cuda:map_torchrun"]
     if os.environ.get(TIMING_ENV_VAR):
-        hooks.setdefault("torch", []).append("testbed_timing.operators:install")
+        hooks["torch"].append("testbed_timing.operators:install")
         hooks["torch.nn.attention.flex_attention"] = ["testbed_timing.attention:map_flex_attention"]
         hooks.setdefault("torch.distributed.fsdp", []).append("testbed_timing.log:watch_offloading")
         if os.environ.get(CUDA_ENV_VAR):
             hooks["torch"].append("testbed_timing.cuda:install")
-    if hooks:
+    if any(hooks.values()):
         sys.meta_path.insert(0, TorchImportHook(hooks))
 
 

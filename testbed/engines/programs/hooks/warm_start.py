@@ -21,6 +21,7 @@ import types
 from typing import Any
 
 import forked_scripts  # type: ignore[import-not-found]  # sibling of this standalone script
+from testbed_stack import reserve_stack  # type: ignore[import-not-found]
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 LAUNCHER_FILES = (__file__, forked_scripts.__file__)
@@ -36,6 +37,7 @@ def main(path: str) -> None:
     with open(path) as file:
         config = json.load(file)
     inherited = dict(os.environ)
+    gc.disable()  # imports leave little garbage
     for name in config["modules"]:
         for module in (name, *SUBMODULES.get(name, ())):
             with contextlib.suppress(Exception):  # the program's own import will report the error
@@ -45,8 +47,8 @@ def main(path: str) -> None:
         with contextlib.suppress(Exception):
             train_once(sys.modules["torch"])
     set_by_imports = {name: value for name, value in os.environ.items() if inherited.get(name) != value}
-    gc.collect()
     gc.freeze()  # avoid copy-on-write faults in each child's first collection
+    gc.enable()
     children = []
     for process in config["processes"]:
         pid_namespace, *_ = process["namespaces"]
@@ -144,4 +146,5 @@ def hide_launcher_frames(hook: Any) -> Any:
 
 
 if __name__ == "__main__":
+    reserve_stack(main)
     main(sys.argv[1])
