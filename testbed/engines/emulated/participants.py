@@ -11,14 +11,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from testbed.engines.emulated.status import RunError as RunError  # noqa: PLC0414 (re-exported)
 from testbed.node.participant import Pipes
 
 STAGE_TIMEOUT = 120.0
 """Timeout in seconds for all participants to reach the next stage."""
-
-
-class RunError(Exception):
-    """A fatal error in a run."""
 
 
 @dataclass

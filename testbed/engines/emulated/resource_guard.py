@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.emulation.shared_resources import ResourceMonitor
-from testbed.engines.emulated.participants import RunError
+from testbed.engines.emulated.status import RunError
 
 
 @contextmanager

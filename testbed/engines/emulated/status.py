@@ -15,6 +15,10 @@ def report_failure(error: BaseException) -> None:
     report_status("failed", reason=f"{type(error).__name__}: {error}", trace=traceback.format_exc()[-3000:])
 
 
+class RunError(Exception):
+    """A fatal error in a run."""
+
+
 def report_status(state: str, **fields: object) -> None:
     """Send a status line to the supervisor."""
     print(STATUS_PREFIX + json.dumps({"state": state, **fields}), flush=True)

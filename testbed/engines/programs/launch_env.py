@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from testbed.spec.run import RunSpec
-from testbed.workload.step_time import StepTimeSampler
 
 METRIC_PREFIX = "metric: "
 """Prefix of output lines that report training metrics."""
@@ -122,6 +121,8 @@ def build_processes(
 
 def build_schedule(host: str, run: RunSpec) -> StepSchedule | None:
     """Return a worker's step schedule, or None if the host is not a worker."""
+    from testbed.workload.step_time import StepTimeSampler  # guests import this module, but need no NumPy
+
     compute = replace(run.compute, step=1.0)
     if host not in run.network.workers:
         return None

@@ -34,7 +34,7 @@ from testbed.engines.emulated.resource_guard import guard_resources
 from testbed.engines.emulated.status import report_status
 from testbed.engines.emulated.user_controller import start_user_controller
 from testbed.engines.programs.byte_counters import ByteCounters, iter_reading_times
-from testbed.engines.programs.charging import CHARGING_DIR, TIMING_DIR, read_compute_spans, set_up_charging, sum_usage
+from testbed.engines.programs.charging import read_compute_spans, set_up_charging, sum_usage
 from testbed.engines.programs.conditions import Hosts, TrafficProcess
 from testbed.engines.programs.host_setup import (
     PRIORITY,
@@ -49,11 +49,8 @@ from testbed.engines.programs.isolation import find_discarded_paths
 from testbed.engines.programs.launch_env import METRIC_PREFIX, Process, Program
 from testbed.engines.programs.launcher import start_processes
 from testbed.engines.programs.outages import Outages
-from testbed.engines.programs.overlay import export_files, protect_files
-from testbed.engines.programs.timing_limits import explain_slowdown
-from testbed.engines.programs.timing_logs import describe_dependence, read_logs, summarise_job
-from testbed.engines.programs.timing_traffic import find_timed_job
-from testbed.engines.programs.timing_warnings import find_timing_warnings
+from testbed.engines.programs.overlay import protect_files
+from testbed.network.model import Change
 from testbed.network.plan import Plan
 from testbed.node.journal import Journal
 from testbed.pidfd import open_exit_fd
@@ -93,6 +90,8 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
     if plan.controller is not None:
         start_user_controller(net, run, run_dir)
     if run.algorithm.is_timing_only:
+        from testbed.engines.programs.timing_report import report_timing  # other programs need no NumPy
+
         protect_files(shared=[config["extension_dir"]])
     os.chdir(config["cwd"])
     set_up_hosts(net, plan, run.network.workers, config["image"], run.network.script)
@@ -107,6 +106,7 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         hosts = Hosts(net, run.network.hosts)
         outages = Outages(net, hosts, run.failures, connections)
         packets = PacketRecorder(net, config.get("captures", []))
+        changes = run.changes  # this may import NumPy, which takes virtual time
         start = time.monotonic()
         set_up_charging(run, run.network.hosts, config["schedules"], start)
         traffic.start(start)
@@ -117,7 +117,8 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         shared = {host for flow in run.traffic for host in (flow.source, flow.target)}
         counters = ByteCounters()
         count = partial(_read_counters, counters, hosts, [host for host in run.network.hosts if host not in shared])
-        running = session.supervise(start, _Schedule(run, ports, config["record"], sample, count), run.horizon.time)
+        schedule = _Schedule(run, changes, ports, config["record"], sample, count)
+        running = session.supervise(start, schedule, run.horizon.time)
         count()
         ports.sample(min(time.monotonic() - start, run.horizon.time))
         traffic.stop()
@@ -140,16 +141,7 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
             for text in net.fabric.take_warnings():
                 report_status("output", time=end, name="controller", stderr=True, text=f"warning: {text}")
     if run.algorithm.is_timing_only:
-        logs = read_logs(CHARGING_DIR / TIMING_DIR)
-        has_arrays = any(event[0] == "array" for _, events in logs for event in events)
-        report_status("files", notices=export_files(Path(config["diverted_dir"]), has_arrays))
-        job = find_timed_job(logs, counters)
-        timing = serialise(summarise_job(job, run.network)) if job else None
-        caveats = find_timing_warnings(logs, job, run)
-        if job:
-            caveats += explain_slowdown(job, run, ports.drops)
-        warnings = serialise(caveats)
-        report_status("timed", timing=timing, dependence=describe_dependence(logs), warnings=warnings)
+        report_timing(run, counters, ports, Path(config["diverted_dir"]))
     not_started = session.list_pending()
     report_status("done", time=end, running=running, not_started=not_started, sent_bytes=ports.sent_bytes, usage=usage)
 
@@ -180,12 +172,13 @@ class _Schedule:
     def __init__(
         self,
         run: RunSpec,
+        link_changes: Sequence[Change],
         ports: PortRecorder,
         record_ports: bool,
         sample: Callable[[], None],
         count: Callable[[], None],
     ) -> None:
-        changes = ((change.time, partial(ports.change_link, change.link, change.time)) for change in run.changes)
+        changes = ((change.time, partial(ports.change_link, change.link, change.time)) for change in link_changes)
         readings = ((when, partial(self._read, ports, when)) for when in get_sample_times(run.horizon) if record_ports)
         samples = ((when, sample) for when in _iter_sample_times())
         counts = ((when, count) for when in (iter_reading_times() if run.algorithm.is_timing_only else ()))
