@@ -14,6 +14,8 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import TorchConfig, Workload
 from tests.support.small_runs import make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 WORKLOAD = Workload("fashion-mnist", "softmax", batch=16, lr=0.02)
 HORIZON = Horizon(2, 0.2, 0.2, score="workers", evaluation="adaptive")
 RUNS = [make_small_run(name, workload=WORKLOAD, horizon=HORIZON) for name in ("ssgd", "local")]
@@ -46,7 +48,6 @@ def test_another_target_warns_of_subsamples(tmp_path):
         assert list_warned(load_results(tmp_path, "small")) == expected
 
 
-@pytest.mark.exhaustive
 def test_results_do_not_depend_on_the_number_of_processes(kernel, tmp_path):
     tables = []
     for processes in (1, 3):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from testbed.tools.studies.advice import build_sections, read_sections
-from tests.support.cli import run_cli
+from tests.support.cli import SKIP_REPORT, run_cli
 
 pytestmark = pytest.mark.exhaustive
 
@@ -24,7 +24,7 @@ tune: {lr: [0.1, 0.3]}
 def test_recommends_communication_efficient_algorithm(kernel: Path, tmp_path: Path) -> None:
     """A step takes 20 ms and its communication 100 ms, so FedAvg beats SSGD."""
     (tmp_path / "mine.yaml").write_text(EXPERIMENT)
-    result = run_cli(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg")
+    result = run_cli(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg", **{SKIP_REPORT: "1"})
     assert (result.returncode, result.stderr) == (0, "")
     assert re.search(r" 2 algorithms.* On the emulated network:\n\nFedAvg ", result.stdout)
     assert result.stdout.count("tuned fedavg") <= 1

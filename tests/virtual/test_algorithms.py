@@ -12,7 +12,7 @@ from testbed.network.model import Channel
 from testbed.node.algorithm_loader import list_algorithm_names
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import Compute, Jitter, Workload
+from testbed.spec.run import Compute, FidelityConfig, Jitter, Workload
 from testbed.workload.layout import count_parameters
 from tests.support.expected_traffic import assert_expected_traffic
 from tests.support.heterogeneous import SETTINGS
@@ -22,6 +22,11 @@ pytestmark = pytest.mark.exhaustive
 
 NAMES = list_algorithm_names()
 LINKS = [Channel(20e6, 0.005), Channel(20e6, 0.010), Channel(10e6, 0.010), Channel(5e6, 0.020)] * 2
+FAST_LEARNERS = {
+    "adpsgd", "adpsgd_pull", "asgd", "demo", "dgc", "divshare", "dpsgd", "fair_asgd", "fedasync", "groups_in_turn",
+    "hips", "hop", "lb_bsp", "local", "nbsync", "sgp", "sharded_ssgd", "ssgd", "ssp", "streamed_aggregation",
+}  # fmt: skip
+"""Algorithms with short rounds, which converge within two seconds."""
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +44,9 @@ def finished_runs(
     runs = []
     for name in names:
         choice = dataclasses.replace(run.algorithm, name=name, label=name, hyper=SETTINGS.get(name, {}))
-        runs.append(dataclasses.replace(run, algorithm=choice))
+        horizon = Horizon(2, 0.25, 0.8) if name in FAST_LEARNERS else run.horizon
+        fidelity = run.fidelity if name == "ssgd" else FidelityConfig(flows=0)  # all runs have the same network
+        runs.append(dataclasses.replace(run, algorithm=choice, horizon=horizon, fidelity=fidelity))
     run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
     return dict(zip(names, run_dirs, strict=True))
 

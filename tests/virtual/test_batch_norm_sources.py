@@ -15,6 +15,8 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Failure, Workload
 from tests.support.small_runs import make_small_run, run_virtual, star
 
+pytestmark = pytest.mark.exhaustive
+
 SOURCE = """
 import numpy as np
 from torch import nn
@@ -36,7 +38,7 @@ def net():
 """
 
 
-@pytest.mark.parametrize("engine", ["sim", pytest.param("virtual", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("engine", ["sim", "virtual"])
 def test_scores_do_not_depend_on_unavailable_data(request, tmp_path, engine):
     (path := tmp_path / "user.py").write_text(SOURCE)
     settings = {"network": star(*[Channel(1e8, 0.005)] * 2), "compute": Compute(0.01), "engine": engine}

@@ -15,6 +15,8 @@ from testbed.spec.network.topology import parse_topology
 from tests.support.cli import run_without_report
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network:
   sites: {east: {hosts: [s1, w1]}, west: {hosts: [w2]}}
@@ -44,7 +46,6 @@ def directory(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
-@pytest.mark.exhaustive
 def test_capture_changes_no_result(directory: Path) -> None:
     tables = [path.name for path in (directory / "plain").glob("*.parquet")]
     assert "messages.parquet" in tables
@@ -52,7 +53,6 @@ def test_capture_changes_no_result(directory: Path) -> None:
         assert (directory / RUN / name).read_bytes() == (directory / "plain" / name).read_bytes(), name
 
 
-@pytest.mark.exhaustive
 @pytest.mark.skipif(not shutil.which("tshark"), reason="needs tshark: testbed/setup/packages.sh capture")
 def test_tshark_sees_the_times_of_the_tables(directory: Path) -> None:
     command = ["tshark", "-n", "-r", str(directory / RUN / "w2+r_west.pcap"), "-T", "fields", "-E", "header=y"]
@@ -73,7 +73,6 @@ def test_tshark_sees_the_times_of_the_tables(directory: Path) -> None:
     assert packets["tcp.len"][is_incoming].sum() == pytest.approx(received.bytes.sum(), rel=0.1)
 
 
-@pytest.mark.exhaustive
 def test_captured_run_is_kept(directory: Path) -> None:
     result = run_without_report(directory, "wan.yaml", "--pcap", "east>west")
     assert "already done" in result.stdout + result.stderr

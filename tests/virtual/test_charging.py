@@ -11,7 +11,7 @@ from tests.support.cli import VENV_PATH, run_cli
 from tests.support.orphans import ROOT
 
 PROGRAMS = ROOT / "tests/support/programs"
-pytestmark = pytest.mark.usefixtures("kernel")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 
 
 def execute(folder: Path, sections: str, *arguments: str, workers: int = 1, rate: str = "10 Mbit/s"):
@@ -26,7 +26,6 @@ def parse_times(output: str) -> dict[str, float]:
     return {name: float(seconds) for name, seconds in re.findall(r"(\w+) ([\d.e-]+)$", output, re.MULTILINE)}
 
 
-@pytest.mark.exhaustive
 def test_step_time_is_independent_of_loop_style(tmp_path: Path) -> None:
     result = execute(tmp_path, "compute: {step: 10 s}", "--", "python", str(PROGRAMS / "loop_styles.py"))
     times = parse_times(result.stdout)
@@ -37,7 +36,6 @@ def test_step_time_is_independent_of_loop_style(tmp_path: Path) -> None:
     assert f"w1: {total} steps, {10 * total:,}.000 s charged" in result.stderr
 
 
-@pytest.mark.exhaustive
 def test_gpu_script_overlaps_and_pipelines(tmp_path: Path) -> None:
     command = "--cuda-as-cpu", "--", "python", str(PROGRAMS / "parallel_styles.py")
     result = execute(tmp_path, "compute: {step: 2.4 s}", *command, workers=2, rate="1 Mbit/s")
@@ -53,7 +51,6 @@ def test_gpu_script_overlaps_and_pipelines(tmp_path: Path) -> None:
     assert "the collectives are gloo's" in result.stderr and "almost nothing" not in result.stderr
 
 
-@pytest.mark.exhaustive
 def test_operators_are_charged_by_throughput(tmp_path: Path) -> None:
     result = execute(tmp_path, "compute: {flops: 2 FLOP/s}", "--", "python", str(PROGRAMS / "operators.py"))
     # A multiply-add takes 1 s, and the backward pass computes two gradients of the forward pass's cost each.

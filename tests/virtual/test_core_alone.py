@@ -11,6 +11,8 @@ from testbed.paths import PROJECT
 from testbed.record.tables import TABLES
 from tests.support.cli import run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 OPTIONAL_PARTS = ("tools", "cluster", "templates", "deprecated", "engines/programs", "engines/live", "emulation/sdn")
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
@@ -31,7 +33,7 @@ def core(tmp_path_factory):
     return root
 
 
-@pytest.mark.parametrize("engine", ["sim", pytest.param("virtual", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("engine", ["sim", "virtual"])
 def test_core_gives_the_same_tables_and_a_report(engine, core, kernel, tmp_path):
     def run_python(*arguments):
         env = os.environ | {"PYTHONPATH": str(core)}

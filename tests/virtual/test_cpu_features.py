@@ -11,7 +11,7 @@ import pytest
 from testbed.compute.determinism import DETERMINISTIC_ENV, get_instruction_set
 from tests.support.cli import run_without_report
 
-pytestmark = pytest.mark.skipif(get_instruction_set() != "avx2", reason="requires AVX2")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.skipif(get_instruction_set() != "avx2", reason="requires AVX2")]
 
 DIGEST = """
 import hashlib

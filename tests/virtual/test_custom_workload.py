@@ -10,7 +10,7 @@ from torch.utils.data import default_collate
 
 import testbed as tb
 from testbed.usercode.loader import import_file
-from tests.support.cli import run_cli
+from tests.support.cli import run_cli, run_without_report
 from tests.support.custom_workload import SITES, SOURCE, make_sections
 
 WRITER = """
@@ -45,7 +45,10 @@ def test_saved_model_reproduces_score(tmp_path, engine, settings):
     )  # fmt: skip
     sections |= {"engine": engine, "algorithms": ["fedavg", "./writer.py"], "torch": {"processes": 2}}
     (tmp_path / "custom.yaml").write_text(json.dumps(sections))
-    result = run_cli(tmp_path, "run", "custom.yaml")
+    if engine == "sim":  # one report covers the custom metric
+        result = run_cli(tmp_path, "run", "custom.yaml")
+    else:
+        result = run_without_report(tmp_path, "custom.yaml")
     assert result.returncode == 0, result.stderr
     assert "margin -4.8" in result.stdout
     assert [file.relative_to(tmp_path).as_posix() for file in tmp_path.rglob("w1.txt")] == [

@@ -15,6 +15,8 @@ from testbed.spec.serialisation import serialise
 from tests.support.guest import SCRIPTS, boot
 from tests.support.multipath import DIAMOND, FAT_TREE, make_topology
 
+pytestmark = pytest.mark.exhaustive
+
 RATE = 50e6
 QUEUE = 250_000
 THRESHOLD = 30_000

@@ -29,7 +29,7 @@ from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, find_processes, read_cmdline, wait_until
 from tests.support.small_runs import make_small_run, run_virtual, write_failing_algorithm
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.usefixtures("private_services")
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -82,6 +82,7 @@ def run_until_failure(kernel: Path, tmp_path: Path, **settings: Any) -> tuple[st
     return run_dirs[0].failure, time.monotonic() - start
 
 
+@pytest.mark.exhaustive
 def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
     guest_script("open('/proc/sysrq-trigger', 'w').write('c')")
     reason, _ = run_until_failure(kernel, tmp_path)
@@ -90,6 +91,7 @@ def test_reports_kernel_panic(kernel: Path, tmp_path: Path, guest_script: Callab
 
 
 @pytest.mark.parametrize("script", ["while True: pass", "import os\nos.read(os.pipe()[0], 1)"])
+@pytest.mark.exhaustive
 def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None], script: str) -> None:
     guest_script(REPORT_BOOT + script)
     reason, seconds = run_until_failure(kernel, tmp_path, limits=Timeouts(total=60, idle=4))
@@ -97,6 +99,7 @@ def test_kills_hung_guest(kernel: Path, tmp_path: Path, guest_script: Callable[[
     assert seconds < 30
 
 
+@pytest.mark.exhaustive
 def test_enforces_wall_clock_timeout(kernel: Path, tmp_path: Path) -> None:
     reason, seconds = run_until_failure(kernel, tmp_path, limits=Timeouts(total=8, idle=60))
     assert reason.startswith("timed out after 8 s of wall-clock time")
@@ -144,6 +147,7 @@ def find_children(name: str) -> list[int]:
     return [int(pid) for pid in pids if name.encode() in Path(f"/proc/{pid}/cmdline").read_bytes()]
 
 
+@pytest.mark.exhaustive
 def test_detects_killed_guest(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kill_while_training(monkeypatch, lambda: find_children("uml_dir=")[0])
     reason, _ = run_until_failure(kernel, tmp_path)
@@ -151,6 +155,7 @@ def test_detects_killed_guest(kernel: Path, tmp_path: Path, monkeypatch: pytest.
     assert "console:" in reason
 
 
+@pytest.mark.exhaustive
 def test_compute_process_crash_fails_all_runs(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kill_while_training(monkeypatch, lambda: find_children("testbed.compute.process")[0])
     runs = [make_small_run(seed=seed, horizon=LONG) for seed in (1, 2, 3)]
@@ -161,14 +166,8 @@ def test_compute_process_crash_fails_all_runs(kernel: Path, tmp_path: Path, monk
     assert reasons[2].startswith("not started")
 
 
-def test_reports_compute_error(kernel: Path, tmp_path: Path) -> None:
-    reason, _ = run_until_failure(
-        kernel, tmp_path, run=dataclasses.replace(make_small_run(), algorithm=write_failing_algorithm(tmp_path))
-    )
-    assert "ComputeError" in reason
-
-
-@pytest.mark.parametrize("name", ["ssgd", pytest.param("adpsgd", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("name", ["ssgd", "adpsgd"])
+@pytest.mark.exhaustive
 def test_divergence_ends_the_run_with_a_result(kernel: Path, tmp_path: Path, name: str) -> None:
     run = make_small_run(name)
     run = dataclasses.replace(run, workload=dataclasses.replace(run.workload, lr=1e30))
@@ -179,6 +178,7 @@ def test_divergence_ends_the_run_with_a_result(kernel: Path, tmp_path: Path, nam
     assert max(row["end"] for row in read_rows(run_dir.table_path("spans"))) < min(times) + 0.1
 
 
+@pytest.mark.exhaustive
 def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None:
     experiment = tmp_path / "killed.yaml"
     experiment.write_text(EXPERIMENT)
@@ -194,6 +194,7 @@ def test_guests_exit_when_parent_is_killed(kernel: Path, tmp_path: Path) -> None
     assert clean(find_temp_root()) == (0, [])
 
 
+@pytest.mark.exhaustive
 def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt(progress: Progress) -> None:
         if progress.state == "training":
@@ -206,6 +207,7 @@ def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch
     assert (directory.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
 
 
+@pytest.mark.exhaustive
 def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from testbed.network.planner import plan_changing_network
 
@@ -223,14 +225,18 @@ def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pyt
     assert len(json.loads((run_dirs[0].path / "fidelity.json").read_text())["degraded"]) == 12
 
 
-def test_failed_run_does_not_affect_next_run(kernel: Path, tmp_path: Path) -> None:
+@pytest.mark.exhaustive
+def test_compute_error_fails_only_its_run(kernel: Path, tmp_path: Path) -> None:
     good = make_small_run(seed=2)
     bad = dataclasses.replace(good, algorithm=write_failing_algorithm(tmp_path))
-    run_dirs, _ = run_virtual(kernel, tmp_path / "results", [bad, good], jobs=1)
+    run_dirs, updates = run_virtual(kernel, tmp_path / "results", [bad, good], jobs=1)
+    assert not run_dirs[0].done
+    assert [update.state for update in updates if update.label == "bad"][-1] == "failed"
     assert "ComputeError" in (run_dirs[0].failure or "")
     assert run_dirs[1].done, run_dirs[1].failure
 
 
+@pytest.mark.exhaustive
 def test_reports_crashed_node(kernel: Path, tmp_path: Path, guest_script: Callable[[str], None]) -> None:
     guest_script((SCRIPTS / "crash_worker.py").read_text())
     reason, seconds = run_until_failure(kernel, tmp_path, run=make_small_run())
@@ -238,6 +244,7 @@ def test_reports_crashed_node(kernel: Path, tmp_path: Path, guest_script: Callab
     assert seconds < 40
 
 
+@pytest.mark.exhaustive
 def test_guest_processes_exit_with_kernel(kernel: Path, tmp_path: Path) -> None:
     script = tmp_path / "spin.py"
     script.write_text(REPORT_BOOT + "while True: pass")

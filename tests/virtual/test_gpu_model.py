@@ -12,6 +12,8 @@ import pytest
 from tests.support.cli import VENV_PATH, run_cli
 from tests.support.orphans import ROOT
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network:
   sites: {a: {hosts: [w1]}, b: {hosts: [w2]}}

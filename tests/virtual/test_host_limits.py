@@ -6,14 +6,13 @@ import pytest
 
 from tests.support.exchange import make_pair, run_exchange
 
-pytestmark = pytest.mark.usefixtures("kernel")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 
 PACKET_MODELS = ["virtual", "packet"]
 MODELS = [*PACKET_MODELS, "flow"]
 LONG_LINK = "bandwidth: 10 Gbit/s, rtt: 80 ms"
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("model", MODELS)
 def test_lan_delay_only_adds_latency(model: str) -> None:
     """40 MB need 1.67 s at 200 Mbit/s. The window reaches the BDP of 2 MB after eight round trips."""
@@ -26,7 +25,6 @@ def test_lan_delay_only_adds_latency(model: str) -> None:
     assert 1.67 < far.seconds < 1.67 + 12 * 0.08
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("lan", "keys"),
     [
@@ -41,7 +39,6 @@ def test_hosts_keep_their_packets(lan: str, keys: str) -> None:
     assert [port for port in result.drops if port.startswith("w")] == []
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("model", PACKET_MODELS)
 def test_lan_delay_applies_in_each_direction(model: str) -> None:
     """Both directions take 30 + 5 + 2 ms, like a single link with that delay."""

@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 from testbed.spec.run import Container
-from tests.support.cli import run_cli
+from tests.support.cli import run_without_report
 from tests.support.guest import assert_equal_records
 from tests.support.small_runs import make_small_run, run_virtual
 
@@ -57,7 +57,7 @@ def test_mapping_memory_does_not_delay_packets(kernel, tmp_path):
     (tmp_path / "plain.py").write_text(ALGORITHM.format(num_mappings=0))
     (tmp_path / "mapping.py").write_text(ALGORITHM.format(num_mappings=10))
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    result = run_cli(tmp_path, "run", "x.yaml")
+    result = run_without_report(tmp_path, "x.yaml")
     assert result.returncode == 0, result.stderr
 
     plain = pd.read_parquet(tmp_path / "results/x/plain/seed=1/messages.parquet")

@@ -15,6 +15,8 @@ from testbed.spec.run import FlowModel, RunSpec
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.message_patterns import NUM_ORDERED, NUM_ROUND_TRIPS
 
+pytestmark = pytest.mark.exhaustive
+
 LATENCY = 0.020
 COSTS = {"w1": 0.005, "w2": 0.003, "w3": 0.0}
 
@@ -34,7 +36,9 @@ def read_notes(run_dir: RunDir) -> pd.DataFrame:
 
 @pytest.mark.parametrize("streams", [1, 4])
 @pytest.mark.parametrize("engine", ["packet", "flow", "virtual"])
-def test_each_hop_pays_once(engine: str, streams: int, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+def test_each_hop_pays_once_and_runs_repeat(
+    engine: str, streams: int, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
     run = make_run(engine, streams)
     if engine == "virtual":
         (run_dir,), _ = run_virtual(request.getfixturevalue("kernel"), tmp_path, [run])
@@ -58,9 +62,6 @@ def test_each_hop_pays_once(engine: str, streams: int, tmp_path: Path, request: 
     assert {key: values[key][0] for key in expected} == pytest.approx(expected, abs=3e-4)
     assert values["item", "w2"] == [version for version in range(NUM_ORDERED) if version % 4]
     assert (values["expired", "w1"], values["late", "w2"]) == ([1], [0])
-
-
-@pytest.mark.exhaustive
-def test_runs_repeat_exactly(kernel: Path, tmp_path: Path) -> None:
-    first, second = (run_virtual(kernel, tmp_path / name, [make_run("virtual", 1)])[0][0] for name in "ab")
-    pd.testing.assert_frame_equal(read_notes(first), read_notes(second), check_exact=True)
+    if engine == "virtual" and streams == 1:
+        (repeated,), _ = run_virtual(request.getfixturevalue("kernel"), tmp_path / "repeated", [run])
+        pd.testing.assert_frame_equal(read_notes(repeated), notes, check_exact=True)

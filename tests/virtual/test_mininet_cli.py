@@ -14,6 +14,8 @@ import pytest
 
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 SCRIPT = """
 from mininet.topo import Topo
 
@@ -98,7 +100,6 @@ def test_mistakes_are_explained(replies: dict[str, str]) -> None:
     assert "forwarding: sdn" in replies["dpctl"]
 
 
-@pytest.mark.exhaustive
 def test_dpctl_under_a_users_controller(kernel: Path, tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text("network: {use: ./topo.py, controller: ryu.app.simple_switch_13}\n")
     commands = {
@@ -122,7 +123,6 @@ def test_unknown_network(tmp_path: Path) -> None:
     assert result.returncode == 2 and "abilene" in result.stderr
 
 
-@pytest.mark.exhaustive
 def test_ctrl_c_at_a_terminal(kernel: Path, tmp_path: Path) -> None:
     master, slave = pty.openpty()
 

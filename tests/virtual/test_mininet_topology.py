@@ -45,6 +45,7 @@ def test_rtt_and_goodput(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     assert goodputs == pytest.approx({pair: 1e6 * rate * 1448 / 1514 for pair, rate in MBIT_PER_S.items()}, rel=0.01)
 
 
+@pytest.mark.exhaustive
 def test_tc_verbs_agree_with_the_kernel(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     netem = "netem delay 1ms"
     tbf = "tbf rate 1mbit burst 9k limit 90k"

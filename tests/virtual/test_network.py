@@ -10,11 +10,9 @@ from typing import Any
 
 import pytest
 
-from testbed.network.model import Network
+from testbed.network.model import Channel, Link, Network, Site
 from tests.support import small_networks
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
-
-pytestmark = pytest.mark.exhaustive
 
 RTT_TOLERANCE = 1e-4
 """Absolute RTT tolerance in seconds."""
@@ -40,6 +38,16 @@ def test_rtt_and_goodput_match_specification(run_in_guest: RunInGuest, tmp_path:
     for name in bottlenecks:
         assert result["counters"][name]["bytes"] > 3_000_000
         assert result["counters"][name]["drops"] == 0
+
+
+def test_routes_may_be_asymmetric(run_in_guest: RunInGuest, tmp_path: Path) -> None:
+    """Two hops forwards are shorter than one hop backwards, so every round trip goes once around the ring."""
+    sites = tuple(Site(name, (f"h{name}",)) for name in "abc")
+    links = tuple(Link(a, b, Channel(10e6, 0.005), Channel(10e6, 0.050)) for a, b in ("ab", "bc", "ca"))
+    network = Network("ring", sites, links, ("ha", "hb", "hc"))
+    result = run_in_guest(SCRIPTS / "measure_network.py", write_plan(tmp_path, network))
+    assert [trip["measured"] for trip in result["trips"]] == pytest.approx([0.015] * 6, abs=RTT_TOLERANCE)
+    assert [result["counters"][port]["bytes"] for port in ("b>a", "c>b", "a>c")] == [0, 0, 0]
 
 
 def test_loss_and_jitter_distributions(run_in_guest: RunInGuest, tmp_path: Path) -> None:
@@ -70,6 +78,7 @@ def observed(run_in_guest: RunInGuest, tmp_path: Path) -> dict[str, Any]:
     return result
 
 
+@pytest.mark.exhaustive
 def test_mininet_compatibility(observed: dict[str, Any]) -> None:
     assert observed["names"] == ["e1", "m1", "m2", "r_east", "r_middle", "r_west", "west-1"]
     assert observed["before"], "the shell must start lazily"
@@ -114,12 +123,13 @@ def test_mininet_compatibility(observed: dict[str, Any]) -> None:
 
 
 def test_guest_modules_avoid_heavy_imports() -> None:
-    code = "import sys, testbed.emulation.build, testbed.emulation.probe, testbed.network.plan\n"
+    code = "import sys, testbed.emulation.build, testbed.emulation.probe, testbed.engines.programs.session\n"
     code += "print([m for m in ('networkx', 'numpy', 'pandas', 'setuptools', 'distutils') if m in sys.modules])"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert result.stdout == "[]\n"
 
 
+@pytest.mark.exhaustive
 def test_queueing_delay_by_discipline(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     """A bulk transfer fills a FIFO, stays below RED's upper threshold, and adds at most 5 ms under CoDel."""
     result = run_in_guest(SCRIPTS / "measure_queueing.py", write_plan(tmp_path, small_networks.make_qdisc_star()))
@@ -130,6 +140,7 @@ def test_queueing_delay_by_discipline(run_in_guest: RunInGuest, tmp_path: Path) 
     assert all(result["drops"][f"site0>site{i}"] > 0 for i in (1, 2, 3))
 
 
+@pytest.mark.exhaustive
 def test_single_flow_saturates_long_fat_network(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     """1 Gbit/s at a 200 ms RTT needs 25 MB in flight, which takes a few seconds to reach."""
     result = run_in_guest(

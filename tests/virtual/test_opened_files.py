@@ -20,6 +20,8 @@ from tests.support.opened_files import (
     write_files,
 )
 
+pytestmark = pytest.mark.exhaustive
+
 REPORT = """import time; time.sleep(0.1); print('metric: {"accuracy": 0.5}')\n"""
 PROGRAMS = {
     "x.yaml": f"""{NETWORK}\
@@ -141,7 +143,6 @@ def test_results_hold_the_sources_and_no_other_input(programs):
         assert sorted(copies) == sorted(PROGRAMS[name] for name in sources)
 
 
-@pytest.mark.exhaustive
 def test_shared_compute_processes_attribute_files_to_their_workloads(kernel, tmp_path):
     experiment = EXPERIMENT.replace("./idea.py", "ssgd").replace("time: 1 s", "time: 3 s")
     experiment += "matrix: {workload.loss: [./a.py:loss, ./b.py:loss]}\n"

@@ -11,6 +11,8 @@ import pytest
 from testbed.engines.virtual.checks import check_boot
 from tests.support.cli import run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 1, links: {bandwidth: 10 Mbit/s, rtt: 20 ms, up: {bandwidth: 100 kbit/s}}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
@@ -31,7 +33,6 @@ def test_boots_with_a_library_path_that_exceeds_the_kernel_command_line(kernel, 
     assert check.passed, check.detail
 
 
-@pytest.mark.exhaustive
 def test_falls_back_if_the_guest_cannot_boot(tmp_path):
     broken = tmp_path / "linux"
     broken.write_text("#!/bin/sh\necho 'check_sysemu: missing'\n")
@@ -44,7 +45,6 @@ def test_falls_back_if_the_guest_cannot_boot(tmp_path):
     assert run_without_report(tmp_path, "x.yaml", "--engine", "virtual", TESTBED_KERNEL=str(broken)).returncode == 2
 
 
-@pytest.mark.exhaustive
 def test_goodput_that_acks_limit_is_not_out_of_tolerance(kernel, tmp_path):
     """100 kbit/s carry 189 ACKs of 66 bytes per second. Each covers two segments, which allows 4.39 Mbit/s."""
     (tmp_path / "x.yaml").write_text(EXPERIMENT)

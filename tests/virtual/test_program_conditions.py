@@ -11,6 +11,8 @@ from testbed.record.results import load
 from tests.support.cli import run_cli, run_without_report
 from tests.support.program_outages import check_nat, check_outages, run_outages
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network:
   preset: star
@@ -49,7 +51,6 @@ def test_traffic_and_failures_apply(tmp_path: Path, kernel: Path) -> None:
     assert results.notes[results.notes["name"] == "steps charged"]["value"].tolist() == [0, 0, 0]
 
 
-@pytest.mark.exhaustive
 def test_every_kind_of_outage_and_nat(tmp_path: Path, kernel: Path) -> None:
     lines = run_outages(tmp_path, "virtual")
     check_outages(tmp_path, lines, tolerance=0.005)
@@ -60,7 +61,6 @@ def test_every_kind_of_outage_and_nat(tmp_path: Path, kernel: Path) -> None:
         assert links[links["port"] == port]["bytes"].max() == pytest.approx(9 * 1e6 / 8 * 1514 / 1448, rel=0.1)
 
 
-@pytest.mark.exhaustive
 def test_ssh_learns_of_outages_no_sooner_than_the_network(tmp_path: Path, kernel: Path) -> None:
     (tmp_path / "x.yaml").write_text("""
 network: {preset: star, workers: 4, links: {rate: 4 Mbit/s, rtt: 10 ms}}

@@ -14,7 +14,7 @@ import pytest
 from testbed.paths import get_cache_dir
 from tests.support.cli import VENV_PATH, run_cli
 
-pytestmark = pytest.mark.usefixtures("kernel")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 
 NETWORK = "network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}\n"
 ISOLATION = """
@@ -164,7 +164,6 @@ def test_hosts_are_isolated(tmp_path: Path) -> None:
     assert (tmp_path / "from-w2").exists() and not list(Path("/tmp").glob(f"{name}-*"))
 
 
-@pytest.mark.exhaustive
 def test_busy_polling_starves_nothing(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK)
     (tmp_path / "poll.py").write_text(POLLING)
@@ -180,7 +179,7 @@ def test_busy_polling_starves_nothing(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("module", "draw"),
-    [("numpy", "numpy.random.rand()"), pytest.param("torch", "torch.rand(1).item()", marks=pytest.mark.exhaustive)],
+    [("numpy", "numpy.random.rand()"), ("torch", "torch.rand(1).item()")],
 )
 def test_warm_start_equals_cold_start(tmp_path: Path, module: str, draw: str) -> None:
     programs = (
@@ -197,7 +196,6 @@ def test_warm_start_equals_cold_start(tmp_path: Path, module: str, draw: str) ->
     assert all(len(set(values)) == 3 for values in zip(warm["random"], other["random"], cold["random"], strict=True))
 
 
-@pytest.mark.exhaustive
 def test_mpi_ranks_replace_host_ranks(tmp_path: Path) -> None:
     # The variables with which Open MPI and MPICH start the fourth of six ranks, two per host.
     (tmp_path / "net.yaml").write_text(NETWORK)
@@ -211,7 +209,6 @@ def test_mpi_ranks_replace_host_ranks(tmp_path: Path) -> None:
     assert reports["w1"] == reports["w3"] == [[3, 6, 1, 1], [3, 6, 1, 1], [5, 3, 0, 1]]
 
 
-@pytest.mark.exhaustive
 def test_warns_about_discarded_output(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK)
     with tempfile.TemporaryDirectory(dir="/tmp") as directory:
@@ -220,7 +217,6 @@ def test_warns_about_discarded_output(tmp_path: Path) -> None:
         assert not os.listdir(directory) and (tmp_path / "kept").exists()
 
 
-@pytest.mark.exhaustive
 def test_warns_about_discarded_checkpoint(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK)
     (tmp_path / "train.sh").write_text("touch /var/tmp/a.lock /var/tmp/wan-testbed-model.pt")
@@ -228,7 +224,6 @@ def test_warns_about_discarded_checkpoint(tmp_path: Path) -> None:
     assert result.stderr.startswith("warning: /var/tmp/wan-testbed-model.pt is private to this host and was discarded")
 
 
-@pytest.mark.exhaustive
 def test_shell_syntax(tmp_path: Path) -> None:
     programs = """
 programs:
@@ -239,7 +234,6 @@ programs:
     assert execute(tmp_path) == {"w1": [[0, 7, 2]], "w3": [[1, 7, 2]]}
 
 
-@pytest.mark.exhaustive
 def test_reports_out_of_memory(tmp_path: Path) -> None:
     (tmp_path / "net.yaml").write_text(NETWORK + "fidelity: {memory: 280 MB}")
     code = "import sys, time; data = [b'x' * 10**7 for _ in range(40 * int(sys.argv[1]))]; time.sleep(1)"
@@ -248,7 +242,6 @@ def test_reports_out_of_memory(tmp_path: Path) -> None:
     assert "failed: w2 (out of memory)" in result.stderr and "fidelity: {memory: " in result.stderr
 
 
-@pytest.mark.exhaustive
 def test_reads_thousands_of_directories_without_waiting(tmp_path: Path) -> None:
     """Each listing maps 18 pages into the kernel's process on the host, which allows 65,530 mappings by default."""
     (tmp_path / "net.yaml").write_text(NETWORK)
@@ -257,7 +250,6 @@ def test_reads_thousands_of_directories_without_waiting(tmp_path: Path) -> None:
     assert (result.returncode, result.stdout) == (0, "6000\n"), result.stderr
 
 
-@pytest.mark.exhaustive
 def test_date_placeholders_cache_and_failed_service(tmp_path: Path) -> None:
     (tmp_path / "w1.sh").write_text(
         "#!/bin/sh\nsleep 2; date -u +%s; echo $TORCH_EXTENSIONS_DIR; od -N8 /dev/urandom; date +%N; echo end >&2\n"
@@ -276,7 +268,6 @@ def test_date_placeholders_cache_and_failed_service(tmp_path: Path) -> None:
     assert runs[0].stderr.index("this service exited with code 1") < runs[0].stderr.index("| end")
 
 
-@pytest.mark.exhaustive
 def test_program_without_metrics_is_not_ranked(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(
         NETWORK + "horizon: {time: 10 s, target: 80%}\nfidelity: {flows: 0}\nprograms:\n"

@@ -13,6 +13,8 @@ import pytest
 from testbed.record.results import load
 from tests.support.cli import run_cli, run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 PROGRAM = Path(__file__).parents[1] / "support" / "programs" / "message_timing.py"
 LATENCY = 0.010
 """One-way delay between two workers."""
@@ -36,7 +38,7 @@ def time_messages(root: Path, cost: float, loss: str = "0%") -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("cost", [0.008, 0.5])  # the second exceeds TCP's timers
-def test_each_write_pays_once(tmp_path: Path, kernel: Path, cost: float) -> None:
+def test_each_write_pays_once_and_runs_repeat(tmp_path: Path, kernel: Path, cost: float) -> None:
     times, one_way = time_messages(tmp_path, cost), LATENCY + cost
     for name in ("round_trip", "after_bulk", "sendfile", "shutdown"):
         assert times[name] == pytest.approx(2 * one_way, abs=1e-4), name
@@ -45,14 +47,10 @@ def test_each_write_pays_once(tmp_path: Path, kernel: Path, cost: float) -> None
         assert one_way - cost / 32 <= times[name][0] and times[name][1] == pytest.approx(one_way, abs=1e-4), name
     assert times["rtt"] == pytest.approx(2 * LATENCY, abs=1e-4)
     assert max(times["call"], *times["local"]) < 1e-4
+    if cost == 0.008:
+        assert time_messages(tmp_path, cost) == times
 
 
-@pytest.mark.exhaustive
-def test_runs_repeat_exactly(tmp_path: Path, kernel: Path) -> None:
-    assert time_messages(tmp_path, 0.008) == time_messages(tmp_path, 0.008)
-
-
-@pytest.mark.exhaustive
 @pytest.mark.skipif(not shutil.which("iperf3"), reason="iperf3 is not installed")
 @pytest.mark.parametrize(
     ("tcp", "options"), [("{}", ""), ("{buffer: default}", ""), ("{congestion: bbr}", ""), ("{}", "-w 32K")]
@@ -71,13 +69,11 @@ def test_bulk_stream_keeps_its_goodput(tmp_path: Path, kernel: Path, tcp: str, o
         assert goodputs[1] == pytest.approx(50e6 * 1448 / 1514, rel=0.05)
 
 
-@pytest.mark.exhaustive
 def test_lossy_path_delivers_every_message_no_sooner(tmp_path: Path, kernel: Path) -> None:
     times = time_messages(tmp_path, 0.008, loss="1%")
     assert min(times[name][0] for name in ("spaced", "dense", "parallel")) >= LATENCY + 0.008 * 31 / 32
 
 
-@pytest.mark.exhaustive
 def test_probes_and_background_traffic_do_not_pay(tmp_path: Path, kernel: Path) -> None:
     """The cost exceeds the length of the run, so traffic that paid it would never leave."""
     (tmp_path / "x.yaml").write_text("""

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 from testbed.record.results import load
 from tests.support.cli import VENV_PATH, run_cli, run_without_report
@@ -66,6 +67,7 @@ def test_reported_metrics_are_recorded_and_compared(workdir: Path) -> None:
 
     # Runs are cached until a rerun is requested, which reproduces them, or the program changes.
     assert "already done" in run_without_report(workdir, "x.yaml").stdout
+    (workdir / "x.yaml").write_text(EXPERIMENT.replace("  late:", "  # late:"))
     before = (workdir / "results/x/early/seed=1/links.parquet").read_bytes()
     assert run_without_report(workdir, "x.yaml", "--again").returncode == 0
     assert (workdir / "results/x/early/seed=1/links.parquet").read_bytes() == before
@@ -80,7 +82,7 @@ compute: {step: 20 ms}
 algorithms: [allreduce]
 """
     text = EXPERIMENT.replace("target", "evaluate_every: 1 s, target").replace("  late:", "  # late:")
-    (workdir / "x.yaml").write_text(text + algorithms)
+    (workdir / "x.yaml").write_text(text.replace("20 s", "8 s") + algorithms)
     result = run_cli(workdir, "run", "x.yaml")
     assert result.returncode == 0, result.stderr
     assert load(workdir / "results" / "x").done["algorithm"].tolist() == ["allreduce", "early"]
@@ -89,27 +91,31 @@ algorithms: [allreduce]
     )
 
 
-@pytest.mark.parametrize(
-    ("script", "message"),
-    [
-        ("sys.exit('no more memory')", "w1 exited with code 1; w2 exited with code 1"),
-        ("""print('metric: {"accuracy": 81}')""", '"accuracy" must be between 0 and 1'),
-        ("""print('metric: {"round": Infinity}')""", '"round" must be a non-negative integer'),
-        ("print('metric: 0.8')", 'expected a JSON object, such as metric: {"accuracy": 0.81}'),
-        ("print('metric: {')", "Expecting property name"),
-    ],
-)
-def test_reports_program_errors(workdir: Path, script: str, message: str) -> None:
-    (workdir / "report.py").write_text(f"import sys\n{script}\n")
-    result = run_cli(workdir, "run", "x.yaml")
-    assert result.returncode == 1
-    failure = (workdir / "results/x/early/seed=1/FAILED").read_text()
-    assert message in failure.splitlines()[0]
-    assert ("no more memory" in failure) == ("no more memory" in script)
+ERRORS = {
+    "exit": ("sys.exit('no more memory')", "w1 exited with code 1; w2 exited with code 1"),
+    "range": ("""print('metric: {"accuracy": 81}')""", '"accuracy" must be between 0 and 1'),
+    "round": ("""print('metric: {"round": Infinity}')""", '"round" must be a non-negative integer'),
+    "number": ("print('metric: 0.8')", 'expected a JSON object, such as metric: {"accuracy": 0.81}'),
+    "syntax": ("print('metric: {')", "Expecting property name"),
+}
+"""A failing script and its message, by label."""
+
+
+def test_reports_program_errors(workdir: Path) -> None:
+    experiment = yaml.safe_load(EXPERIMENT)
+    experiment["programs"] = {label: f"python3 -S {label}.py" for label in ERRORS}
+    (workdir / "x.yaml").write_text(yaml.safe_dump(experiment))
+    for label, (script, _) in ERRORS.items():
+        (workdir / f"{label}.py").write_text(f"import sys\n{script}\n")
+    assert run_cli(workdir, "run", "x.yaml").returncode == 1
+    for label, (script, message) in ERRORS.items():
+        failure = (workdir / f"results/x/{label}/seed=1/FAILED").read_text()
+        assert message in failure.splitlines()[0]
+        assert ("no more memory" in failure) == ("no more memory" in script)
 
 
 def test_program_stopped_at_horizon_has_results(workdir: Path) -> None:
-    (workdir / "x.yaml").write_text(EXPERIMENT.replace("20 s", "9 s"))
+    (workdir / "x.yaml").write_text(EXPERIMENT.replace("20 s", "9 s").replace("  early:", "  # early:"))
     assert run_without_report(workdir, "x.yaml").returncode == 0
     late = load(workdir / "results" / "x").of_run("late", 1)
     assert late.metrics["time"].tolist() == [pytest.approx(5, abs=0.02)] and late.links["time"].max() == pytest.approx(

@@ -52,6 +52,7 @@ def run(tmp_path: Path, kernel: Path) -> Run:
     return lambda *args, **variables: run_cli(tmp_path, "exec", "net.yaml", *args, **variables)
 
 
+@pytest.mark.exhaustive
 def test_environment_and_placeholders(run: Run, tmp_path: Path) -> None:
     script = "hostname; getent hosts w3; echo $RANK/$WORLD_SIZE $MASTER_ADDR {rank}/{world} {host} {first} {server} {x}"
     result = run("--on", "w2,w3", "--", "sh", "-c", f"sleep {{rank}}; {script}; pwd; echo $MINE")
@@ -105,20 +106,21 @@ def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
     template = (
         "import socket, time; t = time.monotonic()\ntry: {}\nexcept OSError as e: print(e, time.monotonic() - t < 0.1)"
     )
-    name = run("--on", "w1", "--", "python3", "-c", template.format("socket.getaddrinfo('nowhere.example', 80)"))
-    assert name.stdout.endswith("Name or service not known True\n")
-    connect = "socket.create_connection(('2001:db8::1', 80))"
-    address = run("--on", "w1", "--", "python3", "-c", template.format(connect))
-    assert address.stdout.endswith("Network is unreachable True\n")
+    calls = ("socket.getaddrinfo('nowhere.example', 80)", "socket.create_connection(('2001:db8::1', 80))")
+    result = run("--on", "w1", "--", "python3", "-c", "\n".join(map(template.format, calls)))
+    name, address = result.stdout.splitlines()
+    assert name.endswith("Name or service not known True")
+    assert address.endswith("Network is unreachable True")
 
 
 @pytest.mark.exhaustive
 def test_truncates_excessive_output(run: Run) -> None:
-    result = run("--on", "w1", "--", "sh", "-c", "yes | head -c 20000000; echo end >&2")
+    result = run("--on", "w1", "--", "sh", "-c", f"yes {'y' * 99} | head -c 20000000; echo end >&2")
     assert result.returncode == 0 and result.stderr.startswith("end\n")
     assert len(result.stdout) < 11_000_000 and result.stdout.endswith("write to a file instead)\n")
 
 
+@pytest.mark.exhaustive
 def test_start_order_and_service_shutdown(run: Run, tmp_path: Path) -> None:
     programs = """
 programs:
@@ -156,6 +158,7 @@ programs:
         (("--env", "NO_SUCH", "--", "ls"), "--env NO_SUCH: variable is not set"),
     ],
 )
+@pytest.mark.exhaustive
 def test_rejects_invalid_input(run: Run, args: tuple[str, ...], message: str) -> None:
     result = run(*args)
     assert (result.returncode, result.stdout) == (2, "") and result.stderr.startswith(message)

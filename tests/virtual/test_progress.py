@@ -11,6 +11,8 @@ from testbed.spec.run import Failure
 from tests.support.run_checks import assert_progress_matches
 from tests.support.small_runs import make_small_run, run_virtual
 
+pytestmark = pytest.mark.exhaustive
+
 
 def test_progress_matches_records(kernel: Path, tmp_path: Path) -> None:
     run = make_small_run("asgd", failures=(Failure("w3", 4.0),))

@@ -7,6 +7,8 @@ import pytest
 import testbed as tb
 from tests.support.cli import run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 TIMEOUT, STEP = 4.0, 0.01
 TRANSFER = 8 * 2.5e6 / 20e6 * 1514 / 1448
 """Seconds to send the model over one link, including packet headers."""
@@ -28,7 +30,7 @@ ENGINES = {
 }
 
 
-@pytest.mark.parametrize("engine", ["flow", "packet", pytest.param("virtual", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("engine", ["flow", "packet", "virtual"])
 def test_recovery_takes_the_timeout_and_one_model_transfer(engine, request, tmp_path):
     if engine == "virtual":
         request.getfixturevalue("kernel")

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-import hashlib
-import multiprocessing
-from collections.abc import Iterator
-from contextlib import contextmanager
+import os
 from pathlib import Path
 
 import pandas as pd
@@ -20,29 +17,7 @@ from testbed.spec.run import RunSpec
 from tests.support.guest import assert_equal_records
 from tests.support.small_runs import LOSSY_STAR, make_small_run, run_virtual
 
-pytestmark = pytest.mark.exhaustive
-
-
-def _burn(stop: multiprocessing.synchronize.Event) -> None:
-    block = b"x" * 65536
-    while not stop.is_set():
-        hashlib.sha256(block).digest()
-
-
-@contextmanager
-def load_cores(count: int) -> Iterator[None]:
-    """Saturate `count` cores for the duration of the context."""
-    context = multiprocessing.get_context("spawn")
-    stop = context.Event()
-    burners = [context.Process(target=_burn, args=(stop,)) for _ in range(count)]
-    for burner in burners:
-        burner.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        for burner in burners:
-            burner.join(10)
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("private_services")]
 
 
 RUNS = {
@@ -57,13 +32,13 @@ EARLY_STOPPED = {
 }
 
 
-def run_all(kernel: Path, directory: Path, runs: dict[str, RunSpec]) -> dict[str, RunDir]:
+def run_all(kernel: Path, directory: Path, runs: dict[str, RunSpec], jobs: int | None = None) -> dict[str, RunDir]:
     """Execute runs in parallel and return their directories by name."""
     named = [
         dataclasses.replace(run, algorithm=dataclasses.replace(run.algorithm, label=f"{run.algorithm.name}-{index}"))
         for index, run in enumerate(runs.values())
     ]
-    return dict(zip(runs, run_virtual(kernel, directory, named)[0], strict=True))
+    return dict(zip(runs, run_virtual(kernel, directory, named, jobs=jobs)[0], strict=True))
 
 
 @pytest.fixture(scope="module")
@@ -73,9 +48,14 @@ def quiet(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, R
 
 @pytest.fixture(scope="module")
 def busy(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str, RunDir]:
-    """Results obtained under CPU load and with a different path length."""
-    with load_cores(2):
-        return run_all(kernel, tmp_path_factory.mktemp("a folder of another length"), RUNS | EARLY_STOPPED)
+    """Results obtained with a different path length, while five guests compete for at most two cores."""
+    runs = RUNS | EARLY_STOPPED
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, sorted(cores)[:2])
+    try:
+        return run_all(kernel, tmp_path_factory.mktemp("a folder of another length"), runs, jobs=len(runs))
+    finally:
+        os.sched_setaffinity(0, cores)
 
 
 @pytest.mark.parametrize("name", [*RUNS, *EARLY_STOPPED])

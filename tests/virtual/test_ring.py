@@ -5,10 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import pandas as pd
+import pytest
 
 from testbed.network.model import Channel, Tcp
 from testbed.spec.run import Workload
 from tests.support.small_runs import make_scenario_run, run_virtual, star
+
+pytestmark = pytest.mark.exhaustive
 
 
 def test_paced_all_reduce_is_within_15_percent_of_the_bandwidth_bound(kernel: Path, tmp_path: Path) -> None:

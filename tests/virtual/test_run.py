@@ -148,7 +148,6 @@ def test_ports_are_sampled_every_second(finished_runs: dict[str, RunDir]) -> Non
     assert port["time"].diff().max() <= 1 and 0.05 < port["utilisation"].max() <= 1.01 and port["queue"].max() > 0
 
 
-@pytest.mark.exhaustive
 def test_seed_changes_results(kernel: Path, tmp_path: Path, finished_runs: dict[str, RunDir]) -> None:
     run_dirs, _ = run_virtual(kernel, tmp_path, [make_small_run("ssgd", seed=2)])
     assert not read_table(run_dirs[0], "metrics").equals(read_table(finished_runs["ssgd"], "metrics"))

@@ -12,7 +12,10 @@ from testbed.emulation.sdn.checks import check_sdn_dependencies
 from testbed.record import load_results
 from tests.support.cli import run_cli, run_without_report
 
-pytestmark = pytest.mark.skipif(check_sdn_dependencies() is not None, reason=str(check_sdn_dependencies()))
+pytestmark = [
+    pytest.mark.exhaustive,
+    pytest.mark.skipif(check_sdn_dependencies() is not None, reason=str(check_sdn_dependencies())),
+]
 
 SCRIPT = """\
 import json, pathlib, time
@@ -95,7 +98,6 @@ def test_exec_prints_warnings_and_programs_can_signal_the_controller(project: Pa
         assert result.stderr.count(text) == 1, result.stderr
 
 
-@pytest.mark.exhaustive
 def test_runs_follow_the_exports_and_change_no_files(project: Path) -> None:
     log = project / "results/e/ssgd/seed=1/logs/app.log"
 

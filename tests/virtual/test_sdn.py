@@ -33,6 +33,7 @@ def test_looped_topology_matches_specification(run_in_guest: RunInGuest, tmp_pat
     assert result["counters"]["a>c"]["bytes"] == result["counters"]["c>a"]["bytes"] == 0
 
 
+@pytest.mark.exhaustive
 def test_transfer_fails_over(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     result = run_in_guest(SCRIPTS / "fail_link.py", write_plan(tmp_path, small_networks.make_triangle()), "r_a", "r_b")
     trips = [result["before"], result["cut"], result["healed"]]

@@ -18,7 +18,7 @@ import pytest
 from tests.support.cli import run_cli, run_without_report
 from tests.support.web_server import serve_results
 
-pytestmark = pytest.mark.usefixtures("kernel")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 EXPERIMENT = """
 network: {preset: star, workers: 1, links: {bandwidth: 10 Mbit/s, rtt: 10 ms}}
 programs:
@@ -114,7 +114,6 @@ def run_checked(project: Path, *arguments: str, code: int = 0, **environment: st
     return output
 
 
-@pytest.mark.exhaustive
 def test_programs(project: Path) -> None:
     (project / "x.yaml").write_text(EXPERIMENT + MATRIX)
     command = ("run", "x.yaml", *SETTING)
@@ -146,7 +145,6 @@ def test_exec_passes_variables_without_storing_them(project: Path) -> None:
     assert search_files(project) == before
 
 
-@pytest.mark.exhaustive
 def test_older_results_resume_and_are_masked(project: Path) -> None:
     (project / "x.yaml").write_text(EXPERIMENT.replace("null", "north"))
     run_checked(project, "run", "x.yaml", *SETTING)
@@ -167,7 +165,6 @@ def test_older_results_resume_and_are_masked(project: Path) -> None:
     assert sorted(search_files(root)) == stored
 
 
-@pytest.mark.exhaustive
 def test_older_directory_with_a_credential_resumes(project: Path) -> None:
     (project / "x.yaml").write_text(EXPERIMENT.replace("null", "north") + MATRIX.replace(", PLANTED-second", ""))
     directory = project / "results/x/AXIS_SECRET=PLANTED-first"
@@ -182,7 +179,6 @@ def test_older_directory_with_a_credential_resumes(project: Path) -> None:
         assert "PLANTED" not in (directory.parent / name).read_text()
 
 
-@pytest.mark.exhaustive
 def test_globals_of_a_script(project: Path) -> None:
     (project / "script.py").write_text(NOTEBOOK)
     environment = os.environ | {"SITE": "PLANTED-global", "PYTHONPATH": str(Path(__file__).parents[2])}

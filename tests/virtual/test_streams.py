@@ -18,27 +18,26 @@ pytestmark = pytest.mark.exhaustive
 
 LOSSY = star(*[Channel(500e6, 0.005, loss=0.001)] * 2)
 """Network with a 20 ms RTT and 0.2% loss between workers: a window of sqrt(1.5 / 0.002) segments, or 16 Mbit/s."""
-SEEDS = range(1, 9)
-"""Each run has few losses, so the speedup with a single seed ranges from 2.2 to 4.6."""
+NUM_MESSAGES = 40
+"""Each message has few losses, so the speedup over only five ranges from 2.2 to 4.6."""
 
 
 @pytest.fixture(scope="module")
-def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, list[RunDir]]:
-    """Runs with five 10 MB messages at 10 s intervals, by number of streams and then by seed."""
-    run = make_scenario_run("periodic_bulk", 90, network=LOSSY)
+def finished_runs(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[int, RunDir]:
+    """Runs with 10 MB messages at 10 s intervals, by number of streams."""
+    run = make_scenario_run("periodic_bulk", 10 * NUM_MESSAGES + 40, {"count": NUM_MESSAGES}, network=LOSSY)
     run = dataclasses.replace(
         run,
         workload=dataclasses.replace(run.workload, payload=5 * get_model_bytes(run.workload.model, run.workload.data)),
     )
     runs = [
         dataclasses.replace(
-            run, seed=seed, tcp=Tcp(streams=count), algorithm=dataclasses.replace(run.algorithm, label=f"bulk-{count}")
+            run, tcp=Tcp(streams=count), algorithm=dataclasses.replace(run.algorithm, label=f"bulk-{count}")
         )
-        for seed in SEEDS
         for count in (1, 4)
     ]
     run_dirs, _ = run_virtual(kernel, tmp_path_factory.mktemp("results"), runs)
-    return {1: run_dirs[::2], 4: run_dirs[1::2]}
+    return {1: run_dirs[0], 4: run_dirs[1]}
 
 
 def read_bulk_messages(run_dir: RunDir) -> pd.DataFrame:
@@ -47,19 +46,19 @@ def read_bulk_messages(run_dir: RunDir) -> pd.DataFrame:
     return messages[messages["tag"] == "bulk"]
 
 
-def test_four_streams_give_near_linear_speedup(finished_runs: dict[int, list[RunDir]]) -> None:
+def test_four_streams_give_near_linear_speedup(finished_runs: dict[int, RunDir]) -> None:
     """The slowest stream determines completion and each has few losses, so the speedup is typically below 4."""
     single, striped = (
         (rows["arrived"] - rows["sent"]).sum()
-        for rows in (pd.concat(map(read_bulk_messages, finished_runs[count])) for count in (1, 4))
+        for rows in (read_bulk_messages(finished_runs[count]) for count in (1, 4))
     )
     assert 2.7 < single / striped < 4.5
 
 
-def test_byte_accounting(finished_runs: dict[int, list[RunDir]]) -> None:
-    sizes = {count: read_bulk_messages(runs[0])["bytes"].unique().tolist() for count, runs in finished_runs.items()}
+def test_byte_accounting(finished_runs: dict[int, RunDir]) -> None:
+    sizes = {count: read_bulk_messages(run)["bytes"].unique().tolist() for count, run in finished_runs.items()}
     header = 48  # 40 bytes and the tag, aligned
     assert sizes == {1: [10_000_000 + header], 4: [10_000_000 + 4 * header]}
-    sent = json.loads((finished_runs[4][0].path / "fidelity.json").read_text())["sent"]
+    sent = json.loads((finished_runs[4].path / "fidelity.json").read_text())["sent"]
     unrecorded = sent["tcp"] - sent["sent_again"] - sent["messages"]
-    assert 0 <= unrecorded < 1000  # announcements of short frames
+    assert 0 <= unrecorded < 200 * NUM_MESSAGES  # announcements of short frames

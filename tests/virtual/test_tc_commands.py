@@ -11,6 +11,8 @@ from testbed.spec.network.topology import load_topology
 from tests.support.cli import run_cli
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
 
+pytestmark = pytest.mark.exhaustive
+
 NETWORK = """
 sites:
   a: {hosts: [w1], lan: {bandwidth: 1 Gbit/s, delay: 1 ms}}

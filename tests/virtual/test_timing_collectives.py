@@ -11,6 +11,8 @@ import pytest
 from tests.support.cli import VENV_PATH, run_cli
 from tests.support.orphans import ROOT
 
+pytestmark = pytest.mark.exhaustive
+
 PROGRAM = ROOT / "tests" / "support" / "programs" / "collectives.py"
 EXPERIMENT = """
 network:

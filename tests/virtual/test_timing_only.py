@@ -14,7 +14,7 @@ import pytest
 from tests.support.cli import VENV_PATH, run_cli
 from tests.support.orphans import ROOT
 
-pytestmark = pytest.mark.usefixtures("kernel")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 
 PROGRAM = ROOT / "tests" / "support" / "programs" / "timing_only.py"
 NETWORK = "network: {preset: star, workers: 2, links: {bandwidth: 100 Mbit/s, rtt: 2 ms}}\n"
@@ -97,7 +97,6 @@ def test_warns_once_with_source_lines(observed: tuple[dict[str, Any], str]) -> N
     assert "Step time: " in observed[1] and "NCCL's ring" in observed[1]
 
 
-@pytest.mark.exhaustive
 def test_bandwidth_sweep(tmp_path: Path) -> None:
     shutil.copy(ROOT / "experiments" / "timing" / "transformer.py", tmp_path)
     command = "python transformer.py ddp --width 256 --layers 1 --vocabulary 4096 --batch-size 1 --length 256"

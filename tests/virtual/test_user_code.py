@@ -66,6 +66,7 @@ def project(kernel, tmp_path_factory):
         yield SimpleNamespace(root=root, values=values)
 
 
+@pytest.mark.usefixtures("unconfined")
 @pytest.mark.parametrize("dependency", DEPENDENCIES)
 @pytest.mark.parametrize("role", ROLES)
 def test_right_code_runs_and_an_edit_reruns_it(project, role, dependency):

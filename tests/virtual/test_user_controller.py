@@ -22,7 +22,10 @@ from testbed.spec.network.topology import parse_topology
 from tests.support.cli import print_comparison, run_without_report
 from tests.support.guest import SCRIPTS, assert_equal_records, boot, write_plan
 
-pytestmark = pytest.mark.skipif(check_sdn_dependencies() is not None, reason=str(check_sdn_dependencies()))
+pytestmark = [
+    pytest.mark.exhaustive,
+    pytest.mark.skipif(check_sdn_dependencies() is not None, reason=str(check_sdn_dependencies())),
+]
 
 IMPORTS = """import json, os; from ryu.base.app_manager import RyuApp; from ryu.lib import hub
 from ryu.controller import ofp_event; from ryu.controller.handler import set_ev_cls
@@ -110,7 +113,6 @@ def test_application_sees_the_scripts_network(kernel: Path, tmp_path: Path) -> N
     assert rtts == pytest.approx([0.006, 0.028, 0.030], abs=1e-4)
 
 
-@pytest.mark.exhaustive
 def test_failures_name_their_cause(kernel: Path, tmp_path: Path) -> None:
     results = run_cases(kernel, tmp_path, "crash", "storm", "broken")
     assert results["crash"]["rtts"]["h1>h3"] == pytest.approx(0.028, abs=1e-4)  # over OpenFlow 1.0
@@ -121,7 +123,6 @@ def test_failures_name_their_cause(kernel: Path, tmp_path: Path) -> None:
     assert "app.py:6: KeyError: 'table'" in results["broken"]["error"]
 
 
-@pytest.mark.exhaustive
 def test_example_takes_the_detour_and_repeats(kernel: Path, tmp_path: Path) -> None:
     experiment = yaml.safe_load((EXPERIMENTS / "controller/detour.yaml").read_text())
     experiment["network"]["controller"] = experiment.pop("matrix")["network.controller"]["detour"]
