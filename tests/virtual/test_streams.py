@@ -61,4 +61,4 @@ def test_byte_accounting(finished_runs: dict[int, RunDir]) -> None:
     assert sizes == {1: [10_000_000 + header], 4: [10_000_000 + 4 * header]}
     sent = json.loads((finished_runs[4].path / "fidelity.json").read_text())["sent"]
     unrecorded = sent["tcp"] - sent["sent_again"] - sent["messages"]
-    assert 0 <= unrecorded < 200 * NUM_MESSAGES  # announcements of short frames
+    assert 0 <= unrecorded < 80 * NUM_MESSAGES + 600  # announcements of short frames
