@@ -11,6 +11,7 @@ import io
 import platform
 import signal
 import sys
+from collections.abc import Callable
 from types import FrameType
 from typing import Annotated
 
@@ -52,13 +53,14 @@ app = typer.Typer(
     cls=SectionedGroup, no_args_is_help=True, pretty_exceptions_enable=False, rich_markup_mode=None,
     context_settings={"help_option_names": ["-h", "--help"]},
 )  # fmt: skip
-for heading, commands in {
+_COMMANDS: dict[Heading, tuple[Callable[..., object], ...]] = {
     Heading.RUN: (run, check, report, what_if, advise),
     Heading.INSPECT: (algorithms, models, profiles, measure_step, mininet),
     Heading.RESULTS: (serve, watch, export, trace),
     Heading.SYSTEM: (doctor, clean),
     Heading.VALIDATE: (calibrate, atlas, claims, gallery),
-}.items():
+}
+for heading, commands in _COMMANDS.items():
     for command in commands:
         app.command(rich_help_panel=heading, cls=SectionedCommand)(command)
 app.command("exec", rich_help_panel=Heading.RUN, cls=SectionedCommand)(execute)
