@@ -1,7 +1,10 @@
 """Handwritten digits dataset for the example programs."""
 
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+
 import numpy as np
-from sklearn.datasets import load_digits
 
 
 def load_shard(rank: int, world_size: int) -> tuple[np.ndarray, np.ndarray]:
@@ -16,6 +19,10 @@ def load_test_set() -> tuple[np.ndarray, np.ndarray]:
     return images[is_test], labels[is_test]
 
 
+@cache
 def _load() -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    images, labels = load_digits(return_X_y=True)
+    package = find_spec("sklearn")  # importing sklearn would take longer than training
+    table = np.loadtxt(Path(package.origin).parent / "datasets" / "data" / "digits.csv.gz", delimiter=",")
+    images = table[:, :64]
+    labels = table[:, 64].astype(int)
     return (images.astype(np.float32) / 16 - 0.3) / 0.4, labels, np.arange(len(labels)) % 5 == 4
