@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import hashlib
+import os
+import sys
+import sysconfig
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
+from testbed.atomic_write import write_atomically
 from testbed.compute.determinism import NATIVE, PORTABLE, describe_arithmetic
 from testbed.compute.numerics_fingerprint import compute_numerics_fingerprint
 from testbed.engines.inputs import get_arithmetic
-from testbed.paths import ALGORITHMS, PACKAGE
+from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.builtin_algorithms import HELPER_MODULES
 from testbed.spec.engines import ENGINES
@@ -21,6 +26,7 @@ Fingerprint: TypeAlias = Mapping[str, str]
 """Versions and digests, keyed by display name."""
 MISSING = "missing"
 NUMERICS_KEY = "the CPU numerics digest"
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _KERNEL = "the guest kernel"
 _NATIVE_NUMERICS = "PyTorch's arithmetic"
 _HINTS = {
@@ -57,12 +63,15 @@ def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
     versions = collect_environment(kernel, AlgorithmConfig("", ""))
     result = {"Python": versions["python"]}
     result |= {name: version or MISSING for name, version in versions["packages"].items()}
+    files = sorted([*PACKAGE.rglob("*.py"), *PACKAGE.rglob("*.wasm")])
+    sources = {f"{PACKAGE.name}/{file.relative_to(PACKAGE)}": _hash_file(file) for file in files}
+    software = result | sources
     if not scope.cpu_arithmetic:
         result["torch"] = result["torch"].partition("+")[0]  # any build of this version
     if PORTABLE in scope.cpu_arithmetic:
-        result[NUMERICS_KEY] = compute_numerics_fingerprint()
+        result[NUMERICS_KEY] = _read_numerics(PORTABLE, software)
     if NATIVE in scope.cpu_arithmetic:
-        result[_NATIVE_NUMERICS] = f"{describe_arithmetic(NATIVE)} ({compute_numerics_fingerprint(NATIVE)})"
+        result[_NATIVE_NUMERICS] = f"{describe_arithmetic(NATIVE)} ({_read_numerics(NATIVE, software)})"
     if not scope.needs_sdn:
         del result["os-ken"]
     if scope.needs_kernel:
@@ -70,9 +79,27 @@ def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
     helpers = [module for module, algorithm in HELPER_MODULES.items() if algorithm in scope.algorithms]
     for name in (*scope.algorithms, *helpers):
         result[f"{ALGORITHMS.name}/{name}.py"] = _hash_file(ALGORITHMS / f"{name}.py")
-    for file in sorted([*PACKAGE.rglob("*.py"), *PACKAGE.rglob("*.wasm")]):
-        result[f"{PACKAGE.name}/{file.relative_to(PACKAGE)}"] = _hash_file(file)
-    return result
+    return result | sources
+
+
+def _read_numerics(arithmetic: str, software: Fingerprint) -> str:
+    """Return the numerics digest, which takes seconds to compute.
+
+    It is cached for one boot of one machine, and for the same software and environment variables.
+    """
+    try:
+        boot_id = _BOOT_ID.read_text()
+        installed_at = os.stat(sysconfig.get_path("platlib")).st_mtime_ns  # a version may have several builds
+    except OSError:
+        return compute_numerics_fingerprint(arithmetic)
+    key = (boot_id, sys.executable, installed_at, software, sorted(os.environ.items()), arithmetic)
+    cached = get_cache_dir() / "numerics" / hashlib.sha256(repr(key).encode()).hexdigest()[:32]
+    with suppress(OSError):
+        return cached.read_text()
+    digest = compute_numerics_fingerprint(arithmetic)
+    with suppress(OSError):
+        write_atomically(cached, digest)
+    return digest
 
 
 def find_mismatch(local: Fingerprint, remote: Fingerprint) -> str:

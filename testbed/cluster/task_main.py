@@ -13,7 +13,10 @@ from contextlib import suppress
 from multiprocessing.connection import Connection
 from types import FrameType
 
+from testbed.engines.sim.gc_tuning import throttle_gc
 
+
+@throttle_gc()
 def main() -> None:
     """Handle one request."""
     from testbed.cluster.handlers import HANDLERS  # deferred, because child processes re-import this module

@@ -53,5 +53,6 @@ def _compute_digest(arithmetic: str = PORTABLE) -> str:
 
 
 if __name__ == "__main__":
+    gc.disable()  # nearly all objects come from imports
     print(_compute_digest(*sys.argv[1:]))
     gc.freeze()  # skip the final garbage collection
