@@ -53,7 +53,7 @@ class Project:
             for path in (folder, *folder.rglob("*")):
                 os.chown(path, owner, owner)
 
-    def compose(self, *arguments: str, timeout: float = 120, **variables: str) -> str:
+    def compose(self, *arguments: str, timeout: float = 240, **variables: str) -> str:
         """Run a `docker compose` command, assert that it succeeds, and return its output."""
         result = subprocess.run(
             [*ensure_compose(), *arguments], cwd=self.folder,

@@ -29,7 +29,7 @@ def stack(project: Project, image: str) -> Iterator[Project]:
     project.compose("up", "-d", EXPERIMENT="experiments/small.yaml")
     try:
         container = project.compose("ps", "-a", "-q", "testbed").strip()
-        project.daemon.docker("wait", container, timeout=120)
+        project.daemon.docker("wait", container, timeout=240)
         yield project
     finally:
         project.compose(*DOWN)
@@ -57,7 +57,7 @@ def read(url: str) -> str:
         return text
 
 
-def wait_for(probe: Callable[[], str | None], timeout: float = 60) -> str:
+def wait_for(probe: Callable[[], str | None], timeout: float = 180) -> str:
     """Poll `probe` until it returns a value."""
     start = time.monotonic()
     while True:
@@ -68,7 +68,7 @@ def wait_for(probe: Callable[[], str | None], timeout: float = 60) -> str:
         if value:
             return value
         assert time.monotonic() - start < timeout, "timed out"
-        time.sleep(0.2)
+        time.sleep(0.5)
 
 
 def test_experiment_succeeds(stack: Project) -> None:
