@@ -19,13 +19,15 @@ MODULES = frozenset(
     {"asyncio", "ctypes", "errno", "fcntl", "mmap", "multiprocessing", "os", "resource", "select", "selectors"}
     | {"signal", "socket", "stat", "subprocess", "sys", "termios", "threading", "time"}
 )
+RELEVANT_NODES = (ast.Attribute, ast.Call, ast.Import, ast.ImportFrom)
 
 
 def find_uses(tree: ast.Module) -> Iterator[tuple[int, str, str]]:
     """Yield the line, module and name of each use, including those through `getattr` and `hasattr`."""
-    imports = [alias for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names]
+    nodes = [node for node in ast.walk(tree) if isinstance(node, RELEVANT_NODES)]
+    imports = [alias for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     modules = {alias.asname or alias.name: alias.name for alias in imports if alias.name in MODULES}
-    for node in ast.walk(tree):
+    for node in nodes:
         match node:
             case ast.Attribute(value=ast.Name(id=owner), attr=name, ctx=ast.Load()) if owner in modules:
                 yield node.lineno, modules[owner], name
@@ -52,7 +54,8 @@ def find_missing(directories: list[str]) -> Iterator[tuple[str, int, str]]:
     """Yield the file, line and qualified name of each use of a name that this interpreter lacks."""
     for directory in directories:
         for file in sorted(Path(directory).rglob("*.py")):
-            for line, module, name in find_uses(ast.parse(file.read_bytes(), str(file))):
+            tree = ast.parse(file.read_bytes(), str(file))
+            for line, module, name in find_uses(tree):
                 if not is_defined(module, name):
                     yield str(file), line, f"{module}.{name}"
 

@@ -11,10 +11,12 @@ import sysconfig
 import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
+from importlib import metadata
 from pathlib import Path
 
 import pytest
 import yaml
+from packaging.requirements import Requirement
 
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.paths import get_cache_dir
@@ -47,7 +49,10 @@ def run(*command: object, **options) -> str:
 def install_python(workdir: Path, version: str) -> Path:
     prefix = workdir / version
     if not prefix.exists():
-        run(CONDA, "create", "-qy", "-p", prefix, "--override-channels", "-c", "conda-forge", f"python={version}")
+        options = ["--override-channels", "-c", "conda-forge"]
+        if Path(CONDA).name == "micromamba":  # do not compile pip, or read the channel's index for each version
+            options += ["--no-pyc", "--repodata-ttl=3600"]
+        run(CONDA, "create", "-qy", "-p", prefix, *options, f"python={version}")
     return prefix / "bin" / "python"
 
 
@@ -82,11 +87,25 @@ def copy_tracked_files(clone: Path) -> None:
             shutil.copy2(ROOT / name, clone / name)
 
 
+def find_dependencies(project: str) -> set[str]:
+    """Return the distributions that a project requires without its extras, directly or indirectly."""
+    found = set()
+    pending = [project]
+    while pending:
+        for requirement in map(Requirement, metadata.requires(pending.pop()) or []):
+            applies = requirement.marker is None or requirement.marker.evaluate({"extra": ""})
+            if applies and requirement.name not in found:
+                found.add(requirement.name)
+                pending.append(requirement.name)
+    return found
+
+
 def link_dependencies(directory: Path) -> None:
-    """Fill a directory with the installed packages, except for pip, setuptools and the testbed."""
+    """Fill a directory with the testbed's installed dependencies, except for setuptools."""
     site_packages = Path(sysconfig.get_path("purelib"))
-    excluded = ("*testbed*", "*.pth", "pip", "pip-*", "setuptools*", "pkg_resources", "_distutils_hack", "__pycache__")
-    names = [path.name for pattern in excluded for path in site_packages.glob(pattern)]
+    dependencies = find_dependencies("wan-testbed") - {"setuptools"}
+    required = {file.parts[0] for name in dependencies for file in metadata.files(name)} - {"__pycache__"}
+    names = [path.name for path in site_packages.iterdir() if path.name not in required]
     shutil.copytree(
         site_packages,
         directory,

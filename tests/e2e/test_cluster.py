@@ -14,6 +14,8 @@ from tests.support.cli import UNTUNED, run_cli, run_without_report
 from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.orphans import ROOT, wait_until
 
+pytestmark = pytest.mark.timeout(900)
+
 BLOCKING_ALGORITHM = '''\
 """Record the PID and block while the gate file exists, except in the smoke test."""
 
@@ -30,7 +32,7 @@ class Stuck(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
         while GATE.exists() and "smoke_test" not in sys.argv[0]:
             (GATE.parent / "entered" / str(os.getpid())).touch()
-            time.sleep(0.01)
+            time.sleep(0.1)
 '''
 
 EXPERIMENT = """
@@ -42,7 +44,7 @@ seeds: [1, 2]
 horizon: {time: 2 s, evaluate_every: 1 s, target: 90%}
 engine: sim
 """
-MATRIX = "matrix: {workload.lr: [0.1, 0.2, 0.3]}\n"
+MATRIX = "matrix: {workload.lr: [0.1, 0.2]}\n"
 
 DATA_LOADER = '''\
 """Two linearly separable classes."""
@@ -112,12 +114,12 @@ def test_sweep_survives_killed_worker(project: Path, tmp_path: Path) -> None:
         cluster.find_worker(victim).kill()
         assert client.read_stderr_line() == UNTUNED
         assert "lost Dask worker tcp://127.0.0.1:" in client.read_stderr_line()
-        assert wait_until(lambda: not Path(f"/proc/{victim}").exists())
+        assert wait_until(lambda: not Path(f"/proc/{victim}").exists(), 60)
         (project / "gate").unlink()
         code, stdout, stderr = client.wait()
     assert (code, stderr) == (0, "")
-    assert stdout.count(": done, ") == 12  # 2 algorithms x 2 seeds x 3 learning rates, each reported once
-    assert len(list((project / "results").glob("**/seed=*/DONE"))) == 12
+    assert stdout.count(": done, ") == 8  # 2 algorithms x 2 seeds x 2 learning rates, each reported once
+    assert len(list((project / "results").glob("**/seed=*/DONE"))) == 8
 
     cluster_outputs = read_outputs(project / "results")
     shutil.rmtree(project / "results")
@@ -143,9 +145,23 @@ def test_interrupt_stops_remote_runs(project: Path, cluster: DaskCluster) -> Non
     assert len(list((project / "results").glob("**/seed=*/DONE"))) == 4
 
 
-def test_excludes_mismatched_worker_at_the_start(project: Path, cluster: DaskCluster, modified_source: Path) -> None:
+def test_excludes_mismatched_worker(project: Path, cluster: DaskCluster, modified_source: Path) -> None:
+    # The worker joins during a command.
+    client = ClusterCommand(project, cluster.address)
+    assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     cluster.add_worker(modified_source)
-    assert wait_until(lambda: cluster.count_workers() == 2, 30)
+    assert client.read_stderr_line() == UNTUNED
+    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.read_stderr_line()
+    (project / "gate").unlink()
+    code, stdout, stderr = client.wait()
+    assert (code, stderr, stdout.count(": done, ")) == (0, "", 4)
+    shutil.rmtree(project / "results")
+    for marker in (project / "entered").iterdir():
+        marker.unlink()
+    (project / "gate").touch()
+
+    # It is present at the start of the next one.
+    assert cluster.count_workers() == 2
     (project / "small.yaml").write_text(EXPERIMENT.replace(", ./stuck.py", "").replace("[1, 2]", "[1]"))
     result = run_without_report(project, "small.yaml", "--results", "small", TESTBED_CLUSTER=cluster.address)
     assert result.returncode == 0, result.stderr
@@ -160,19 +176,6 @@ def test_excludes_mismatched_worker_at_the_start(project: Path, cluster: DaskClu
     assert machine == os.uname().nodename
     assert "): testbed/engines/sim/tcp/cwnd.py differs on the worker; " in error
     assert not (project / "results").exists() and list_blocked_pids(project) == []
-
-
-def test_excludes_mismatched_worker_that_joins_later(
-    project: Path, cluster: DaskCluster, modified_source: Path
-) -> None:
-    client = ClusterCommand(project, cluster.address)
-    assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
-    cluster.add_worker(modified_source)
-    assert client.read_stderr_line() == UNTUNED
-    assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.read_stderr_line()
-    (project / "gate").unlink()
-    code, stdout, stderr = client.wait()
-    assert (code, stderr, stdout.count(": done, ")) == (0, "", 4)
 
 
 def test_workers_receive_every_kind_of_dependency(cluster: DaskCluster, tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -15,6 +16,7 @@ from packaging.version import Version
 
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.record import load
+from tests.support import without_report
 
 ROOT = Path(__file__).parents[2]
 MATRIX = "rtt_ms,paris,tokyo,lima\nparis,,220,180\ntokyo,220,,250\nlima,180,250,\n"
@@ -23,7 +25,7 @@ network: {matrix: regions.csv, rate: 20 Mbit/s}
 workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, ./my_idea.py]
-horizon: {time: 10 s, evaluate_every: 1 s, target: 80%}
+horizon: {time: 4 s, evaluate_every: 1 s, target: 80%}
 """
 SCRIPT = """
 import testbed as tb
@@ -46,12 +48,15 @@ class Installation:
         (self.root / "gitconfig").write_text("[safe]\n\tdirectory = *\n")  # another user may own the checkout
         (self.root / "first.yaml").write_text(EXPERIMENT)
 
-    def install(self, source: str) -> None:
-        """Build and install a wheel, reusing the dependencies of the current environment."""
+    def build_wheel(self, source: str) -> Path:
         wheel_dir = self.environment.with_name("archives")
         self._check_output(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "-w", str(wheel_dir), source)
-        self._check_output(sys.executable, "-m", "venv", "--without-pip", str(self.environment))
         (wheel,) = wheel_dir.iterdir()
+        return wheel
+
+    def install(self, wheel: Path) -> None:
+        """Install a wheel, reusing the dependencies of the current environment."""
+        self._check_output(sys.executable, "-m", "venv", "--without-pip", str(self.environment))
         target = self.environment / "bin" / "python"
         self._check_output(
             sys.executable, "-m", "pip", "--python", str(target), "install", "--quiet", "--no-deps", str(wheel)
@@ -72,6 +77,11 @@ class Installation:
         """Run an executable from the environment and return its stdout."""
         return self._check_output(str(self.environment / "bin" / command[0]), *command[1:])
 
+    def run_without_report(self, *arguments: str) -> str:
+        """Run `testbed run` without drawing. The script is beside `testbed`, so it has the same module search path."""
+        script = shutil.copy(without_report.__file__, self.environment / "bin")
+        return self.run("python", str(script), "run", *arguments)
+
     def _check_output(self, *command: str) -> str:
         excluded = ("PYTHONPATH", "PYTHONDONTWRITEBYTECODE", "TESTBED_CLUSTER")
         env = {name: value for name, value in os.environ.items() if name not in excluded}
@@ -84,9 +94,15 @@ class Installation:
 
 
 @pytest.fixture(scope="module")
-def installed(tmp_path_factory: pytest.TempPathFactory) -> Installation:
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    source = f"git+file://{ROOT}" if (ROOT / ".git").is_dir() else str(ROOT)
+    return Installation(tmp_path_factory.mktemp("wheel")).build_wheel(source)
+
+
+@pytest.fixture(scope="module")
+def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Installation:
     installation = Installation(tmp_path_factory.mktemp("installed"))
-    installation.install(f"git+file://{ROOT}" if (ROOT / ".git").is_dir() else str(ROOT))
+    installation.install(wheel)
     return installation
 
 
@@ -127,7 +143,7 @@ def test_custom_algorithm_subclasses_a_builtin(installed: Installation, engine: 
     (study / "regions.csv").write_text(MATRIX)
     text = EXPERIMENT.replace("[ssgd, ./my_idea.py]", "[./idea.py, fedavg]")
     (study / "e.yaml").write_text(text + ("workers: {container: installed}\n" if containers else ""))
-    output = installed.run("testbed", "run", f"{study}/e.yaml", "--engine", engine, "--results", f"{study}/results")
+    output = installed.run_without_report(f"{study}/e.yaml", "--engine", engine, "--results", f"{study}/results")
     assert "plain processes" not in " ".join(output.split())
     (results,) = (study / "results").iterdir()
     losses = load(results).metrics.groupby("algorithm", observed=True)["loss"].agg(list)
@@ -151,10 +167,10 @@ def test_python_api_works_in_script_and_notebook(installed: Installation) -> Non
 
 @pytest.mark.timeout(900)  # installs all dependencies
 @pytest.mark.skipif(sys.version_info >= (3, 12), reason="the minimum versions require Python 3.11")
-def test_minimum_dependency_versions(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_minimum_dependency_versions(wheel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONWARNINGS", "error::FutureWarning")  # these would appear in the user's output
     installation = Installation(tmp_path)
-    installation.install(str(ROOT))
+    installation.install(wheel)
     installation.install_requirements(ROOT / "testbed" / "setup" / "lowest.txt")
     requirements = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     minimums = {
@@ -165,7 +181,7 @@ def test_minimum_dependency_versions(tmp_path: Path, monkeypatch: pytest.MonkeyP
     assert [*map(Version, installed)] == [*map(Version, minimums.values())]
 
     installation.run("testbed", "new", "algorithm", "my_idea")
-    assert "my_idea" in installation.run("testbed", "run", "first.yaml", "--engine", "sim")
+    assert "my_idea" in installation.run_without_report("first.yaml", "--engine", "sim")
     assert "my_idea" in installation.run("testbed", "run", "first.yaml")
     assert (installation.root / "results" / "first" / "report.html").is_file()
     assert "fashion-mnist" in installation.run("testbed", "data", "list")

@@ -90,10 +90,12 @@ def has_exited(pid: int) -> bool:
 
 
 def test_timeout_keeps_partial_results(tmp_path: Path) -> None:
-    run = dataclasses.replace(make_small_run(engine="sim"), horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
+    short = make_small_run(engine="sim")  # it starts the fork server, which would otherwise count towards the timeout
+    assert SimEngine(lambda progress: None).run([(short, RunDir(tmp_path / "short"))]) == 0
+    run = dataclasses.replace(short, horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
     run_dir = RunDir.for_run(tmp_path, run)
-    assert SimEngine(lambda progress: None, timeout=15.0).run([(run, run_dir)]) == 1
-    assert run_dir.failure == "timed out after 15 s of wall-clock time; increase --timeout\n"
+    assert SimEngine(lambda progress: None, timeout=6.0).run([(run, run_dir)]) == 1
+    assert run_dir.failure == "timed out after 6 s of wall-clock time; increase --timeout\n"
     times = pd.read_parquet(run_dir.table_path("metrics"))["time"]
     assert times.is_monotonic_increasing and 1 < times.max() < 100_000
     assert pd.read_parquet(run_dir.table_path("messages"))["arrived"].max() > 1
@@ -147,7 +149,8 @@ class Command:
     def __init__(self, project: Path) -> None:
         self._marker = str(uuid.uuid4())
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "testbed", "run", "x.yaml", "--jobs", "1"], cwd=project, text=True,
+            [sys.executable, "-m", "tests.support.without_report", "run", "x.yaml", "--jobs", "1"],
+            cwd=project, text=True,
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
             env={**os.environ, "PYTHONPATH": str(ROOT), "MARK": self._marker},
         )  # fmt: skip

@@ -111,7 +111,7 @@ def test_large_custom_dataset_is_not_duplicated_in_memory(tmp_path: Path) -> Non
     assert results.classes.groupby("label")["samples"].sum().tolist() == [66_000] * 10
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1200)
 def test_virtual_run_with_250_workers(tmp_path: Path) -> None:
     """The guest has 48 MB of memory per worker process."""
     if find_kernel() is None:

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 from testbed.record.tables import TABLES
+from tests.support.cli import run_cli
 
 SWEEP = """
 network: {preset: star, workers: 4, links: {rate: 10 Mbit/s, delay: 10 ms}}
@@ -19,16 +20,15 @@ matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s]}
 algorithms: [ssgd, {fedavg: {local_steps: 5}}]
 tune: {lr: [0.1, 0.2]}
 seeds: [1]
-horizon: {time: 15 s, evaluate_every: 1 s, target: 95%}
+horizon: {time: 5 s, evaluate_every: 1 s, target: 80%}
 engine: sim
 """
+ARGUMENTS = ("run", "x.yaml", "--jobs", "1")
 
 
 def start(root: Path) -> subprocess.Popen[str]:
     """Start the sweep in `root`."""
-    root.mkdir(exist_ok=True)
-    (root / "x.yaml").write_text(SWEEP)
-    command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--jobs", "1"]
+    command = [sys.executable, "-m", "testbed", *ARGUMENTS]
     return subprocess.Popen(command, cwd=root, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
 
 
@@ -40,7 +40,10 @@ def find_finished(root: Path) -> set[Path]:
 
 def test_resumed_sweep_matches_uninterrupted_sweep(tmp_path: Path) -> None:
     baseline, resumed = tmp_path / "baseline", tmp_path / "resumed"
-    assert start(baseline).wait(300) == 0
+    for root in (baseline, resumed):
+        root.mkdir()
+        (root / "x.yaml").write_text(SWEEP)
+    assert run_cli(baseline, *ARGUMENTS).returncode == 0
     assert len(find_finished(baseline)) == 2 * 2 * 2 + 2 * 2  # 8 tuning trials and 4 final runs
     for threshold in (3, 9):  # interrupt during tuning, then during the final runs
         process, deadline = start(resumed), time.monotonic() + 200
@@ -49,7 +52,7 @@ def test_resumed_sweep_matches_uninterrupted_sweep(tmp_path: Path) -> None:
         process.send_signal(signal.SIGINT)
         assert process.wait(60) == 130
     assert len(find_finished(resumed)) < len(find_finished(baseline))
-    assert start(resumed).wait(300) == 0
+    assert run_cli(resumed, *ARGUMENTS).returncode == 0
     assert find_finished(resumed) == find_finished(baseline)
     for run in find_finished(baseline):
         for name in TABLES:

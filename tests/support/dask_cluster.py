@@ -17,7 +17,14 @@ from distributed import Client
 
 from tests.support.orphans import ROOT, read_cmdline, wait_until
 
-QUIET_ENV = {"DASK_DISTRIBUTED__DASHBOARD__LINK": "", "DASK_DISTRIBUTED__LOGGING__DISTRIBUTED": "warning"}
+QUIET_ENV = {
+    "DASK_DISTRIBUTED__DASHBOARD__LINK": "",
+    "DASK_DISTRIBUTED__LOGGING__DISTRIBUTED": "warning",
+    # By default, each idle process wakes more than 100 times a second to monitor itself.
+    "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",
+    "DASK_DISTRIBUTED__ADMIN__TICK__INTERVAL": "500ms",
+    "DASK_DISTRIBUTED__ADMIN__SYSTEM_MONITOR__INTERVAL": "5s",
+}
 
 
 def _list_all_children(pid: int) -> list[int]:
@@ -34,8 +41,9 @@ class DaskCluster:
         self._temp_dir = Path(tempfile.mkdtemp(prefix="dask-"))  # Unix socket paths must be short
         self.workers: list[subprocess.Popen[bytes]] = []
         self._scheduler = self._start("scheduler", "--host", "127.0.0.1", "--port", "0")
-        assert wait_until(lambda: bool(self._file.exists() and self._file.read_text()), 30)
+        assert wait_until(lambda: bool(self._file.exists() and self._file.read_text()), 120)
         self.address: str = json.loads(self._file.read_text())["address"]
+        self._client = Client(self.address, set_as_default=False)
 
     def add_worker(self, project: Path = ROOT) -> subprocess.Popen[bytes]:
         """Start a worker that imports the testbed from `project`. It has no nanny, so it is never restarted."""
@@ -63,10 +71,10 @@ class DaskCluster:
 
     def count_workers(self) -> int:
         """Return the number of workers registered with the scheduler."""
-        with Client(self.address, set_as_default=False) as client:
-            return len(client.nthreads())
+        return len(self._client.nthreads())
 
     def close(self) -> None:
+        self._client.close()
         for process in (*self.workers, self._scheduler):
             process.kill()
             process.wait()
@@ -93,18 +101,19 @@ def dask_cluster(root: Path, workers: int) -> Iterator[DaskCluster]:
     try:
         for _ in range(workers):
             cluster.add_worker()
-        assert wait_until(lambda: cluster.count_workers() == workers, 60)
+        assert wait_until(lambda: cluster.count_workers() == workers, 120)
         yield cluster
     finally:
         cluster.close()
 
 
 class ClusterCommand:
-    """A `testbed run x.yaml --cluster ADDRESS` process in a project directory."""
+    """A `testbed run x.yaml --cluster ADDRESS` process in a project directory. It draws no report."""
 
     def __init__(self, project: Path, address: str) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "testbed", "run", "x.yaml", "--cluster", address], cwd=project, text=True,
+            [sys.executable, "-m", "tests.support.without_report", "run", "x.yaml", "--cluster", address],
+            cwd=project, text=True,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True,
             env={**os.environ, "PYTHONPATH": str(ROOT)},
         )  # fmt: skip

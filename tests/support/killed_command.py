@@ -10,9 +10,9 @@ import re
 import signal
 import sys
 
-from testbed.cli import main
+if __name__ == "__main__":  # the processes of simulated runs import this module too
+    from testbed.cli import main
 
-if __name__ == "__main__":
     name, target_event, pattern = sys.argv[1:4]
     del sys.argv[1:4]
     pending = [signal.Signals[name]]
