@@ -76,6 +76,11 @@ def pytest_collection_modifyitems(items):
 
 def pytest_collection_finish():
     """Exclude the imported modules and thousands of collected tests from every later garbage collection."""
+    from testbed.engines.sim import forkserver
+
+    # The first simulation starts the fork server of all later ones, each of which would otherwise import PyTorch.
+    if "torch" in sys.modules:
+        forkserver.PRELOAD_MODULES += ("tests.support.preload",)
     gc.freeze()
 
 

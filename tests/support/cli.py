@@ -1,6 +1,7 @@
 """Helper that runs a `testbed` command in a subprocess.
 
-Commands are forked from a server with preloaded modules, which saves about a second of import time each.
+Commands are forked from a server with preloaded modules, and share the sim engine's fork server, as the runs of a
+notebook do. This saves 3 to 10 seconds of imports each. Start `python -m testbed` to test the start-up itself.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import gc
 import importlib
 import json
 import os
+import re
 import runpy
 import signal
 import subprocess
@@ -37,16 +39,20 @@ PRELOADED_MODULES = (
     "testbed.runner.settings_checks", "testbed.workload.objective",
     "fontTools.subset", "matplotlib.backends.backend_agg", "matplotlib.backends.backend_pdf", "plotly.basedatatypes",
     "plotly.io", "pyarrow.dataset", "pyarrow.pandas_compat", "rich._emoji_codes", "urllib.request",
+    "PIL.TiffImagePlugin", "scipy.fft", "scipy.stats", "testbed.runner.report_files", "testbed.runner.search",
 )  # fmt: skip
 """Modules that most commands import, including those that the libraries import on first use."""
+SERVER_ENV = {name: value for name, value in os.environ.items() if name != "COLUMNS"} | {"PYTHONPATH": str(ROOT)}
+START_UP_VARIABLES = ("PYTHONPATH", "PYTHONHASHSEED", "PYTHONIOENCODING", "TMPDIR", "LC_ALL", "LANG")
+"""Variables that have no effect on a fork server that is already running."""
 
 
 def run_cli(cwd: Path, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
     """Run `testbed` in `cwd`. Keyword arguments are added to the environment."""
-    server = _get_server()
+    env = {**os.environ, "PYTHONPATH": str(ROOT), **environment}
+    server = _get_server(_choose_server(Path(cwd), env))
     assert server.stdin and server.stdout
     with TemporaryDirectory() as log_dir:
-        env = {**os.environ, "PYTHONPATH": str(ROOT), **environment}
         request = {"cwd": str(cwd), "arguments": arguments, "log_dir": log_dir, "environment": env}
         print(json.dumps(request), file=server.stdin, flush=True)
         try:
@@ -76,12 +82,20 @@ def call_without_report(function: Callable[..., Any], *arguments: Any, **options
         return function(*arguments, **options)
 
 
+def _choose_server(cwd: Path, env: dict[str, str]) -> str:
+    """Return the kind of server for a command. PyTorch is preloaded only for a project that imports it."""
+    if any(env.get(name) != SERVER_ENV.get(name) for name in START_UP_VARIABLES):
+        return "separate"
+    sources = [file for pattern in ("*.py", "*/*.py") for file in cwd.glob(pattern) if file.is_file()]
+    has_torch = cwd != ROOT and any(re.search(rb"(import|from) torch", file.read_bytes()) for file in sources)
+    return "torch" if has_torch else "numpy"
+
+
 @cache
-def _get_server() -> subprocess.Popen[str]:
-    """Return the fork server, starting it on first use. It exits when its stdin is closed."""
-    env = {name: value for name, value in os.environ.items() if name != "COLUMNS"}  # tests set it per command
+def _get_server(kind: str) -> subprocess.Popen[str]:
+    """Return a server, starting it on first use. It exits when its stdin is closed."""
     return subprocess.Popen(
-        [sys.executable, "-m", "tests.support.cli"], cwd=ROOT, env=env, text=True, stdin=subprocess.PIPE,
+        [sys.executable, "-m", "tests.support.cli", kind], cwd=ROOT, env=SERVER_ENV, text=True, stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )  # fmt: skip
 
@@ -92,6 +106,7 @@ def _preload() -> None:
         importlib.import_module(module)
     for section in sys.modules["testbed.spec.parsing.section"].Section.__subclasses__():
         section.model_rebuild()
+    sys.modules["scipy.stats"].qmc.Sobol(1)  # loads its direction numbers
     _prepare_reports()
 
 
@@ -114,11 +129,28 @@ def _skip_teardown(exit_codes: list[int]) -> None:
         os._exit(exit_codes[0])
 
 
-def _serve() -> None:
+def _share_fork_server(kind: str) -> None:
+    """Start the sim engine's fork server, and stop commands from polling it, since it is not their child."""
+    from multiprocessing import forkserver as library
+
+    from testbed.engines.sim import forkserver
+
+    if kind == "torch":
+        importlib.import_module("testbed.workload.backends.pytorch")
+    forkserver.PRELOAD_MODULES += ("tests.support.preload",)
+    forkserver.start_server([])
+    library.ensure_running = library._forkserver.ensure_running = lambda: None
+
+
+def _serve(kind: str) -> None:
     exit_codes: list[int] = []
     atexit.register(_skip_teardown, exit_codes)  # handlers run in reverse order, so those of a command still run
+    gc.disable()
     _preload()
+    if kind != "separate":
+        _share_fork_server(kind)
     gc.freeze()  # avoids a full garbage collection when each child exits
+    gc.enable()
     for line in sys.stdin:
         pid = os.fork()
         if pid == 0:
@@ -151,4 +183,4 @@ def _run_child(request: dict[str, Any]) -> None:
 
 
 if __name__ == "__main__":
-    _serve()
+    _serve(sys.argv[1])

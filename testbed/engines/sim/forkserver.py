@@ -19,7 +19,11 @@ from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import list_slow_imports
 
 MP_CONTEXT = multiprocessing.get_context("forkserver")
-PRELOAD_MODULES = ("testbed.engines.sim.process", "testbed.engines.sim.simulate", "pyarrow.parquet", "pandas")
+PRELOAD_MODULES = (
+    "testbed.engines.sim.process", "testbed.engines.sim.simulate", "testbed.engines.sim.evaluator",
+    "testbed.compute.pool", "testbed.workload.partition.class_counts", "pyarrow.parquet", "pandas",
+    "testbed.engines.sim.warm_up",
+)  # fmt: skip
 """Modules to preload. Arrow imports pandas when converting a list, which takes as long as a small run."""
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -20,6 +21,7 @@ def load_uci_digits() -> Dataset:
     return Dataset(images[~test], labels[~test], images[test], labels[test], scale=16, mean=mean, std=std)
 
 
+@cache
 def _read_table() -> Array:
     """Read rows of 64 pixels and a label, avoiding the slow import of scikit-learn if possible."""
     package = find_spec("sklearn")

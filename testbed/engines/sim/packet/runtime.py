@@ -30,7 +30,8 @@ class PacketModelError(Exception):
 
 
 @cache
-def _compile() -> tuple[wasmtime.Engine, wasmtime.Module]:
+def load_module() -> tuple[wasmtime.Engine, wasmtime.Module]:
+    """Return the model, compiled for this CPU."""
     config = wasmtime.Config()
     config.parallel_compilation = False  # a thread pool would not survive a fork
     config.memory_may_move = False  # `Core` keeps a view of the memory
@@ -58,7 +59,7 @@ class Core:
     """The state of all ports and connections of one simulation."""
 
     def __init__(self) -> None:
-        engine, module = _compile()
+        engine, module = load_module()
         self._store = wasmtime.Store(engine)
         exports = wasmtime.Instance(self._store, module, []).exports(self._store)
         memory, advance = exports["memory"], exports["advance"]
