@@ -65,8 +65,9 @@ def draw_curve(axes: Axes, label: str, curve: pd.DataFrame, column: str, style: 
 
 
 def _convert_curve(label: str, curve: pd.DataFrame, column: str) -> Curve:
-    columns = (curve[name].to_numpy(float) for name in (column, "mean", "low", "high", "median") if name in curve)
-    return Curve(label, 1, *columns)  # drawing ignores the number of seeds
+    x, mean, low, high = (curve[name].to_numpy(float) for name in (column, "mean", "low", "high"))
+    median = curve["median"].to_numpy(float) if "median" in curve else mean
+    return Curve(label, 1, x, mean, low, high, median)  # drawing ignores the number of seeds
 
 
 def place_markers(axes: Axes, styles: dict[str, Style]) -> None:
