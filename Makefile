@@ -161,7 +161,8 @@ pytest = $(BIN)/pytest $(1) $(PYTEST) || [ $$? -eq 5 ]
 # tests/conftest.py puts the longest first, and pyproject.toml describes the markers.
 BY_FILE := -n auto --dist loadfile --no-loadscope-reorder
 BY_TEST := -n auto --dist worksteal
-HOST_TESTS := tests/unit tests/sim tests/regression tests/browser
+CORE_TESTS := tests/unit tests/sim tests/regression
+HOST_TESTS := $(CORE_TESTS) tests/browser
 LONG_TESTS := tests/distributions tests/e2e
 # With DOCKER_TESTS=1, test-parallel, -overlapped and -alone include the container tests. They need a Docker daemon.
 CONTAINER_TESTS := $(if $(DOCKER_TESTS),tests/containers)
@@ -173,10 +174,15 @@ test test-exhaustive test-parallel test-overlapped test-guests test-alone: expor
 bytecode: setup
 	@$(BIN)/python -m compileall -q -j 0 testbed algorithms tests/support
 
+# Make sets up only once, so `make test` installs less only if it is the sole target.
+ifeq ($(MAKECMDGOALS),test)
+export TESTBED_EXTRAS ?= test-core
+endif
+
 # The static checks use one core, so they run in parallel with the tests.
 test: bytecode
 	@log=$$(mktemp) && trap 'rm -f "$$log"' EXIT && { testbed/setup/check.sh >"$$log" 2>&1 & check=$$!; } && \
-		{ $(call pytest,$(BY_FILE) -m 'not exhaustive and not serial' $(HOST_TESTS) tests/virtual); }; status=$$?; \
+		{ $(call pytest,$(BY_FILE) -m 'not exhaustive and not serial' $(CORE_TESTS) tests/virtual); }; status=$$?; \
 		wait $$check || status=1; cat "$$log"; exit $$status
 
 test-all: test test-parallel test-overlapped

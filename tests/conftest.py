@@ -15,7 +15,7 @@ from testbed.engines.sim.gc_tuning import throttle_gc
 
 TESTS = Path(__file__).parent
 DIRECTORY_MARKERS = {
-    "exhaustive": ("tests/containers/", "tests/distributions/", "tests/e2e/"),
+    "exhaustive": ("tests/browser/", "tests/containers/", "tests/distributions/", "tests/e2e/"),
     "serial": ("tests/live/",),
     "background": ("tests/sim/algorithms/", "tests/unit/analysis/"),
 }

@@ -36,7 +36,7 @@ def run_target(target: str, environment: Mapping[str, str]) -> Outcome:
 
 
 def main() -> int:
-    outcomes = [run_target("setup", {**os.environ, "TESTBED_EXTRAS": "test,huggingface"})]
+    outcomes = [run_target("setup", {**os.environ, "TESTBED_EXTRAS": "test-core"})]
     with ExitStack() as stack:
         try:
             daemon = stack.enter_context(ensure_daemon())
@@ -47,8 +47,8 @@ def main() -> int:
             environment = dict(os.environ)
         # Installations leave the cores partly idle, so the image is built meanwhile. Its tests report any failure.
         with subprocess.Popen(["make", "test-image"], env=environment):
-            outcomes.append(run_target("long-test-tools", os.environ))
             outcomes.append(run_target("test", os.environ))
+            outcomes.append(run_target("long-test-tools", {**os.environ, "TESTBED_EXTRAS": "test,huggingface"}))
         outcomes += [run_target(target, environment) for target in ("test-parallel", "test-overlapped")]
     print()
     for outcome in outcomes:

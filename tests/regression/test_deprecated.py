@@ -17,7 +17,7 @@ from testbed.runner.tuning import apply_tuning
 from tests.support.cli import run_without_report
 from tests.support.result_factory import make_run_spec
 
-pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+pytestmark = [pytest.mark.exhaustive, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 OLD_PARAMETERS = {
     "analysis.figures.energy:draw_energy": "results out_dir summary",
     "analysis.figures.metric_vs_time:curves": "axes steps column styles",

@@ -22,6 +22,8 @@ from tests.regression.cases import build_run
 from tests.regression.reference import run_case
 from tests.support.orphans import ROOT
 
+pytestmark = pytest.mark.exhaustive
+
 LEGACY_CODE = {
     "algorithms/fedavg.py": "9e3628576f14f754",
     "the testbed's own code": "5943ac21cc622f2b",
@@ -63,7 +65,6 @@ def test_new_component_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest
     assert [run for run, _ in find_pending_runs(runs, tmp_path, rerun_stale=True)] == runs[:1]
 
 
-@pytest.mark.exhaustive
 def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
     for directory in ("testbed", "algorithms", "tests/regression"):
         shutil.copytree(ROOT / directory, tmp_path / directory)

@@ -17,6 +17,8 @@ from testbed.workload.datasets.registry import DATASETS
 from tests.support.cli import call_without_report
 from tests.support.generated_experiments import ALGORITHMS, list_cases
 
+pytestmark = pytest.mark.exhaustive
+
 TASK = {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1, "partition": {"quantity": 1}}
 HORIZON = {"time": "5 s", "evaluate_every": "0.25 s", "target": "70%", "until_target": True}
 STAR = {"preset": "star", "workers": 4, "links": {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}}

@@ -26,6 +26,8 @@ from testbed.workload.objective import Objective
 from tests.regression.cases import merge
 from tests.support.result_factory import FakeRun
 
+pytestmark = pytest.mark.exhaustive
+
 BASE = {
     "engine": "sim",
     "network": {"preset": "two-racks", "workers": 4, "link": {"bandwidth": "50 Mbit/s", "rtt": "10 ms"}},
@@ -154,7 +156,6 @@ def test_ineffective_key_warns(change, message, caplog):
     assert message in warning
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize(("change", "message"), INEFFECTIVE, ids=[message for _, message in INEFFECTIVE])
 def test_warning_is_reported_once_without_the_file(change, message, tmp_path, monkeypatch):
     sweep = read(change)

@@ -24,6 +24,8 @@ from testbed.tools.trackers.tracked_run import flatten_spec
 from tests.regression.cases import merge
 from tests.support.cli import call_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 LAN = {"bandwidth": "1000 Gbit/s", "delay": "1 us"}
 PLAN = {
     "network": {

@@ -7,8 +7,9 @@ import testbed as tb
 from testbed.record.tables import write_rows
 from tests.support.generated_experiments import STOPS, check_experiment, generate_experiment, list_cases
 
+pytestmark = pytest.mark.exhaustive
 
-@pytest.mark.exhaustive
+
 @pytest.mark.parametrize("number", list_cases(len(STOPS)))
 def test_generated_experiment_ends_with_a_report(number, tmp_path):
     check_experiment(generate_experiment(number, "sim"), tmp_path)

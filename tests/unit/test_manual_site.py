@@ -9,7 +9,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.orphans import ROOT
+
+pytestmark = pytest.mark.exhaustive
 
 
 def test_api_reference_is_up_to_date() -> None:

@@ -16,6 +16,8 @@ import pytest
 
 from tests.unit.test_setup import ALL_INSTALLED, ROOT, SETUP, WITHOUT_FLEX_AND_BC, FakeMachine
 
+pytestmark = pytest.mark.exhaustive
+
 # Answers the probe, creates environments and logs installations. An installation waits while the file `hold` exists.
 INTERPRETER = """#!/bin/sh
 case "$*" in

@@ -15,8 +15,9 @@ from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.workload.objective import Objective
 from testbed.workload.partition.iid_sampling import BatchSampler
-from tests.support.marks import mark_exhaustive
 from tests.support.pytorch_reference import PERIOD, RANK, SETTINGS, STEPS, WARM_UP, WORKERS
+
+pytestmark = pytest.mark.exhaustive
 
 BATCH, SEED = 16, 1
 Trajectories = dict[str, np.ndarray]
@@ -48,7 +49,7 @@ def assert_matches(expected: np.ndarray, name: str, settings: str, **hyper: Any)
 
 
 @pytest.mark.parametrize("settings", SETTINGS)
-@pytest.mark.parametrize("name", mark_exhaustive(["allreduce", "ssgd", "sharded_ssgd", "lb_bsp", "hips"]))
+@pytest.mark.parametrize("name", ["allreduce", "ssgd", "sharded_ssgd", "lb_bsp", "hips"])
 def test_synchronous_algorithms_match_ddp(pytorch: Trajectories, name: str, settings: str) -> None:
     assert_matches(pytorch[f"ddp {settings}"], name, settings)
 

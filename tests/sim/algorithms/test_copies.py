@@ -20,6 +20,8 @@ from testbed.templates.generate import copy_algorithm
 from testbed.workload.objective import Objective
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 SHORT = ["seeds=1", "horizon.time=1.5 s", "compute.step=50 ms"]
 SCHEDULE = "workload.lr_warm_up=2000"
 

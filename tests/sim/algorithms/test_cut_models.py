@@ -10,6 +10,8 @@ from testbed.workload.layout import list_shapes
 from tests.sim.algorithms.test_pipeline import GOODPUT, build_star, get_step_time, train
 from tests.support.quadratic import get_models
 
+pytestmark = pytest.mark.exhaustive
+
 HEADER_BYTES = {"gradient": 48, "activations": 64, "activation gradient": 64}
 MODELS = """
 import torch

@@ -11,6 +11,8 @@ from testbed.engines.sim.trial import Trial
 from testbed.spec.run import Failure
 from tests.support.quadratic import get_models, solve
 
+pytestmark = pytest.mark.exhaustive
+
 
 def get_step_counts(result: Trial) -> list[dict[str, int]]:
     """Return each worker's reported step count, by round."""

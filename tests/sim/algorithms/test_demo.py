@@ -8,6 +8,8 @@ import pytest
 from algorithms.demo import DeMo, Hyper
 from tests.support.quadratic import Reference, get_models, solve
 
+pytestmark = pytest.mark.exhaustive
+
 
 def build_dct_matrix(size: int) -> Reference:
     """Build the orthonormal DCT matrix, with one row per frequency."""
@@ -43,7 +45,6 @@ def test_matches_reference(k: int) -> None:
         np.testing.assert_allclose(history[version], model, atol=1e-5)
 
 
-@pytest.mark.exhaustive
 def test_reduces_to_sign_sgd_without_compression_or_momentum() -> None:
     result, problem = solve(DeMo, Hyper(coefficients=4096, decay=0.0, side=8))
     history, model = get_models(result, "w1"), problem.initial.astype(np.float64)

@@ -12,6 +12,8 @@ from algorithms.dpsgd import DPSGD, Hyper
 from testbed.engines.sim.trial import Trial
 from tests.support.quadratic import WORKLOAD, Quadratic, Reference, get_models, solve
 
+pytestmark = pytest.mark.exhaustive
+
 LR, BETA, NUM_WORKERS = 0.2, 0.5, 5
 RING = np.array(
     [

@@ -18,6 +18,8 @@ from tests.support.heterogeneous import SPEEDS, build_random_star
 from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, solve, solve_builtin
 from tests.support.random_failures import check_replicas
 
+pytestmark = pytest.mark.exhaustive
+
 
 @pytest.mark.parametrize(("name", "settings"), [
     ("acco", {}), ("allreduce", {"chunks": 1}), ("demo", {}), ("dgc", {}), ("powersgd", {}), ("sharded_ssgd", {}),

@@ -11,6 +11,8 @@ from testbed.network.model import Channel
 from testbed.network.presets import star
 from tests.support.quadratic import get_models, get_notes, solve
 
+pytestmark = pytest.mark.exhaustive
+
 LAN = star([(Channel(None, 1e-6), Channel(None, 1e-6))] * 4)
 """Network with negligible latency."""
 

@@ -18,6 +18,8 @@ from testbed.spec.run import AlgorithmConfig
 from tests.support.quadratic import solve
 from tests.support.result_factory import FakeRun
 
+pytestmark = pytest.mark.exhaustive
+
 NAMES = ("adpsgd", "adpsgd_pull", "dpsgd", "dse_sgd", "hop", "netmax", "planned_gossip")
 EXPERIMENT = """
 network: {preset: mesh, workers: 4, link: {bandwidth: 10 Mbit/s, rtt: 10 ms}}

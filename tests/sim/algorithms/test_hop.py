@@ -13,6 +13,8 @@ from algorithms.hop import Hop, Hyper
 from testbed.engines.sim.trial import Trial
 from tests.support.quadratic import get_models, solve
 
+pytestmark = pytest.mark.exhaustive
+
 NUM_WORKERS = 6
 SLOWDOWNS = (10.0, 1.0, 1.0, 1.1, 1.0, 1.0)
 

@@ -15,6 +15,8 @@ from tests.support import invariance
 from tests.support.heterogeneous import NAMES
 from tests.support.invariance import generate_run, generate_symmetric_run, get_transfer_rate, list_seeds, observe
 
+pytestmark = pytest.mark.exhaustive
+
 CORE = [name for name, row in BUILTIN_ALGORITHMS.items() if row.is_core]
 SCENARIOS = [(NAMES[seed % len(NAMES)], seed + seed // len(NAMES)) for seed in list_seeds(range(len(NAMES)))]
 """Algorithms and seeds. The offset gives an algorithm another kind of network in each pass."""

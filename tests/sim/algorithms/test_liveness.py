@@ -6,10 +6,11 @@ import pytest
 
 from testbed.spec.run import Failure
 from tests.support.heterogeneous import NAMES, VARIANTS, assert_progress, count_steps, run
-from tests.support.marks import mark_exhaustive
+
+pytestmark = pytest.mark.exhaustive
 
 
-@pytest.mark.parametrize("name", [*NAMES, *mark_exhaustive(VARIANTS)])
+@pytest.mark.parametrize("name", [*NAMES, *VARIANTS])
 def test_runs_are_deterministic(name: str) -> None:
     first, second = run(name, 5.0), run(name, 5.0)
     assert (first.messages, first.spans, first.notes) == (second.messages, second.spans, second.notes)
@@ -18,7 +19,7 @@ def test_runs_are_deterministic(name: str) -> None:
     ]
 
 
-@pytest.mark.parametrize("name", mark_exhaustive([*NAMES, *VARIANTS]))
+@pytest.mark.parametrize("name", [*NAMES, *VARIANTS])
 def test_all_workers_progress_despite_straggler(name: str) -> None:
     assert_progress(name, 50)
 

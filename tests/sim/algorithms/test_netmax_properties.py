@@ -24,6 +24,8 @@ from testbed.spec.expand import expand
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from tests.support.quadratic import Quadratic, get_models, get_notes, solve
 
+pytestmark = pytest.mark.exhaustive
+
 SEEDS = range(int(os.environ.get("NETMAX_NETWORKS", "3")))
 STEP = 0.05
 FAST_PULL = 0.1

@@ -13,7 +13,8 @@ from testbed.node.algorithm_loader import find_algorithm
 from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.workload.objective import Objective
 from tests.support.heterogeneous import NAMES, SETTINGS, VARIANTS
-from tests.support.marks import mark_exhaustive
+
+pytestmark = pytest.mark.exhaustive
 
 
 def build_objective(**settings: Any) -> Objective:
@@ -33,7 +34,7 @@ def train(name: str, objective: Objective, **hyper: Any) -> dict[int, Vector]:
     return {snapshot.version: snapshot.model for snapshot in result.snapshots}
 
 
-@pytest.mark.parametrize("variant", mark_exhaustive([*NAMES, *VARIANTS]))
+@pytest.mark.parametrize("variant", [*NAMES, *VARIANTS])
 def test_no_algorithm_drops_decoupled_weight_decay(variant: str) -> None:
     name, hyper = VARIANTS.get(variant, (variant, SETTINGS.get(variant, {})))
     if name in ("fedasync", "fedprox"):

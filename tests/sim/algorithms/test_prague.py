@@ -16,6 +16,8 @@ from testbed.spec.run import FlowModel, Jitter
 from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import get_models, get_notes, solve
 
+pytestmark = pytest.mark.exhaustive
+
 RACKS = two_racks(6, Channel(1e9, 1e-4), (Channel(50e6, 0.01), Channel(50e6, 0.01)))
 GENERATORS = [Hyper(), Hyper(generator="random"), Hyper(size=2), Hyper(size=5)]
 
@@ -87,7 +89,6 @@ def test_converges_to_initial_mean_without_gradients() -> None:
 
 
 @pytest.mark.parametrize(("slowdown", "lag"), [(10.0, 4), (5.0, 2)])
-@pytest.mark.exhaustive
 def test_slowdown_filter_isolates_straggler(slowdown: float, lag: int) -> None:
     speeds = (1.0,) * 7 + (slowdown,)
     smart, _ = solve(Prague, Hyper(lag=lag), workers=8, speeds=speeds, step=0.2, horizon=40.0)
@@ -99,7 +100,6 @@ def test_slowdown_filter_isolates_straggler(slowdown: float, lag: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [1, 6])
-@pytest.mark.exhaustive
 def test_delayed_fast_worker_is_not_filtered(seed: int) -> None:
     """The seven fast workers take similar numbers of steps, including those in the straggler's rack."""
     racks = two_racks(8, Channel(1e9, 1e-4), (Channel(50e6, 0.01), Channel(50e6, 0.01)))

@@ -18,6 +18,8 @@ from tests.support.expected_traffic import count_payload_bytes
 from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import get_models, solve
 
+pytestmark = pytest.mark.exhaustive
+
 AVERAGING = {"outer_lr": 1.0, "outer_momentum": 0.0}
 CASES: list[tuple[type[Algorithm[Any]], Any, dict[str, Any]]] = [
     (Allreduce, AllreduceHyper, {"chunks": 1}),

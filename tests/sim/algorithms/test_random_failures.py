@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 
 from testbed.spec.run import AlgorithmConfig
-from tests.support.marks import mark_exhaustive
 from tests.support.random_failures import check_simulation, generate_run, list_seeds
 
-SEEDS = mark_exhaustive(list_seeds(range(110)), keep=range(6))
+pytestmark = pytest.mark.exhaustive
+
+SEEDS = list_seeds(range(110))
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -27,7 +28,7 @@ GOSSIP = [
     ("adpsgd", {"graph": "bipartite"}),
     ("adpsgd_pull", {"graph": "ring"}),
 ]
-GOSSIP_SEEDS = mark_exhaustive(list_seeds(range(14)), keep=range(4))
+GOSSIP_SEEDS = list_seeds(range(14))
 
 
 @pytest.mark.parametrize("seed", GOSSIP_SEEDS)
@@ -45,7 +46,7 @@ STAGED = [
     ("splitfed", {**LAYERS, "local_steps": 2, "shared_server": True}),
     ("streamed_aggregation", {"chunks": 4, "levels": 2, "bound": 2}),
 ]
-STAGED_SEEDS = mark_exhaustive(list_seeds(range(18)), keep=range(3))
+STAGED_SEEDS = list_seeds(range(18))
 
 
 @pytest.mark.parametrize("seed", STAGED_SEEDS)

@@ -11,6 +11,8 @@ from algorithms.sparseloco import Hyper, SparseLoCo
 from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import get_models, solve
 
+pytestmark = pytest.mark.exhaustive
+
 TOLERANCE = {"rtol": 1e-4, "atol": 1e-5}
 
 

@@ -16,6 +16,8 @@ from testbed.network.presets import star
 from tests.support.gossip import ConstantGradient
 from tests.support.quadratic import get_models, get_notes, solve
 
+pytestmark = pytest.mark.exhaustive
+
 SLOWDOWNS = (1.0, 1.3, 1.7, 4.1)
 
 

@@ -34,6 +34,8 @@ from tests.support import heterogeneous
 from tests.support.cli import call_without_report
 from tests.support.quadratic import WORKLOAD, Quadratic, load_builtin
 
+pytestmark = pytest.mark.exhaustive
+
 NAMES = [name for name in BUILTIN_ALGORITHMS if name != "local"]
 SAMPLE = NAMES if os.environ.get("TRAIT_RUNS") == "all" else ["fedavg", "nbsync", "netmax"]
 SETTINGS = heterogeneous.SETTINGS | {

@@ -29,7 +29,8 @@ from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import AlgorithmConfig, Compute, Failure, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.support.heterogeneous import NAMES, SETTINGS
-from tests.support.marks import mark_exhaustive
+
+pytestmark = pytest.mark.exhaustive
 
 # ResNet-18 for CIFAR-10: each convolution as (output channels, input channels x kernel area), then the linear layer.
 MATRICES = [(64, 27), *[(64, 576)] * 4]
@@ -151,7 +152,7 @@ def test_round_time_includes_processing_cost(
     assert cost == pytest.approx(0.1 * models, abs=1e-3)
 
 
-@pytest.mark.parametrize("name", mark_exhaustive(NAMES))
+@pytest.mark.parametrize("name", NAMES)
 def test_every_algorithm_makes_progress_with_both_costs(name: str) -> None:
     run = build_run({"compression": "100 MB/s", "aggregation": "100 MB/s"}, payload="lenet")
     result = simulate(name, run, 1.5, **SETTINGS.get(name, {}))

@@ -20,6 +20,8 @@ from testbed.record.output import read_output
 from tests.support.cli import TIMEOUT, run_without_report
 from tests.support.orphans import ROOT
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 engine: sim
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 20 ms}}
@@ -141,7 +143,6 @@ def test_prompt_does_not_count_towards_timeouts(monkeypatch: pytest.MonkeyPatch)
     assert detector.poll() == 0
 
 
-@pytest.mark.exhaustive
 def test_failed_tuning_trial_shows_its_traceback(tmp_path: Path) -> None:
     write_project(tmp_path, "assert node.lr == 0.1")
     result = run_without_report(tmp_path, "x.yaml", "--set", "tune={lr: [0.2, 0.3]}")
@@ -157,7 +158,6 @@ def test_pdb_on_another_engine_names_the_command(tmp_path: Path) -> None:
     assert not (tmp_path / "results").exists()
 
 
-@pytest.mark.exhaustive
 def test_pdb_opens_in_a_model_that_fails_its_dry_run(tmp_path: Path) -> None:
     write_project(tmp_path, "pass")
     (tmp_path / "model.py").write_text(MODEL)

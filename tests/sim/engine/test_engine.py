@@ -21,6 +21,8 @@ from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 from tests.support.small_runs import make_scenario_run, make_small_run, write_failing_algorithm
 
+pytestmark = pytest.mark.exhaustive
+
 SCRIPT = """
 import sys
 from pathlib import Path

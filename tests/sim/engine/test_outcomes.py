@@ -17,6 +17,8 @@ from testbed.runner.loading import read_experiment
 from testbed.runner.tuning import list_trials
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """\
 network: {preset: star, workers: 4, links: {bandwidth: 100 Mbit/s, rtt: 10 ms}}
 workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1}

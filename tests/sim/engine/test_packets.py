@@ -55,6 +55,7 @@ def get_total(result: Trial, port: str, column: str) -> int:
     return [row[column] for row in result.links if row["port"] == port][-1]
 
 
+@pytest.mark.exhaustive
 def test_compiled_module_matches_its_sources() -> None:
     assert build.compile_module() == build.MODULE_FILE.read_bytes(), build.__doc__
 

@@ -18,8 +18,9 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, TorchConfig, Workload
-from tests.support.marks import mark_exhaustive
 from tests.support.small_runs import make_small_run
+
+pytestmark = pytest.mark.exhaustive
 
 MODELS = """
 import os, time, torch
@@ -86,9 +87,7 @@ DILOCO = AlgorithmConfig("diloco", "diloco", {"local_steps": 3})
 """Its workers keep the state of their optimisers between jobs."""
 
 
-@pytest.mark.parametrize(
-    "algorithm", mark_exhaustive([ADPSGD, DILOCO], keep=[ADPSGD]), ids=lambda algorithm: algorithm.name
-)
+@pytest.mark.parametrize("algorithm", [ADPSGD, DILOCO], ids=lambda algorithm: algorithm.name)
 def test_results_do_not_depend_on_the_number_of_processes(tmp_path: Path, algorithm: AlgorithmConfig) -> None:
     alone, steps_alone, _ = execute(tmp_path, "Slow", algorithm, 1, score="workers", evaluation="adaptive")
     tables, steps, evaluations = execute(tmp_path, "Slow", algorithm, 3, score="workers", evaluation="adaptive")
@@ -99,12 +98,10 @@ def test_results_do_not_depend_on_the_number_of_processes(tmp_path: Path, algori
     assert not [pid for pid in steps if Path("/proc", pid).exists()]
 
 
-@pytest.mark.exhaustive
 def test_model_with_hidden_state_stays_in_one_process(tmp_path: Path) -> None:
     assert execute(tmp_path, "Stateful", ADPSGD, 2)[0] == execute(tmp_path, "Stateful", ADPSGD, 1)[0]
 
 
-@pytest.mark.exhaustive
 def test_run_survives_the_loss_of_a_process(tmp_path: Path) -> None:
     alone, *_ = execute(tmp_path, "Dying", ADPSGD, 1)
     (tmp_path / "net.py.kill").touch()

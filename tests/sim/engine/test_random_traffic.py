@@ -17,6 +17,8 @@ from testbed.network.presets import star
 from testbed.spec.run import Failure, FlowModel, Workload
 from testbed.workload.objective import Objective
 
+pytestmark = pytest.mark.exhaustive
+
 WORKLOAD = Workload("digits", "softmax", batch=16, lr=0.1)
 WORKERS, MESSAGES = 4, 25
 HORIZON = 1e6
@@ -91,7 +93,6 @@ def run_traffic(links: list[tuple[Channel, Channel]], seed: int, **changes: Any)
     )
 
 
-@pytest.mark.exhaustive
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @example([(UNSHAPED, UNSHAPED)] * 3 + [(Channel(8e3), UNSHAPED)], Tcp(slow_start_after_idle=False), True, 458)
 @given(networks, tcp_settings, st.booleans(), st.integers(0, 1000))

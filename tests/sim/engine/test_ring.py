@@ -21,6 +21,8 @@ from testbed.spec.run import Failure, FlowModel, Workload
 from tests.sim.engine.test_node_api import get_notes, run
 from tests.support.expected_traffic import count_payload_bytes
 
+pytestmark = pytest.mark.exhaustive
+
 NUM_PARAMS = 650
 """Parameters of the softmax model on the digits dataset."""
 PACED = Tcp(ring_pacing=True)

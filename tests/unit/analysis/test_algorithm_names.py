@@ -14,6 +14,8 @@ from testbed.record.results import Results, load_results
 from testbed.spec.run import AlgorithmConfig
 from tests.support.result_factory import FakeRun
 
+pytestmark = pytest.mark.exhaustive
+
 
 def make_results(path: Path, *choices: AlgorithmConfig) -> Results:
     for choice in choices:

@@ -19,6 +19,8 @@ from testbed.spec.parsing.yaml_loader import Document
 from testbed.terminal.answer import build_answer_table
 from testbed.terminal.console import render_plain
 
+pytestmark = pytest.mark.exhaustive
+
 WORKLOAD = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1}
 HORIZON = {"time": "2 s", "evaluate_every": "0.25 s", "target": "60%"}
 SITES = """

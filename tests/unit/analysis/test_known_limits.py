@@ -13,6 +13,8 @@ from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.tools.dashboard.summary import load_summary
 
+pytestmark = pytest.mark.exhaustive
+
 LINKS = {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}
 STAR = {"preset": "star", "workers": 3, "links": LINKS}
 WORKLOAD = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1}
@@ -90,7 +92,6 @@ def test_replicas_that_use_different_rates(tmp_path):
     assert list_subjects("replicas", tmp_path / "results", algorithms=algorithms, **sections) == [("early",)]
 
 
-@pytest.mark.exhaustive
 def test_recurring_slowdown_that_misses_the_traffic(tmp_path):
     """In a mesh, SSGD uses only the server's links, and all-reduce uses the ring of workers."""
     events = [{"every": "1 s", "slowdown": [2, 10], "between": ["site2", "site3"]}]
@@ -117,7 +118,6 @@ def test_run_that_never_had_a_policy(tmp_path):
     assert list_subjects("policy", tmp_path, algorithms=["netmax", late, without_monitor]) == [("late",)]
 
 
-@pytest.mark.exhaustive
 def test_algorithms_that_stall_after_a_crash(tmp_path):
     names = ["pipeline", "splitfed", "streamed_aggregation"]
     sections = {"workload": WORKLOAD | {"model": "mlp"}, "failures": {"w2": "1.5 s"}, "algorithms": names}
@@ -128,7 +128,6 @@ def test_algorithms_that_stall_after_a_crash(tmp_path):
     )
 
 
-@pytest.mark.exhaustive
 def test_waits_for_locked_partners_are_named(tmp_path):
     (tmp_path / "locking.py").write_text(LOCKING)
     algorithms = [{"use": "adpsgd", "label": graph, "graph": graph} for graph in ("complete", "bipartite")]

@@ -33,6 +33,8 @@ from testbed.tools.trackers.tracked_run import build_tracked_runs
 from tests.support.cli import call_without_report
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
 
+pytestmark = pytest.mark.exhaustive
+
 SECTIONS = {
     "network": {"preset": "star", "workers": 2, "links": {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}},
     "workload": {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1, "payload": "200 kB"},
@@ -58,7 +60,6 @@ def read_html(path: Path) -> str:
     return flatten(html.unescape(re.sub(r"<[^>]*>", " ", page)))
 
 
-@pytest.mark.exhaustive
 def test_paper_tables_warn_about_message_sizes(tmp_path: Path) -> None:
     _, *tables = export(simulate(tmp_path, algorithms=["powersgd"]).records, tmp_path / "paper")
     for table in tables:
@@ -74,7 +75,6 @@ def test_sweep_table_has_the_caveats_of_its_configurations(tmp_path: Path) -> No
     assert text.count("No model was delivered") == text.count("Simulated times") == 1
 
 
-@pytest.mark.exhaustive
 def test_baseline_is_the_slowest_algorithm_even_if_it_misses_the_target(tmp_path: Path) -> None:
     """FedAvg takes 22 s, SSGD 55 s and `never` more than 120 s: 120 / 22 = 5.45."""
     write_demo_results(tmp_path)
@@ -206,7 +206,6 @@ def test_sweep_reports_configurations_without_a_finished_run(tmp_path: Path) -> 
     assert "Not shown: 1 of 2 configurations have no finished run, e.g. case=b" in flatten(str(tb.load(tmp_path)))
 
 
-@pytest.mark.exhaustive
 def test_summarises_once_per_configuration_and_target(sweep_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     calls: Counter[tuple[str, str, float]] = Counter()
 
@@ -250,7 +249,6 @@ class Complaining(tb.Algorithm):
                 node.warn(f"round {version} was late")
 
 
-@pytest.mark.exhaustive
 def test_algorithm_raises_caveats_that_are_stored_with_the_run(tmp_path: Path) -> None:
     folder = simulate(tmp_path, algorithms=[{"use": Complaining, "label": "mine"}]).folder
     results = load_results(tmp_path, folder.name)

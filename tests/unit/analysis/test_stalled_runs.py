@@ -27,6 +27,8 @@ from testbed.tools.trace.timeline import write_trace
 from testbed.tools.trackers.tracked_run import build_tracked_runs
 from tests.support.failure_runs import END, RoundLog
 
+pytestmark = pytest.mark.exhaustive
+
 STALL = "stalled at 12 s waiting for w2"
 
 
@@ -116,7 +118,6 @@ def test_trace_has_the_outage(results, tmp_path):
     assert [event["name"] for event in events if event.get("cat") == "membership"] == ["ps: stalled w2"]
 
 
-@pytest.mark.exhaustive
 def test_report_and_paper_figures_show_the_outage(results, tmp_path):
     page = write_report(results.records, tmp_path / "report.html").read_text()
     assert f"<b>Error:</b> SSGD: {STALL}.</p>" in page

@@ -18,6 +18,8 @@ from testbed.terminal.program_output import format_details
 from tests.support.cli import call_without_report
 from tests.support.custom_workload import SITES, make_run
 
+pytestmark = pytest.mark.exhaustive
+
 NEAR = {"preset": "star", "workers": 2, "links": {"bandwidth": "100 Mbit/s", "rtt": "10 ms"}}
 FAR = {"preset": "star", "workers": 2, "links": {"bandwidth": "2 Gbit/s", "rtt": "100 ms"}}
 DIGITS = {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1}
@@ -139,7 +141,6 @@ def test_normalising_makes_raw_units_learnable(tmp_path, monkeypatch):
     assert f"together, with FedAvg: {final['fedavg', 'server']:.1%}" in str(results)
 
 
-@pytest.mark.exhaustive
 def test_advice_on_graphs_names_only_algorithms_that_accept_one(tmp_path):
     sections = {"network": NEAR | {"workers": 4}, "horizon": BASE["horizon"] | {"time": "0.5 s"}}
     (caveat,) = find(simulate(tmp_path / "a", algorithms=["adpsgd", "prague", "sgp"], **sections), "graph")

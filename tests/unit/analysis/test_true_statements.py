@@ -27,6 +27,8 @@ from testbed.spec.run import AlgorithmConfig, ProgramSpec
 from tests.support.cli import call_without_report, run_cli
 from tests.support.result_factory import FakeRun, build_star, make_run_spec
 
+pytestmark = pytest.mark.exhaustive
+
 MISSES = [(10.0, 0.5), (120.0, 0.7)]
 
 
@@ -153,7 +155,6 @@ def test_figure_of_a_program(tmp_path):
     assert '2 workers, topology "sites", ' in figure.caption
 
 
-@pytest.mark.exhaustive
 def test_unequal_tuning(tmp_path):
     """The experiment fixes everything but the local steps of one FedAvg. The control and `chosen` need no search."""
     chosen = {"use": "fedavg", "label": "chosen", "local_steps": 3, "lr": 0.2, "sgd_momentum": 0}

@@ -14,6 +14,8 @@ import pytest
 from testbed.engines.host import dependencies, resources
 from testbed.engines.virtual.capacity import get_max_workers
 
+pytestmark = pytest.mark.exhaustive
+
 ROOT = Path(__file__).resolve().parents[3]
 BLOCK_SYSCALL = [sys.executable, str(ROOT / "tests" / "support" / "block_syscall.py")]
 PTRACE, UNSHARE = "101", "272"

@@ -19,6 +19,8 @@ from testbed.terminal.network_table import render_network
 from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 
+pytestmark = pytest.mark.exhaustive
+
 TOPOLOGIES = Path(__file__).parents[3] / "topologies"
 
 

@@ -14,7 +14,8 @@ from testbed.node.algorithm_loader import algorithm_of_file
 from testbed.runner.loading import read_experiment
 from testbed.templates.generate import Scaffold, TemplateError, create_algorithm, create_experiment
 from tests.support.cli import run_cli
-from tests.support.marks import mark_exhaustive
+
+pytestmark = pytest.mark.exhaustive
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -38,7 +39,6 @@ def run_python(folder: Path, *arguments: str) -> str:
     return result.stdout
 
 
-@pytest.mark.exhaustive
 def test_creates_algorithm_in_checkout(tmp_path: Path) -> None:
     project = copy_project(tmp_path)
     generated = create_algorithm("my_idea", project / "testbed", project=project)
@@ -128,7 +128,7 @@ def test_new_experiment_passes_check(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "template",
-    mark_exhaustive(["template", "default", "quickstart", "mesh", "non-iid", "slow-wan", "sweep"], keep=["template"]),
+    ["template", "default", "quickstart", "mesh", "non-iid", "slow-wan", "sweep"],
 )
 def test_new_experiment_falls_back_to_bundled_dataset(
     template: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

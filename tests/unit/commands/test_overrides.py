@@ -18,6 +18,8 @@ from testbed.spec.sweep import Sweep
 from testbed.workload.datasets import fashion_mnist, registry
 from tests.support.cli import print_comparison, run_cli, run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
@@ -121,7 +123,6 @@ def test_named_variant_is_run_checked_and_reported(tmp_path: Path) -> None:
     assert run_cli(tmp_path, "report", "results/fast-sim", "--baseline", "netmax").returncode == 2
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize(("first", "second"), [("rate", "bandwidth"), ("bandwidth", "rate")])
 def test_sweep_resumes_under_its_stored_spelling(tmp_path: Path, first: str, second: str) -> None:
     file, root = tmp_path / "x.yaml", tmp_path / "results" / "x"

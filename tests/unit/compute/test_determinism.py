@@ -25,10 +25,11 @@ from testbed.runner.executor import LocalExecutor
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, ProgramSpec, RunSpec, TorchConfig, Workload
 
+pytestmark = pytest.mark.exhaustive
+
 HAS_AVX2 = " avx2 " in Path("/proc/cpuinfo").read_text()
 
 
-@pytest.mark.exhaustive
 def test_convolutions_use_only_avx2() -> None:
     """Check the instruction set and convolution kernels in oneDNN's verbose log."""
     if not HAS_AVX2:

@@ -9,6 +9,8 @@ import pytest
 
 from testbed.spec.importers.mininet.topo import load_topo
 
+pytestmark = pytest.mark.exhaustive
+
 FILES = {
     "careless.py": """
         import ctypes, shutil, sqlite3

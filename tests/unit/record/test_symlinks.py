@@ -10,6 +10,8 @@ from testbed.record.symlinks import ExternalLinkError, check_symlinks
 from tests.support.cli import print_comparison, run_cli, run_without_report
 from tests.support.web_server import serve_results
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}

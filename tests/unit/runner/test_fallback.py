@@ -15,6 +15,8 @@ from nbclient import NotebookClient
 
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 ROOT = Path(__file__).parents[3]
 MACOS = {"PYTHONPATH": f"{ROOT / 'tests/support/macos'}:{ROOT}"}
 EXPERIMENT = """
@@ -67,7 +69,6 @@ def test_macos_falls_back_to_sim_and_says_why(macos_run):
     assert json.loads(env_file.read_text())["instruction_set"] == "arm64"
 
 
-@pytest.mark.exhaustive
 def test_macos_reports_and_serves(macos_run):
     cwd, _ = macos_run
     for command in (("report", "results/default-sim"), ("doctor", "sim"), ("clean",)):
@@ -77,7 +78,6 @@ def test_macos_reports_and_serves(macos_run):
     assert result.returncode == 0, result.stderr
 
 
-@pytest.mark.exhaustive
 def test_notebook_finds_simulated_results(macos_run):
     notebook = nbformat.read(ROOT / "results/analysis.ipynb", as_version=4)
     NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(macos_run[0] / "results")}}).execute()

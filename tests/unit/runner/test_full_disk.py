@@ -12,6 +12,8 @@ import pytest
 
 from tests.support.cli import run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 4, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
@@ -51,7 +53,6 @@ def test_says_that_the_disk_is_full_and_resumes(tmp_path):
     assert 0 < first.count(": done") < 3 and first.count(": done") + second.count(": done") == 3
 
 
-@pytest.mark.exhaustive
 def test_removes_the_socket_directory_of_a_killed_command(tmp_path_factory):
     root = tmp_path_factory.mktemp("k")  # socket paths are limited to 107 bytes
     (root / "long.yaml").write_text(EXPERIMENT % "10 h")

@@ -9,6 +9,8 @@ from testbed.analysis.text.tuning import describe_tuning
 from testbed.tools.dashboard.overview import ResultIndex
 from tests.support.cli import print_comparison, run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 200 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}

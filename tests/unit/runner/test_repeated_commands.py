@@ -11,6 +11,8 @@ from testbed.errors import UserError
 from testbed.runner import experiment, report_cache
 from tests.support.cli import call_without_report, run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 32, lr: 0.5}

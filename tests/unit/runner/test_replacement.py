@@ -20,6 +20,8 @@ from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from tests.support.cli import call_without_report, run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 100 Mbit/s, rtt: 10 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
@@ -135,7 +137,6 @@ def test_sweep_keeps_its_unaffected_configurations(tmp_path: Path) -> None:
     assert len(list_runs(results / "x-replaced-1")) == 4
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("tune", ["{lr: [0.05, 0.2]}", "{trials: 2, momentum: [0]}"])
 def test_trials_are_replaced_for_another_engine(tmp_path: Path, tune: str) -> None:
     text = EXPERIMENT.replace("[1, 2]", "[1]").replace("engine: sim", f"tune: {tune}")

@@ -24,6 +24,8 @@ from testbed.spec.sweep import Sweep
 from tests.support.cli import call_without_report, print_comparison, run_cli, run_without_report
 from tests.support.result_factory import FakeRun
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 100 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
@@ -118,7 +120,6 @@ def test_tables_keep_short_times_and_name_a_divergence(tmp_path: Path) -> None:
     assert sorted(format_comparison(results.records).iloc[:, 1]) == [f"{time:.3g}", "diverged"]
 
 
-@pytest.mark.exhaustive
 def test_printed_command_settles_a_sweep_and_every_reader_agrees(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "matrix: {network.links.rtt: [100 ms, 120 ms]}\n")
     root = tmp_path / "out/x"

@@ -1,7 +1,11 @@
 """Tests that the progress of a batch distinguishes stalled runs."""
 
+import pytest
+
 from testbed.record.progress_file import read_report
 from tests.support.cli import run_without_report
+
+pytestmark = pytest.mark.exhaustive
 
 FILE = """\
 network: {preset: star, workers: 3, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}}

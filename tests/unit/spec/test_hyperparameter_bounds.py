@@ -11,6 +11,8 @@ from testbed.node.algorithm_info import AlgorithmDescription, describe_algorithm
 from testbed.runner.loading import read_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 
+pytestmark = pytest.mark.exhaustive
+
 COEFFICIENTS = {
     "attraction", "changes", "compensation", "global_lr", "nesterov", "outer_lr", "power", "proximal", "region_lr",
     "server_lr", "settled", "threshold",

@@ -19,6 +19,8 @@ from testbed.templates.generate import TemplateError, create_experiment, write_s
 from tests.support.manual import PAGES, iter_blocks
 from tests.support.orphans import ROOT
 
+pytestmark = pytest.mark.exhaustive
+
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}

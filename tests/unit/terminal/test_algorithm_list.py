@@ -14,6 +14,8 @@ from testbed.node.algorithm_loader import AlgorithmLoadError, list_algorithm_nam
 from testbed.terminal.algorithm_list import format_json, render_algorithms, render_details
 from testbed.terminal.console import show
 
+pytestmark = pytest.mark.exhaustive
+
 SOURCE = '''\
 """Odd sums.
 
@@ -130,7 +132,6 @@ def test_output_is_complete_at_any_width(custom_file: str, width: int) -> None:
     assert any(line.lstrip().startswith("must ") and "int, required" in line for line in lines)
 
 
-@pytest.mark.exhaustive
 def test_reflows_prose_but_not_equations(custom_file: str) -> None:
     lines = render_lines(render_details(describe_algorithms([custom_file])), 200)
     assert '  Author: "A paper", 2020. A first line of some length, which is reflowed.' in lines

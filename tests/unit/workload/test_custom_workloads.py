@@ -23,6 +23,8 @@ from testbed.workload.partition.class_counts import count_classes
 from testbed.workload.seeding import get_step_seed
 from tests.support.custom_workload import SITES, make_run, score
 
+pytestmark = pytest.mark.exhaustive
+
 MARGIN = {"function": "./user.py:margin", "direction": "max"}
 
 

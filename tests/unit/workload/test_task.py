@@ -24,6 +24,8 @@ from testbed.workload.task import score_majority
 from tests.support.cli import run_cli, run_without_report
 from tests.support.custom_workload import SITES, make_run, make_sections, score
 
+pytestmark = pytest.mark.exhaustive
+
 SOURCE = """
 from pathlib import Path
 import numpy as np
@@ -364,7 +366,6 @@ def test_tells_leaks_from_coincidence(tmp_path, container):
         assert message in warnings and bool(warnings) == bool(message)
 
 
-@pytest.mark.exhaustive
 def test_commands_describe_the_task_and_keep_its_caveats(tmp_path):
     rng = np.random.default_rng(0)
     frame = pd.DataFrame(

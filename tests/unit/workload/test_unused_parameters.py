@@ -18,6 +18,8 @@ from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from tests.support.quadratic import get_models
 
+pytestmark = pytest.mark.exhaustive
+
 CODE = """
 import torch
 from torch import nn

@@ -13,6 +13,8 @@ from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.scripting.experiment import parse_experiment
 
+pytestmark = pytest.mark.exhaustive
+
 FAST = {"bandwidth": "1 Gbit/s", "rtt": "0 ms"}
 
 
@@ -45,7 +47,6 @@ def test_straggler(tmp_path):
     assert describe_bottleneck(comparison, "ssgd", brief=True) == "straggler w2"
 
 
-@pytest.mark.exhaustive
 def test_pipeline_bubble_is_not_straggling(tmp_path):
     """With S = 3 stages and M = 2 micro-batches, stages idle for (S - 1) / (M + S - 1) of the time."""
     comparison = compare(tmp_path, algorithms=[{"pipeline": {"layers": 3, "activation_bytes": 1, "micro_batches": 2}}])
@@ -71,14 +72,12 @@ def test_slow_link_is_not_mistaken_for_a_straggler(tmp_path, scale):
     assert describe_bottleneck(comparison, "ssgd") == expected
 
 
-@pytest.mark.exhaustive
 def test_workers_that_are_not_sampled_do_not_wait(tmp_path):
     """One of three equal workers trains at a time, on fast links."""
     comparison = compare(tmp_path, algorithms=[{"fedavg": {"fraction": 0.3, "local_steps": 2}}])
     assert describe_bottleneck(comparison, "fedavg").endswith("limited by compute: its sampled workers rarely wait.")
 
 
-@pytest.mark.exhaustive
 def test_latency(tmp_path):
     """A step of 100 ms is followed by a round trip of 300 ms. The ring's path crosses two such links."""
     comparison = compare(tmp_path, {"bandwidth": "1 Gbit/s", "rtt": "300 ms"}, algorithms=["ssgd", "allreduce"])
@@ -87,14 +86,12 @@ def test_latency(tmp_path):
     assert phrases == ["latency (300 ms round trip)", "latency (600 ms round trip)"]
 
 
-@pytest.mark.exhaustive
 def test_reports_the_bandwidth_after_a_link_change(tmp_path):
     events = [{"at": "1 s", "between": ["site1", "hub"], "slowdown": 1000}]
     item = compare(tmp_path, network={"events": events}, workload={"payload": "100 kB"}).bottlenecks["ssgd"]
     assert (item.cause, set(item.subject.split(">")), item.value) == ("bandwidth", {"site1", "hub"}, 1e6)
 
 
-@pytest.mark.exhaustive
 def test_sample_efficiency_and_compute(tmp_path):
     """Neither waits, and a fifth of the learning rate needs several times as many samples."""
     algorithms = [{"ssgd": {"lr": 0.1}}, {"use": "ssgd", "label": "timid", "lr": 0.02}]
@@ -105,7 +102,6 @@ def test_sample_efficiency_and_compute(tmp_path):
     assert slow.value == pytest.approx(comparison.ranking["ssgd"].speedup.factor, rel=0.1)
 
 
-@pytest.mark.exhaustive
 def test_instant_messages_within_a_site_do_not_hide_the_slow_link(tmp_path):
     """The workers are equally fast, and 500 kB take 2 s between the sites."""
     (tmp_path / "sites.csv").write_text("from,to,RTT (ms),Mbit/s\na,b,2,2\n")
@@ -126,7 +122,6 @@ def test_instant_messages_within_a_site_do_not_hide_the_slow_link(tmp_path):
     assert item.fraction == pytest.approx(waiting, abs=0.04)
 
 
-@pytest.mark.exhaustive
 def test_equally_fast_workers_are_not_stragglers(tmp_path):
     """Rounds last one local epoch, and the workers have different amounts of data."""
     algorithms, workload = [{"fedavg": {"local_epochs": 1}}], {"partition": {"quantity": 1.5}, "batch_size": 16}
@@ -188,7 +183,6 @@ def test_equal_waits_differ_in_what_limits_them(tmp_path):
     assert describe_bottleneck(blocking, "ssgd") == expected
 
 
-@pytest.mark.exhaustive
 def test_paced_ring_hides_its_latency(tmp_path):
     """A piece spends most of its flight propagating, but the links need 560 ms per step and the four hops 40 ms."""
     links = {"bandwidth": "20 Mbit/s", "rtt": "10 ms"}
@@ -215,7 +209,6 @@ def test_overlapped_rounds_matter_once_local_training_converges(tmp_path, lr, ti
     assert comparison.bottlenecks["nbsync"].cause == cause
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("kind", ["crash", "pause"])
 def test_outage_is_named_even_if_workers_keep_computing(tmp_path, kind):
     """No round ends during 15 of the 20 s."""
@@ -226,7 +219,6 @@ def test_outage_is_named_even_if_workers_keep_computing(tmp_path, kind):
         assert describe_bottleneck(comparison, label).endswith("of its time to the outage of w3.")
 
 
-@pytest.mark.exhaustive
 def test_outage_needs_a_clear_lead_if_updates_are_stale(tmp_path):
     """The outage takes 4.8 s, and the steps 3.2 s. Only SSGD's workers certainly achieve nothing in the meantime."""
     failures = {"w3": {"at": "1 s", "duration": "4.8 s", "kind": "pause"}}
@@ -253,14 +245,12 @@ def test_slightly_slower_worker_is_no_straggler(tmp_path):
     assert describe_bottleneck(comparison, "ssgd").startswith("SSGD is limited by compute, although it waits")
 
 
-@pytest.mark.exhaustive
 def test_crashed_worker_does_not_wait_for_the_others(tmp_path):
     comparison = compare(tmp_path, network={"workers": 4}, failures={"w3": "4 s"}, algorithms=["asgd"])
     expected = "ASGD is limited by compute: its workers rarely wait. Also, w3 is down for 80% of the time."
     assert describe_bottleneck(comparison, "asgd") == expected
 
 
-@pytest.mark.exhaustive
 def test_worker_that_is_not_sampled_has_not_stalled(tmp_path):
     """Ten rounds of one worker cannot reach all of twelve."""
     algorithms = [{"fedavg": {"fraction": 0.08, "local_steps": 2, "timeout": "0.3 s"}}]

@@ -37,10 +37,11 @@ from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
 from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
 
+pytestmark = pytest.mark.exhaustive
+
 UNTUNED = "Hyperparameters are untuned; add tune: {trials: 12} before quoting speedups"
 
 
-@pytest.mark.exhaustive
 def test_output_is_reproducible(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")

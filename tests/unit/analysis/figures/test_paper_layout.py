@@ -27,6 +27,8 @@ from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS
 from tests.support.result_factory import FakeRun, build_star, write_demo_results
 
+pytestmark = pytest.mark.exhaustive
+
 LABELS = (
     "ssgd",
     "fedavg",
@@ -99,7 +101,6 @@ def get_text_boxes(figure: Figure) -> list[tuple[Text, Bbox]]:
 
 @pytest.mark.parametrize("width", [3.3, 7.0])
 @pytest.mark.parametrize("count", [2, 11])
-@pytest.mark.exhaustive
 def test_text_and_legends_do_not_overlap_or_overflow(comparison: Comparison, count: int, width: float) -> None:
     subset = comparison
     if count < len(LABELS):

@@ -23,6 +23,8 @@ from testbed.record.tables import write_rows
 from testbed.runner.comparison import compare_directory, compare_experiment, write_report
 from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
 
+pytestmark = pytest.mark.exhaustive
+
 HTML_INJECTION = "</script><img src=x onerror=alert(1)>"
 VOID_TAGS = {"meta", "br", "img", "link"}
 
@@ -151,7 +153,6 @@ def test_report_without_finished_runs(tmp_path: Path) -> None:
         assert any("no memory" in reason for reason in page.texts["li"])
 
 
-@pytest.mark.exhaustive
 def test_describes_builtin_algorithms(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     comparison = compare_experiment(tmp_path / "demo")
@@ -228,7 +229,6 @@ def test_confidence_interval_is_shown_if_it_differs_from_the_range(tmp_path: Pat
     assert rows[1].startswith("FedAvg 50 s 10 to 90 s 20 to 80 s")
 
 
-@pytest.mark.exhaustive
 def test_sweep_has_a_report_and_a_latex_table(tmp_path: Path) -> None:
     for rate, time in ((5, 200.0), (50, 15.0)):  # the horizon is 120 s
         for label, reached in (("fedavg", 30.0), ("ssgd", time)):

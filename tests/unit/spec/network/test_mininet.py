@@ -18,6 +18,8 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.tools.studies.advice import build_sections
 from tests.support.cli import run_cli, run_without_report
 
+pytestmark = pytest.mark.exhaustive
+
 HEADER = """\
 from functools import partial
 from mininet.link import Link, TCIntf, TCLink
@@ -378,7 +380,6 @@ def test_commands_report_notes_and_errors(tmp_path: Path) -> None:
     assert (result.returncode, result.stderr) == (2, 'topo.py: "U" is not a topology in this file. Choices: T.\n')
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("model", ["packet", "flow"])
 def test_unshaped_links_are_simulated_and_edits_are_noticed(tmp_path: Path, model: str) -> None:
     load("class T(LinearTopo): pass")

@@ -23,6 +23,8 @@ from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from testbed.workload.partition.placement import place_groups
 from tests.support.cli import run_cli
 
+pytestmark = pytest.mark.exhaustive
+
 HEADER = """\
 import argparse, os, pathlib, shutil, subprocess, sys, threading, time
 from mininet.cli import CLI
@@ -358,7 +360,6 @@ def test_large_script_is_stored_by_column() -> None:
     assert "network.script.ports: " in text and read_spec_yaml(text) == run
 
 
-@pytest.mark.exhaustive
 def test_guess_is_in_the_outputs_until_it_is_confirmed(tmp_path: Path) -> None:
     Path("net.py").write_text(HEADER + FEDERATION + "        self.addLink(self.addHost('web_server'), switch, bw=1)")
     guess = "guessed that fl-server is the server"
@@ -368,7 +369,6 @@ def test_guess_is_in_the_outputs_until_it_is_confirmed(tmp_path: Path) -> None:
     assert guess not in Path("results/e/report.html").read_text()
 
 
-@pytest.mark.exhaustive
 def test_stored_runs_keep_their_importer(tmp_path: Path) -> None:
     Path("e.yaml").write_text(EXPERIMENT.replace("net.py", "net.py, importer: 1"))
     tb.run("e.yaml", progress=False)

@@ -47,6 +47,7 @@ def test_mlflow_export_after_the_experiment_was_deleted(tmp_path: Path, monkeypa
     assert [run.info.run_name for run in runs] == ["a seed=1"]
 
 
+@pytest.mark.exhaustive
 def test_rejects_corrupt_mlflow_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
     pytest.importorskip("mlflow")
