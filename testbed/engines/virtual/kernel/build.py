@@ -50,6 +50,9 @@ SKIPPED = "skipped "
 """Prefix of the stages that report an unusable source."""
 CONFIG_STAMP = ".wan-testbed-configured"
 """Stamp file of a configured source tree, from which an interrupted build resumes."""
+COMPILER_SCRIPT = Path(__file__).with_name("compile.sh")
+FIRST_OBJECTS = ("net/core/stream.o", "net/ipv6/protocol.o", "fs/stack.o", "fs/proc/version.o")
+"""One object for each header that `COMPILER_SCRIPT` precompiles."""
 
 # Sources that User-Mode Linux never compiles. Their Kconfig files and Makefiles are still required.
 EXCLUDED_SOURCES = [
@@ -213,12 +216,24 @@ def _read_release(tree: Path) -> str:
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
     """Compile and strip the `linux` executable, reusing existing objects."""
+    shutil.copyfile(COMPILER_SCRIPT, runner.cwd / COMPILER_SCRIPT.name)  # its own path may contain spaces
+    compiler = f"CC=sh {COMPILER_SCRIPT.name}"
+    try:
+        _make(runner, progress, compiler, "PRECOMPILE=1", *FIRST_OBJECTS)
+        _make(runner, progress, compiler, "linux")
+    except CommandTimeoutError:
+        raise
+    except CommandError:  # with another version of GCC, less optimisation may leave a reference undefined
+        _make(runner, progress, "linux")
+    runner.run("strip", "linux")
+
+
+def _make(runner: CommandRunner, progress: ProgressCallback, *arguments: str) -> None:
     num_compiled = sum(1 for _ in runner.cwd.rglob("*.o.cmd"))
     # Disabling warnings saves about 6% of the build time.
-    for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", "linux"):
+    for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", *arguments):
         num_compiled += line.startswith(("  CC  ", "  AS  "))
         progress("compiling", min(num_compiled, EXPECTED_OBJECTS), EXPECTED_OBJECTS)
-    runner.run("strip", "linux")
 
 
 def _install(recipe: Recipe, tree: Path, install_dir: Path, seconds: float) -> None:

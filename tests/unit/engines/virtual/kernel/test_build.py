@@ -6,6 +6,7 @@ import hashlib
 import io
 import os
 import shutil
+import subprocess
 import tarfile
 import time
 from pathlib import Path
@@ -192,3 +193,26 @@ def test_ignores_caller_build_flags(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     with (tmp_path / "lock").open("w") as lock:
         commands = CommandRunner(tmp_path, tmp_path / "log", timeout=10, lock=lock.fileno())
         assert [*commands.stream("sh", "-c", "echo $MAKEFLAGS$CFLAGS.")] == [".\n"]
+
+
+def test_falls_back_to_plain_gcc(installed):
+    makefile = MAKEFILE + "%.o:\n\t@true\n"
+    create_tarball(installed, "echo $(CC) >>../compilers; test '$(CC)' = cc && cp /bin/true linux", makefile=makefile)
+    compilers = build.ensure_kernel().parents[1] / "compilers"
+    assert compilers.read_text().splitlines() == ["sh compile.sh", "cc"]
+
+
+@pytest.mark.parametrize(
+    ("prologue", "expected"),
+    [("", b"with header"), ("#define OPTION\n#include <linux/fs.h>\n", b"plain"), ("char common;\n", b"plain")],
+)
+def test_precompiled_header_is_omitted_if_a_file_configures_or_contradicts_it(tmp_path, prologue, expected):
+    for directory in ("fs", "linux"):
+        (tmp_path / directory).mkdir()
+    (tmp_path / "linux/fs.h").touch()
+    (tmp_path / "precompiled-core-O2.h").write_text('extern int common;\n#define MODE "with header"\n')
+    code = '#ifndef MODE\n#define MODE "plain"\n#endif\nchar name[] = KBUILD_MODNAME MODE;\n'
+    (tmp_path / "fs/a.c").write_text(prologue + code)
+    arguments = ["-I.", "-D__KERNEL__", '-DKBUILD_MODNAME="a:"', "-c", "-o", "fs/a.o", "fs/a.c"]
+    subprocess.run(["sh", build.COMPILER_SCRIPT, *arguments], cwd=tmp_path, check=True, timeout=60)
+    assert b"a:" + expected in (tmp_path / "fs/a.o").read_bytes()
