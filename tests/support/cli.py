@@ -111,12 +111,14 @@ def _preload() -> None:
 
 
 def _prepare_reports() -> None:
-    """Do the work that is the same for every report: compress plotly.js, and load Plotly's classes and validators."""
+    """Do the work that is the same for every report: compress plotly.js, and load the templates and Plotly's classes."""
     import plotly.graph_objects as go
 
     from testbed.analysis.report import build, plotly_helpers
 
     build._compress_plotly()
+    for name in ("layout", "page", "macros", "sweep"):
+        build._get_environment().get_template(f"{name}.html.j2")
     figure = plotly_helpers.build_figure([go.Scatter(), go.Bar(), go.Heatmap()], 100, xaxis={}, yaxis={}, shapes=[{}])
     plotly_helpers.serialise_figures({"": figure})
 
