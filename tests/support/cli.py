@@ -111,7 +111,7 @@ def _preload() -> None:
 
 
 def _prepare_reports() -> None:
-    """Do the work that is the same for every report: compress plotly.js, and load the templates and Plotly's classes."""
+    """Do the work that all reports share: compress plotly.js, and load the templates and Plotly's classes."""
     import plotly.graph_objects as go
 
     from testbed.analysis.report import build, plotly_helpers
