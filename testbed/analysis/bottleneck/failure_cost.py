@@ -24,11 +24,16 @@ STANDSTILL = 0.75
 
 
 class FailureCost:
-    """The failures in the first `end` seconds of a run, given the times at which its steps and exchanges ended."""
+    """The failures in the first `end` seconds of a run, given the times at which its steps and exchanges ended.
+
+    `always_times_out` means that rounds time out even while every host is up.
+    """
 
     def __init__(
-        self, spec: RunSpec, end: float, steps: np.ndarray, exchanges: np.ndarray, get_curve: Callable[[], LossCurve]
-    ) -> None:
+        self, spec: RunSpec, end: float, steps: np.ndarray, exchanges: np.ndarray, get_curve: Callable[[], LossCurve],
+        *, always_times_out: bool = False,
+    ) -> None:  # fmt: skip
+        self._always_times_out = always_times_out
         self._failures = [failure for failure in spec.failures if failure.time < end]
         self._end = end
         self._starts, self._ends = merge_outages(self._failures, end)
@@ -58,7 +63,9 @@ class FailureCost:
         if failure is None:
             return parts
         lost = self._lost
-        if all(part.cause in WAITS for part in parts):
+        if self._always_times_out:  # a message to a paused host is an unexplained transfer, for which no round waits
+            parts = [part._replace(cause="timeout") if part.cause == "transfers" else part for part in parts]
+        elif all(part.cause in WAITS for part in parts):
             lost = 1.0
         saving = 1.0 if math.isinf(failure.end) else 0.5  # a permanent failure can be prevented, but not halved
         remainder = [part._replace(weight=part.weight * (1 - lost)) for part in parts]

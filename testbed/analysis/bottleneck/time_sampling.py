@@ -58,7 +58,24 @@ class RunSampler:
         self._classes = select(results.classes)
         steps = np.concatenate([np.empty(0), *(self._graph.get_steps(worker)[1] for worker in self._graph.workers)])
         exchanges = self._transfers.arrived[self._transfers.is_vector]
-        self.failures = FailureCost(self.spec, end, steps, exchanges, self._get_curve)
+        times_out = self._times_out_before_failures()
+        self.failures = FailureCost(self.spec, end, steps, exchanges, self._get_curve, always_times_out=times_out)
+
+    def _times_out_before_failures(self) -> bool:
+        """Return whether timeouts take most of the critical path to the last step before any failure."""
+        if not self.spec.failures or not self._graph.workers:
+            return False
+        first_failure = min(failure.time for failure in self.spec.failures)
+        last_steps = []
+        for worker in self._graph.workers:
+            _, ends = self._graph.get_steps(worker)
+            last_steps.append((float(ends[ends < first_failure].max(initial=0.0)), worker))
+        time, worker = max(last_steps)
+        waited = 0.0
+        for segment in self._graph.trace(worker, time):
+            if segment.kind == "timeout":
+                waited += segment.end - segment.start
+        return waited > time / 2
 
     def sample_workers(self, count: int) -> Iterator[Attribution]:
         """Attribute `count` instants of the workers' time. A wait for another node's step has the cause `straggler`."""

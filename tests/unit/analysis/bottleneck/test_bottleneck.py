@@ -219,6 +219,15 @@ def test_outage_is_named_even_if_workers_keep_computing(tmp_path, kind):
         assert describe_bottleneck(comparison, label).endswith("of its time to the outage of w3.")
 
 
+@pytest.mark.parametrize(("slowdown", "cause"), [(1, "failure"), (100, "timeout")])
+def test_outage_is_not_blamed_for_timeouts_that_occur_without_it(tmp_path, slowdown, cause):
+    """If w3's step takes 10 s, every round lasts for its timeout, whether or not w2 is paused."""
+    failures = {"w2": {"at": "5 s", "duration": "13 s", "kind": "pause"}}
+    algorithms = [{"ssgd": {"timeout": "1 s", "quorum": 1}}]
+    comparison = compare(tmp_path, compute={"slowdown": {"w3": slowdown}}, failures=failures, algorithms=algorithms)
+    assert comparison.bottlenecks["ssgd"].cause == cause
+
+
 def test_outage_needs_a_clear_lead_if_updates_are_stale(tmp_path):
     """The outage takes 4.8 s, and the steps 3.2 s. Only SSGD's workers certainly achieve nothing in the meantime."""
     failures = {"w3": {"at": "1 s", "duration": "4.8 s", "kind": "pause"}}
