@@ -37,6 +37,7 @@ def run_target(target: str, environment: Mapping[str, str]) -> Outcome:
 
 def main() -> int:
     outcomes = [run_target("setup", {**os.environ, "TESTBED_EXTRAS": "test-core"})]
+    outcomes.append(run_target("test", os.environ))
     with ExitStack() as stack:
         try:
             daemon = stack.enter_context(ensure_daemon())
@@ -47,7 +48,6 @@ def main() -> int:
             environment = dict(os.environ)
         # Installations leave the cores partly idle, so the image is built meanwhile. Its tests report any failure.
         with subprocess.Popen(["make", "test-image"], env=environment):
-            outcomes.append(run_target("test", os.environ))
             outcomes.append(run_target("long-test-tools", {**os.environ, "TESTBED_EXTRAS": "test,huggingface"}))
         outcomes += [run_target(target, environment) for target in ("test-parallel", "test-overlapped")]
     print()

@@ -54,6 +54,13 @@ def test_reduces_to_sgd_with_one_worker() -> None:
     np.testing.assert_allclose(nodes["server"].snapshots[9][1], expected, rtol=0, atol=1e-6)
 
 
+def test_weight_decay_is_applied_once() -> None:
+    objective = build_objective()
+    plain = run_locally(SSGD(NoHyper()), objective, versions=1)["server"].snapshots[0][1]
+    decayed = run_locally(SSGD(NoHyper()), build_objective(weight_decay=0.5), versions=1)["server"].snapshots[0][1]
+    np.testing.assert_allclose(plain - decayed, 0.1 * 0.5 * objective.initial, rtol=0, atol=1e-6)
+
+
 def test_workers_echo_model_version() -> None:
     nodes = run_locally(SSGD(NoHyper()), build_objective(), versions=3)
     assert [version for _, _, version in nodes["w2"].sent[:3]] == [0, 1, 2]
