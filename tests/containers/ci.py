@@ -13,6 +13,8 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 
+from testbed.engines.virtual.kernel.recipe import compute_guest_digest
+from testbed.paths import get_cache_dir
 from tests.containers.daemon import DaemonError, ensure_daemon
 
 PYTEST_OPTIONS = "--durations=50 -o tmp_path_retention_count=10"
@@ -36,11 +38,14 @@ def run_target(target: str, environment: Mapping[str, str]) -> Outcome:
 
 
 def main() -> int:
+    cache = get_cache_dir() / "ci"
+    os.environ.setdefault("MYPY_CACHE_DIR", str(cache / "mypy"))
+    data_root = cache / f"docker-{compute_guest_digest()}"  # a locally built base image contains the guest kernel
     outcomes = [run_target("setup", {**os.environ, "TESTBED_EXTRAS": "test-core"})]
     outcomes.append(run_target("test", os.environ))
     with ExitStack() as stack:
         try:
-            daemon = stack.enter_context(ensure_daemon())
+            daemon = stack.enter_context(ensure_daemon(data_root))
             environment = {**daemon.environment, "DOCKER_TESTS": "1"}
         except DaemonError as error:
             print(f"the container tests cannot run: {error}", flush=True)

@@ -49,8 +49,8 @@ class Daemon:
 
 
 @contextmanager
-def ensure_daemon() -> Iterator[Daemon]:
-    """Yield the running daemon, or start a temporary one."""
+def ensure_daemon(data_root: Path | None = None) -> Iterator[Daemon]:
+    """Yield the running daemon, or start a temporary one. Its images outlast it only in `data_root`."""
     if shutil.which("docker") is None:
         raise DaemonError("docker is not installed")
     existing = Daemon(os.environ.get("DOCKER_HOST", ""))
@@ -61,11 +61,24 @@ def ensure_daemon() -> Iterator[Daemon]:
         raise DaemonError("no Docker daemon is reachable, and starting one requires root and dockerd")
     folder = Path(tempfile.mkdtemp(prefix="wan-testbed-docker-"))
     try:
+        if data_root:  # keeps all of the daemon's mounts below `folder`
+            data_root.mkdir(parents=True, exist_ok=True)
+            (folder / "data").mkdir()
+            subprocess.run(["mount", "--bind", "--make-private", data_root, folder / "data"], check=False, timeout=60)
         with start_daemon(folder) as daemon:
+            if data_root:
+                _remove_leftovers(daemon)
             yield daemon
     finally:
         _unmount(folder)
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def _remove_leftovers(daemon: Daemon) -> None:
+    """Remove the containers of an interrupted test, and replaced images that are older than a week."""
+    if containers := daemon.docker("ps", "--all", "--quiet").stdout.split():
+        daemon.docker("rm", "--force", *containers)
+    daemon.docker("image", "prune", "--force", "--filter", "until=168h", timeout=600)
 
 
 def _unmount(folder: Path) -> None:

@@ -34,7 +34,7 @@ def write(runs: Sequence[TrackedRun], out_dir: Path) -> None:
     os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
     os.environ.setdefault("MLFLOW_LOGGING_LEVEL", "WARNING")  # suppress table creation messages
     from mlflow.exceptions import MlflowException
-    from sqlalchemy.exc import SQLAlchemyError
+    from sqlalchemy.exc import SQLAlchemyError  # type: ignore[import-not-found,unused-ignore]
 
     out_dir.mkdir(parents=True, exist_ok=True)
     path = out_dir / STORE_FILE
