@@ -126,7 +126,8 @@ def test_output_is_complete_at_any_width(custom_file: str, width: int) -> None:
     assert max(map(len, lines)) <= width
     text = " ".join(" ".join(lines).split())
     for info in describe_algorithms([custom_file]):
-        for field in (info.name, info.summary, info.reference, *(s.name for s in info.hparams)):
+        assert info.name in "".join(map(str.strip, lines))  # a path may be longer than a line
+        for field in (info.summary, info.reference, *(s.name for s in info.hparams)):
             assert field in text
     assert "    share = 0.5" in text or any(line.startswith("    share = 0.5 ") for line in lines)
     assert any(line.lstrip().startswith("must ") and "int, required" in line for line in lines)
