@@ -254,7 +254,11 @@ def _find_compute_bottleneck(
             return replace(item, cause="data")
     if not item.is_dominant and _has_only_mild_slowdowns(spec.compute):
         return everyone
-    return replace(item, cause="peer" if _has_equal_speeds(spec.compute) else "straggler")
+    if not _has_equal_speeds(spec.compute):
+        return replace(item, cause="straggler")
+    if item.fraction < everyone.fraction / 2:  # transfers of unequal length shift the steps against each other
+        return everyone
+    return replace(item, cause="peer")
 
 
 def _summarise(cause: Cause, parts: Sequence[Attribution], fraction: float) -> Bottleneck:

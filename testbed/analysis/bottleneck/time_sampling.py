@@ -191,7 +191,9 @@ class RunSampler:
         _, ends = self._graph.get_steps(worker)
         last = min(ends[min(int(ends.searchsorted(self._end)), len(ends) - 1)], self.spec.horizon.time)
         if MIN_COVERAGE * self._end < last < self._end:  # messages that did not arrive have no record
-            instants = instants * last / self._end
+            arrivals = self._transfers.arrived
+            recorded = arrivals[arrivals <= self._end + MAX_REACTION_TIME].max(initial=last)
+            instants = instants * recorded / self._end
         path = self._graph.trace(worker, last)
         segment = Segment("gap", worker, math.inf, math.inf)
         for instant in instants.tolist():

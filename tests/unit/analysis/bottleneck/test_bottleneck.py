@@ -86,6 +86,15 @@ def test_latency(tmp_path):
     assert phrases == ["latency (300 ms round trip)", "latency (600 ms round trip)"]
 
 
+@pytest.mark.parametrize(("step", "cause"), [(250, "latency"), (320, "compute")])
+def test_distant_worker_in_a_short_run(tmp_path, step, cause):
+    """Each of four rounds is one step and the longest round trip, 280 ms. The last upload counts too."""
+    links = [{**FAST, "rtt": f"{rtt} ms"} for rtt in (0, 0, 280)]
+    horizon = {"time": f"{4 * (step + 280) + 1} ms", "evaluate_every": "0.1 s", "target": "100%"}
+    comparison = compare(tmp_path, links, compute={"step": f"{step} ms"}, horizon=horizon)
+    assert comparison.bottlenecks["ssgd"].cause == cause
+
+
 def test_reports_the_bandwidth_after_a_link_change(tmp_path):
     events = [{"at": "1 s", "between": ["site1", "hub"], "slowdown": 1000}]
     item = compare(tmp_path, network={"events": events}, workload={"payload": "100 kB"}).bottlenecks["ssgd"]
