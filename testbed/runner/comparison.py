@@ -451,7 +451,7 @@ def _log_progress(items: Sequence[T], verb: str) -> Iterator[T]:
     last_log = time.monotonic()
     for index, item in enumerate(items):
         if time.monotonic() > last_log + LOG_INTERVAL:
-            log.info("%d of %d combinations %s", index, len(items), verb)
+            log.info("%d of %d combinations %s so far", index, len(items), verb)
             last_log = time.monotonic()
         yield item
 

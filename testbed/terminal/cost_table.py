@@ -17,8 +17,8 @@ from testbed.analysis.text.job_cost import (
 )
 from testbed.terminal.console import Block, create_table
 
-EXPERIMENT_COLUMNS = ("DDP step", "Duration", "As DDP", "Between sites", "Device cost", "Traffic cost", "Cost")
-SWEEP_COLUMNS = ("Step", "DDP step", "Duration", "As DDP", "Between sites", "Cost")
+EXPERIMENT_COLUMNS = ("DDP step", "Duration", "Between sites", "Device cost", "Traffic cost", "Cost", "As DDP")
+SWEEP_COLUMNS = ("Step", "DDP step", "Duration", "Between sites", "Cost", "As DDP")
 
 
 def format_costs(configs: Configs) -> Iterator[Block]:

@@ -239,7 +239,7 @@ def describe_workload(run: RunSpec) -> list[str]:
         for (worker, site, *_), shard in zip(run.locations, shards, strict=True):
             sizes[site if has_shared_sites else worker] += len(shard)
         counts = format_list([f"{name} {size:,}" for name, size in sizes.items()])
-        lines.append(f"training samples per site: {counts}")
+        lines.append(f"training samples per {'site' if has_shared_sites else 'worker'}: {counts}")
     if placement := find_placement(workload, run.locations):
         lines.append(f"placement: {_format_placement(run, placement, range(len(placement.ranks)))}")
     is_regression = not info.num_classes if report is None else "mae" in report.metrics

@@ -151,7 +151,9 @@ def describe_assumptions(configs: Configs) -> str:
         sentences.append(f"Your prices apply to {devices} and the traffic between sites")
     if configs[0][1].is_timing_only:
         sentences += [RING_NOTE, ACCURACY_NOTE]
-        if not any(summary.program_usage for _, summary in configs):
+        has_programs = any(summary.program_usage for _, summary in configs)
+        ddp_ratios = [row.ddp.seconds / row.result.time.value for row in list_job_rows(configs) if row.ddp]
+        if not has_programs and max(ddp_ratios, default=math.inf) > 1:
             sentences.append("The built-in ring is ideal: on long paths, stock NCCL can take several times as long")
     elif any(summary.program_usage for _, summary in configs):
         sentences.append("The traffic of programs is all that leaves their sites, including headers and transit")

@@ -65,6 +65,13 @@ class SitesSection(NetworkLimits):
     name: str = "custom"
     tcp: TcpSection = TcpSection()
 
+    @classmethod
+    def format_unknown_key(cls, key: str) -> str:
+        """Return the error message for an unknown key, which may be a property of links."""
+        if key in SiteLink._map_keys():
+            return f'belongs in an entry of "links"; move it there (in a matrix, use "network.links[0].{key}").'
+        return super().format_unknown_key(key)
+
     @field_validator("sites")
     @classmethod
     def _check_names(cls, sites: dict[str, SiteSection]) -> dict[str, SiteSection]:

@@ -35,7 +35,7 @@ def test_slow_sweep_reports_progress(tmp_path: Path, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr("testbed.runner.comparison.LOG_INTERVAL", -1.0)
     with caplog.at_level("INFO", "testbed.runner.comparison"):
         compare_sweep(sweep, tmp_path)
-    assert "1 of 2 combinations read" in caplog.messages
+    assert "1 of 2 combinations read so far" in caplog.messages
 
 
 def test_sweep_uses_the_baseline_where_it_has_finished(tmp_path: Path) -> None:

@@ -381,7 +381,7 @@ def test_commands_describe_the_task_and_keep_its_caveats(tmp_path):
     check = run_cli(tmp_path, "check", "custom.yaml")
     assert check.stdout.splitlines()[1:5] == [
         "data: 80 training and 20 test samples; features: id, x",
-        "training samples per site: w1 80",
+        "training samples per worker: w1 80",
         "task: classification into 2 classes (in index order: fraud, ok); labels: 0 or 1; loss: cross-entropy; "
         'metric: accuracy, auc of class "fraud"',
         f'baseline: always predicting the majority class "ok" scores {(test["kind"] == "ok").mean():.1%} accuracy',

@@ -256,4 +256,4 @@ def test_logs_comparison_progress(caplog: pytest.LogCaptureFixture, monkeypatch:
     monkeypatch.setattr("testbed.runner.comparison.LOG_INTERVAL", -1.0)
     with caplog.at_level("INFO"):
         assert "".join(_log_progress("abc", "read")) == "abc"
-    assert caplog.messages == [f"{count} of 3 combinations read" for count in range(3)]
+    assert caplog.messages == [f"{count} of 3 combinations read so far" for count in range(3)]

@@ -45,6 +45,16 @@ def test_hint_has_the_same_meaning(tmp_path: Path, setting: str, hint: str) -> N
         read_experiment(tmp_path / "x.yaml", settings=[setting])
 
 
+def test_property_of_a_link_names_a_path_that_works(tmp_path: Path) -> None:
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    sites = "sites: {a: {hosts: [s]}, b: {hosts: [w1]}}, server: s"
+    network = f"network={{{sites}, links: [{{between: [a, b], bandwidth: 1 Mbit/s, rtt: 1 ms}}]}}"
+    with pytest.raises(SpecError, match=re.escape('use "network.links[0].bandwidth"')):
+        read_experiment(tmp_path / "x.yaml", settings=[network, "network.bandwidth=2 Mbit/s"])
+    sweep = read_experiment(tmp_path / "x.yaml", settings=[network, "network.links[0].bandwidth=2 Mbit/s"])
+    assert sweep.runs[0].network.links[0].forward.rate == 2e6
+
+
 @pytest.mark.parametrize(
     ("word", "key"),
     [("local_epochs", "local_steps"), ("min_steps", "max_steps"), ("beta1", "beta2"), ("inner_lr", "outer_lr")],
