@@ -34,7 +34,7 @@ help:
 	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
 	@echo 'make claims [QUICK=1]                  check published claims (two hours; minutes with QUICK=1)'
-	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (30 minutes)'
+	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (an hour)'
 	@echo 'make studies                           rerun the published results that are out of date (all: four hours)'
 	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'

@@ -1,6 +1,6 @@
 # Which algorithm reaches its target first on which network?
 #
-#   make atlas                     takes half an hour on two cores; resumes if interrupted
+#   make atlas                     takes about an hour on two cores; resumes if interrupted
 #   testbed atlas --add my_idea    takes minutes; ranks my_idea.py against the others
 #
 # Six networks and two tasks, under the protocol in docs/methodology.md. Messages have the size of the trained model.
