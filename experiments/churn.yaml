@@ -27,7 +27,7 @@ matrix:
 # The hyperparameters of four-regions.yaml, which were tuned without churn. The timeout exceeds an ordinary round.
 algorithms:
   - nbsync: {lr: 0.08, normalise: true, server_lr: 0.5, timeout: 8 s, quorum: 2}
-  - netmax: {lr: 0.02, period: 45}
+  - netmax: {lr: 0.02, period: 5}
   - fedavg: {lr: 0.08, local_steps: 5, timeout: 8 s, quorum: 2}
   - adpsgd: {lr: 0.01, graph: ring}
   - ssgd: {lr: 0.04, timeout: 8 s, quorum: 2}
