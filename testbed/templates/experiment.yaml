@@ -23,7 +23,7 @@ workload:
   model: mlp          # see `testbed models`, or a custom model: ./custom.py:net
   batch_size: 32
   lr: 0.1
-  partition: {classes: 5}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
+  partition: {classes: 3}    # classes per worker; or iid, {dirichlet: 0.1}, {shards: 2}
   # weighting: samples    # weight the workers by their samples, instead of equally
   # optimizer: adamw  # or sgd, nesterov, adam
   # payload: resnet18 # pad messages to the size of a larger model
@@ -38,7 +38,7 @@ algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_id
   - ssgd
   - fedavg: {local_steps: 10}
   # - {use: fedavg, label: fedavg-50, local_steps: 50}    # a second configuration needs a label
-  - local             # no-communication baseline; if no algorithm beats it, the target is too easy
+  - local: {max_seeds: 1}    # no-communication baseline; if no algorithm beats it, the target is too easy
 
 fair: true            # the same score, weighting of workers and gossip graph for all algorithms
 seeds: 1..3
@@ -48,8 +48,9 @@ horizon:
   time: 120 s
   evaluate_every: 3 s
   evaluation: adaptive    # uses the whole test set only near the target; or full
-  target: 75%        # or {loss: 0.5}, {perplexity: 6}, {worst: 70%}
+  target: 75%         # or {loss: 0.5}, {perplexity: 6}, {worst: 70%}
   sustain: 3          # consecutive evaluations that must meet the target
+  until_target: true  # ends each run at the target; omit it for whole curves
   # score: workers    # the models that nodes hold, instead of the average of the workers' models
 
 engine: virtual       # Mininet, tc and Linux TCP in virtual time; or sim, a network simulation
