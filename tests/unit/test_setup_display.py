@@ -126,6 +126,7 @@ def test_ctrl_c_erases_the_line_and_stops_every_step(host: Host) -> None:
     (host.project / "hold").touch()
     terminal = Terminal(host, "xterm")
     terminal.wait_for("environment .* kernel 350/700")
+    wait_until(lambda: host.read("installed"))  # a command that is forked just after the signal does not receive it
     os.write(terminal.fd, b"\x03")
     assert terminal.finish() == 130
     assert not any("left" in line or "Traceback" in line for line in terminal.screen)
