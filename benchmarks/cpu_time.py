@@ -29,6 +29,11 @@ PR_SET_CHILD_SUBREAPER = 36
 TIMEOUT = 3600
 
 
+def adopt_orphans() -> None:
+    """Become the parent of processes that outlive their command, so that their CPU time is counted."""
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
 def read_cpu_time() -> float:
     """Wait for all descendants to exit, and return their total CPU seconds."""
     with suppress(ChildProcessError):
@@ -79,7 +84,7 @@ def main() -> None:
     checkouts = {"other": options.checkout.resolve(), "this": THIS_CHECKOUT}
     for checkout in checkouts.values():
         compileall.compile_dir(checkout / "testbed", quiet=2)
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # adopt processes that outlive the command
+    adopt_orphans()
     times: dict[str, list[dict[str, float]]] = {name: [] for name in checkouts}
     tables = {}
     for _ in range(options.repeats):
