@@ -10,6 +10,7 @@ import sys
 import typing
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Literal
@@ -141,9 +142,17 @@ def read_field_docs(hparams_cls: type) -> dict[str, str]:
         file = getattr(sys.modules.get(cls.__module__), "__file__", None)
         if file is None or not inspect.get_annotations(cls) or cls.__module__.startswith("pydantic"):
             continue
-        for node in ast.walk(ast.parse(Path(file).read_bytes())):
-            if isinstance(node, ast.ClassDef) and node.name == cls.__name__:
-                docs |= _parse_field_docs(node)
+        docs |= _parse_classes(Path(file).read_bytes()).get(cls.__name__, {})
+    return docs
+
+
+@lru_cache(maxsize=256)
+def _parse_classes(source: bytes) -> dict[str, dict[str, str]]:
+    """Return the field docstrings of each class in a source file."""
+    docs: dict[str, dict[str, str]] = {}
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.ClassDef):
+            docs.setdefault(node.name, {}).update(_parse_field_docs(node))
     return docs
 
 

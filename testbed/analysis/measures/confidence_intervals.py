@@ -7,6 +7,7 @@ never leaves the range of the sample, which contains the median in only 75% of e
 from __future__ import annotations
 
 import math
+import statistics
 from collections.abc import Callable, Sequence
 
 import numpy as np
@@ -110,7 +111,7 @@ def _lower_ratio_bound(
         # Similar runs are rounded alike, so this error does not shrink with the number of seeds.
         rounding = float(np.mean(log_num - np.log(earliest)))
         bound = math.exp(log_num.mean() - log_denom.mean() - math.hypot(sampling, rounding))
-    return min(bound, float(np.median(observed) / np.median(denominator)))
+    return min(bound, float(statistics.median(observed) / statistics.median(denominator)))
 
 
 def _t_margin(*samples: FloatArray) -> float:
