@@ -12,10 +12,14 @@ from hypothesis import settings
 from testbed.compute.determinism import enable_determinism
 from testbed.confinement.context import allow_fork
 from testbed.engines.sim.gc_tuning import throttle_gc
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
+from tests.support.marks import CORE
 
 TESTS = Path(__file__).parent
-DIRECTORY_MARKERS = {
-    "exhaustive": ("tests/browser/", "tests/containers/", "tests/distributions/", "tests/e2e/"),
+RELATED_ALGORITHMS = [f"tests/sim/algorithms/test_{name}.py" for name in BUILTIN_ALGORITHMS if name not in CORE]
+"""Files about one algorithm outside the core. `make test` covers each of these with its reference run instead."""
+PATH_MARKERS = {
+    "exhaustive": ("tests/browser/", "tests/containers/", "tests/distributions/", "tests/e2e/", *RELATED_ALGORITHMS),
     "serial": ("tests/live/",),
     "background": ("tests/sim/algorithms/", "tests/unit/analysis/"),
 }
@@ -65,10 +69,10 @@ def pytest_collection():
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects by marker
 def pytest_collection_modifyitems(items):
-    """Apply the markers of directories, and move the longest files to the front."""
+    """Apply the markers of paths, and move the longest files to the front."""
     for item in items:
-        for marker, directories in DIRECTORY_MARKERS.items():
-            if item.nodeid.startswith(directories):
+        for marker, paths in PATH_MARKERS.items():
+            if item.nodeid.startswith(paths):
                 item.add_marker(marker)
     ranks = {TESTS / name: rank for rank, name in enumerate(LONGEST_FILES)}
     items.sort(key=lambda item: ranks.get(item.path, len(ranks)))

@@ -37,6 +37,7 @@ def test_output_matches_the_reference(name: str, tmp_path: Path) -> None:
         pytest.fail(error, pytrace=False)
 
 
+@pytest.mark.exhaustive
 def test_every_feature_and_incremented_component_has_a_case() -> None:
     covered = {component for name in CASES for component in reference.list_case_components(name)}
     assert {*revisions.FEATURES, *dict(revisions.REVISION_LOG)} - covered - UNGUARDED == set()

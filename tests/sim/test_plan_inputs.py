@@ -90,6 +90,7 @@ def test_window_agrees_with_the_packet_model(buffer: str) -> None:
         ("flow", 8, "100 MB", None),
     ],
 )
+@pytest.mark.exhaustive
 def test_streams_that_overflow_a_queue_get_a_warning(
     tmp_path: Path, model: str, streams: int, queue: str, action: str | None
 ) -> None:
@@ -131,6 +132,7 @@ def test_ddp_overlaps_with_the_backward_pass_on_a_short_path() -> None:
     assert ddp.may_overflow  # the queue holds 1.25 MB
 
 
+@pytest.mark.exhaustive
 def test_prices_per_site_and_a_gpu_profile(tmp_path: Path) -> None:
     prices = {"device_hour": {"a": 1, "b": 5, "unused": 99}, "gb_between_sites": 0}
     results = run_plan(tmp_path, {"compute": GPU, "prices": prices, "algorithms": ["allreduce", "diloco"]})

@@ -107,6 +107,7 @@ def _preload() -> None:
     for section in sys.modules["testbed.spec.parsing.section"].Section.__subclasses__():
         section.model_rebuild()
     sys.modules["scipy.stats"].qmc.Sobol(1)  # loads its direction numbers
+    sys.modules["testbed.record.provenance.environment"].hash_package()
     _prepare_reports()
 
 

@@ -13,6 +13,7 @@ from algorithms.adpsgd import ADPSGD, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import UNSHAPED, mesh, star
 from tests.support.gossip import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
+from tests.support.marks import mark_exhaustive
 from tests.support.quadratic import get_models, get_notes, solve
 
 LINK = Channel(20e6, 0.03)
@@ -35,7 +36,7 @@ def test_averaging_preserves_sum_and_gradients(workers: int, at_once: bool, grap
     np.testing.assert_allclose(total, initial - applied, rtol=0, atol=2e-3)
 
 
-@pytest.mark.parametrize("graph", ["ring", "exponential", "complete"])
+@pytest.mark.parametrize("graph", mark_exhaustive(["ring", "exponential", "complete"], keep={"ring"}))
 def test_converges_to_initial_mean_without_gradients(graph: str) -> None:
     problem = ConstantGradient(8, strength=0.0)
     result, _ = solve(with_perturbed_init(ADPSGD, 600), Hyper(graph), workers=8, problem=problem, horizon=200.0)  # type: ignore[arg-type]

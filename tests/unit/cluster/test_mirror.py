@@ -99,6 +99,7 @@ def test_algorithms_share_a_dataset(project: Path) -> None:
 
 
 @pytest.mark.parametrize("directory", [".", "data", "../../data"])
+@pytest.mark.exhaustive
 def test_loader_finds_large_data_from_its_own_path(project: Path, directory: str) -> None:
     (project / "loader.py").write_text(LOADER % directory)
     file = project / directory / "arrays.npz"

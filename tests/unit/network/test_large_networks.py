@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 SITES = 10_000
 READER = """
 import resource, sys
@@ -18,6 +20,7 @@ print(len(network.workers), network.get_site(network.workers[-1]).name)
 """
 
 
+@pytest.mark.exhaustive
 def test_parses_long_chain_in_linear_time(tmp_path: Path) -> None:
     sites = "".join(f"  s{n}: {{hosts: [w{n}]}}\n" for n in range(SITES))
     links = "".join(f"  - {{between: [s{n}, s{n + 1}], rate: 10 Mbit/s, rtt: 2 ms}}\n" for n in range(SITES - 1))

@@ -67,6 +67,7 @@ def test_short_trials_find_the_same_finalists(tmp_path: Path) -> None:
     assert all((results / run.experiment).is_dir() for run in list_trials(short, results))
 
 
+@pytest.mark.exhaustive
 def test_trials_grow_until_enough_algorithms_reach_target(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("80%", "99.9%").replace("64 s", "8 s"))
     result = run_without_report(tmp_path, "x.yaml")

@@ -10,10 +10,12 @@ from scipy import stats
 
 from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.confidence_intervals import compute_interval, compute_ratio_interval, mean
+from tests.support.marks import mark_exhaustive
 
 TRIALS = 600
 MIN_COVERAGE = 0.95 - 3 * math.sqrt(0.95 * 0.05 / TRIALS)
 """The nominal level less three standard errors of the measurement."""
+PAIRINGS = ("shared noise", "independent noise", "different seeds")
 NOISE = {
     "lognormal": stats.lognorm(0.15),
     "normal": stats.norm(1, 0.1),
@@ -47,8 +49,8 @@ def sample_intervals(seeds: int, pairing: str, noise: str, condition: str, speed
     return np.array(ends).T
 
 
-@pytest.mark.parametrize("pairing", ["shared noise", "independent noise", "different seeds"])
-@pytest.mark.parametrize("seeds", [3, *(pytest.param(count, marks=pytest.mark.exhaustive) for count in (5, 10))])
+@pytest.mark.parametrize("pairing", mark_exhaustive(PAIRINGS, keep={"shared noise"}))
+@pytest.mark.parametrize("seeds", mark_exhaustive([3, 5, 10], keep={3}))
 def test_speedup_interval_has_nominal_coverage(seeds: int, pairing: str) -> None:
     coverage = {}
     for noise in NOISE:

@@ -77,6 +77,7 @@ def test_real_numbers_may_have_three_decimals(key: str, tmp_path: Path) -> None:
     assert long == short
 
 
+@pytest.mark.exhaustive
 def test_schema_accepts_these_spellings(tmp_path: Path) -> None:
     text = EXPERIMENT.replace("mlp,", "MLP, optimizer: AdamW,").replace("90%", "90%, samples: 10k")
     read(tmp_path, text=text + "prices: {device_hour: $2.50/h, gb_between_sites: 0}")

@@ -258,6 +258,7 @@ def test_rejects_busy_port_and_missing_directory(results: Path) -> None:
     assert result.stderr.startswith("nowhere is not a directory")
 
 
+@pytest.mark.exhaustive
 def test_rejects_invalid_listen_address(results: Path) -> None:
     unknown_host = "cannot listen on {}, port 0: unknown host; use another --host\n"
     for host, message in (
@@ -286,6 +287,7 @@ def test_every_state_of_a_run_has_a_page(results: Path, base_url: str) -> None:
 
 
 @pytest.mark.parametrize("first", ["race", "race-1"])
+@pytest.mark.exhaustive
 def test_advise_has_one_card(results: Path, base_url: str, first: str) -> None:
     for name in (f"advice-x-{first}", "advice-x-steps", "advice-x-y-race-2", "x-steps"):
         FakeRun("fedavg", 1, [(10.0, 0.9)], experiment=name).write(results)
@@ -300,6 +302,7 @@ def test_advise_has_one_card(results: Path, base_url: str, first: str) -> None:
     ]
 
 
+@pytest.mark.exhaustive
 def test_short_probes_of_advise_need_no_snapshot(results: Path, base_url: str) -> None:
     for name in ("advice-x-race-1", "x"):
         run = FakeRun("mine", 1, [], experiment=name).write(results)

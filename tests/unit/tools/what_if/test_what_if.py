@@ -66,6 +66,7 @@ def test_printed_command_applies_the_change(project, output):
     assert "relax={compute: 2}" in command
 
 
+@pytest.mark.exhaustive
 def test_python_resumes_the_command(project, output):
     def list_runs() -> dict[Path, int]:
         return {path: path.stat().st_mtime_ns for path in project.rglob("DONE")}
@@ -79,6 +80,7 @@ def test_python_resumes_the_command(project, output):
     assert bar.get_x() + bar.get_width() == pytest.approx(result.table["speedup"].max())
 
 
+@pytest.mark.exhaustive
 def test_report_shows_findings_of_the_same_settings(project, output):
     assert run_cli(project, "run", "x.yaml", "-j", "1").returncode == 0
     assert "What would make it faster" in (project / "results/x/report.html").read_text()
