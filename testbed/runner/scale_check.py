@@ -28,6 +28,8 @@ BATCH_SIZE = 24
 """Number of estimates between writes, which bounds the work lost on interruption."""
 TIMEOUT = 120.0
 """Wall-clock timeout per estimate, in seconds."""
+REVISION = 2
+"""Revision of the estimator. Incrementing it discards the stored estimates."""
 
 _cache: dict[str, ScaleEstimate] = {}
 """Estimates by digest."""
@@ -83,7 +85,7 @@ def _hash_pair(scaled: RunSpec, full: RunSpec) -> str:
     """Hash the inputs of an estimate. Learning rates are excluded, so tuning does not invalidate it."""
     algorithm, workload = replace(full.algorithm, lr=None), replace(scaled.workload, lr=0.0)
     run = replace(full, experiment="", algorithm=algorithm, workload=workload)
-    inputs = run, hash_algorithm(algorithm), get_revision(FLOW_MODEL), *sorted(hash_user_files(run).items())
+    inputs = REVISION, run, hash_algorithm(algorithm), get_revision(FLOW_MODEL), *sorted(hash_user_files(run).items())
     return hashlib.sha256(repr(inputs).encode()).hexdigest()[:16]
 
 

@@ -67,7 +67,9 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
     if ENGINES[full.engine].emulated and full.has_large_payload and not full.network.list_packet_settings():
         has_packets = False  # too slow for an estimate; the effect of tcp.buffer is checked below
     model = replace(model, model="packet" if has_packets else "flow")  # the same for both sizes
-    estimate = compare_messages(_simulate_messages(scaled, model), _simulate_messages(full, model))
+    estimate = compare_messages(
+        _simulate_messages(scaled, model), _simulate_messages(full, model), scaled.workload.scale
+    )
     if has_packets:
         return estimate
     small, large = scaled.tcp.buffer, full.tcp.buffer
@@ -83,7 +85,9 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
     return estimate
 
 
-def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]]) -> ScaleEstimate:
+def compare_messages(
+    scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, Any]], scale: float = 1.0
+) -> ScaleEstimate:
     """Compute the relative timing error between two `messages` tables, truncated to the same length.
 
     Control messages are excluded, because scaling does not change their size. The pieces of a ring's shard count as one
@@ -94,8 +98,10 @@ def compare_messages(scaled: Sequence[dict[str, Any]], full: Sequence[dict[str, 
     small, large = (
         {row["tag"]: row["bytes"] for row in sorted(rows, key=lambda row: row["bytes"])} for rows in (scaled, full)
     )
-    slack = 64  # allowed size difference for control messages, in bytes
-    tags = {tag for tag, size in small.items() if large.get(tag, 0) > size + slack}
+    # A control message's size varies with its content, whereas a vector's grows by 1 / scale, apart from its header.
+    slack = 64  # bytes
+    min_growth = math.sqrt(1 / scale)
+    tags = {tag for tag, size in small.items() if large.get(tag, 0) > max(size + slack, size * min_growth)}
     tables = [sorted((row["arrived"], row["sent"]) for row in rows if row["tag"] in tags) for rows in (scaled, full)]
     if not (count := min(map(len, tables))):
         return ScaleEstimate(unknown="no vector arrived in a short simulation")

@@ -16,6 +16,7 @@ from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.environment import format_buffers
 from testbed.network.sysctl import build_sysctls
 from testbed.record.results import load_results
+from testbed.record.scale_error import ScaleEstimate
 from testbed.runner.loading import read_experiment
 from testbed.runner.scale_check import preview_scale_warning
 from testbed.runner.scale_simulation import compare_messages
@@ -90,6 +91,15 @@ def test_control_messages_and_surplus_messages_are_not_compared() -> None:
     columns = ("tag", "bytes", "sent", "arrived")
     error = compare_messages(*([dict(zip(columns, row, strict=True)) for row in rows] for rows in (scaled, full)))
     assert (error.elapsed, error.transfer) == (3 / 6 - 1, 1 / 4 - 1)
+
+
+def test_control_messages_of_varying_size_are_not_compared() -> None:
+    """The full-size run has more and longer reports, but its model arrives at the same time."""
+    scaled = [("report", 128, 0, 0.1), ("model", 1000, 2, 3)]
+    full = [("report", 128, 0, 0.1), ("report", 224, 1, 1.1), ("model", 100_000, 2, 3)]
+    columns = ("tag", "bytes", "sent", "arrived")
+    tables = ([dict(zip(columns, row, strict=True)) for row in rows] for rows in (scaled, full))
+    assert compare_messages(*tables, scale=1 / 100) == ScaleEstimate(0, 0)
 
 
 def test_pieces_of_a_shard_are_compared_as_one_message() -> None:
