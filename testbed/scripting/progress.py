@@ -48,7 +48,7 @@ class NotebookListener(Listener):
         def render() -> dict[str, Any]:
             return {"text/plain": render_plain(view.render())}
 
-        handle = display(render(), raw=True, display_id=True)  # type: ignore[no-untyped-call]
+        handle = display(render(), raw=True, display_id=True)
 
         def on_progress(progress: Progress) -> None:
             nonlocal last_refresh

@@ -259,10 +259,12 @@ report_missing_venv() {
 # include the packages' own tests. Like pip, ignore the files that are not valid in this Python version.
 # A second argument, such as 'torch|sympy', names packages to omit.
 compile_packages() {
-    tests='site-packages/(matplotlib|networkx|numpy|pandas|pyarrow|scipy|sklearn|sympy)/(.*/)?tests/'
-    [ -z "${2:-}" ] || tests="$tests|site-packages/($2)/"
+    omitted='site-packages/(dask|matplotlib|networkx|numpy|os_ken|pandas|pyarrow|scipy|sklearn|sympy)/(.*/)?tests/'
+    # The testbed imports none of these sources.
+    omitted="$omitted|site-packages/(dask/dataframe|debugpy|mypy|mypyc)/"
+    [ -z "${2:-}" ] || omitted="$omitted|site-packages/($2)/"
     # Worker processes need POSIX semaphores, which some containers lack.
     jobs=0
     "$1/bin/python" -c 'import multiprocessing; multiprocessing.Lock()' 2>/dev/null || jobs=1
-    run_logged "$1/bin/python" -m compileall -qq -j "$jobs" -x "$tests" "$1/lib" || true
+    run_logged "$1/bin/python" -m compileall -qq -j "$jobs" -x "$omitted" "$1/lib" || true
 }

@@ -16,7 +16,8 @@ from tests.support.marks import mark_exhaustive
 
 pytestmark = pytest.mark.background
 
-QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(("virtual.", "model.resnet"))}
+SLOW_CASES = ("virtual.", "model.resnet", "model.mobilenet", "model.lstm", "dataset.shakespeare")
+QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(SLOW_CASES)}
 QUICK_CASES.add("virtual.fedavg")
 """Cases that `make test` runs: every algorithm and most features, but not their variants, and one emulated run."""
 
@@ -44,6 +45,7 @@ def test_every_feature_and_incremented_component_has_a_case() -> None:
 
 
 @pytest.mark.parametrize(("key", "error"), [("bytes", 1), ("arrival_times", 1e-5), ("losses", 1e-3)])
+@pytest.mark.exhaustive
 def test_update_needs_an_increment(key: str, error: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     name, file, stored = "algorithm.fedavg", tmp_path / "reference.json", reference.load_references()
     correct = stored[name]["output"][key][0]

@@ -63,7 +63,7 @@ class PaperFigure(InlineFigure):
             outputs.append({"text/plain": self.short_caption, "text/html": f"<p>{html.escape(self.short_caption)}</p>"})
         outputs.append({"text/plain": repr(self), "image/png": b64encode(self._repr_png_()).decode()})
         for output in outputs:
-            publish_display_data(output)  # type: ignore[no-untyped-call]
+            publish_display_data(output)
 
 
 def create_figure(

@@ -37,6 +37,7 @@ def render_texts(figure: Figure) -> str:
     return " ".join(text.get_text() for text in figure.findobj(Text))
 
 
+@pytest.mark.exhaustive
 def test_dollar_signs_are_not_parsed_as_formulas(tmp_path: Path) -> None:
     star = build_star()
     FakeRun("fedavg", 1, [(10.0, 0.9)], [(1.0, 1000)]).write(

@@ -62,6 +62,7 @@ def test_rejects_unwritable_results_directory(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", ["x-sim/ssgd", "x/ssgd", "x-sim/calibration/sim/into-one"])
+@pytest.mark.exhaustive
 def test_rejects_conflicting_runs_on_either_engine(tmp_path: Path, path: str) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     results, label = Path(path).parent, Path(path).name

@@ -9,9 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-import nbformat
 import pytest
-from nbclient import NotebookClient
 
 from tests.support.cli import run_cli
 
@@ -79,6 +77,9 @@ def test_macos_reports_and_serves(macos_run):
 
 
 def test_notebook_finds_simulated_results(macos_run):
+    import nbformat  # `make test` collects this file, but does not install Jupyter
+    from nbclient import NotebookClient
+
     notebook = nbformat.read(ROOT / "results/analysis.ipynb", as_version=4)
     NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(macos_run[0] / "results")}}).execute()
     stdout = "".join(output.get("text", "") for output in notebook.cells[1]["outputs"])

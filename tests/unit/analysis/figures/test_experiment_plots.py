@@ -135,6 +135,7 @@ def test_attributes_server_step_notes_to_peer() -> None:
     np.testing.assert_array_equal(steps.loc[["w0", "w1"]].to_numpy(float), [[4, np.nan], [3, 5]])
 
 
+@pytest.mark.exhaustive
 def test_renders_staleness_without_other_data(tmp_path: Path) -> None:
     notes = [(float(t), "ps", "staleness", "w0", value) for t, value in enumerate((0, 1, 1, 2))]
     results = make_run_results(make_run_spec("asgd", 1), notes=notes)

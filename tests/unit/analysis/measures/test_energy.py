@@ -69,6 +69,7 @@ def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
     assert set(frame["joules_matrix"]) == {"1"}
 
 
+@pytest.mark.exhaustive
 def test_fastest_algorithm_can_use_more_energy(results: Results) -> None:
     """At 50 W of compute power, FedAvg uses 1,100 + 66 + 5 J."""
     high_power = replace(results, power={"w0": replace(WORKER, computing=50), "w1": WORKER})
@@ -90,6 +91,7 @@ def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> N
     assert "vs energy" in write_report(results, tmp_path / "known.html").read_text()
 
 
+@pytest.mark.exhaustive
 def test_curves_end_at_last_evaluation(results: Results) -> None:
     """At 100 s FedAvg has used 30 * 10 + 70 * 3 + 100 * 3 + 10 J. The longest SSGD run uses 40 + 6 * 66 J."""
     figure = plot_energy_to_accuracy(results)

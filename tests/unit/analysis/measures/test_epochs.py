@@ -84,6 +84,7 @@ def test_figure_shows_epoch_time_and_count(results: Results) -> None:
     assert [text.get_text() for text in figure.axes[1].texts] == ["0.6", "-"]
 
 
+@pytest.mark.exhaustive
 def test_censored_row_does_not_shrink_panels(results: Results) -> None:
     figure = plot_epochs(results)
     assert figure is not None

@@ -128,6 +128,7 @@ VARIANTS = {
 
 @pytest.mark.parametrize("variant", VARIANTS)
 @pytest.mark.parametrize("site", [0, 2])
+@pytest.mark.exhaustive
 def test_spreadsheet_variants_give_the_same_data(tmp_path, variant, site):
     digests = []
     for name in ("clean", "variant"):
