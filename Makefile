@@ -29,7 +29,7 @@ endif
 help:
 	@echo 'make run-experiment [EXPERIMENT=FILE]  set up, then run an experiment ($(EXPERIMENT))'
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
-	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (nine minutes)'
+	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (eight minutes)'
 	@echo 'make test-all                          also run the exhaustive, real-time, end-to-end and installation tests'
 	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
 	@echo 'make test-containers                   build the image, then test `docker compose up`'
