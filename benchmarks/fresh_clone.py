@@ -59,6 +59,12 @@ def main() -> None:
     parser.add_argument("commits", nargs="+", metavar="COMMIT")
     parser.add_argument("--folder", type=Path)
     options = parser.parse_args()
+    for commit in options.commits:
+        verify = ["git", "rev-parse", "--quiet", "--verify", commit + "^{commit}"]
+        if subprocess.call(verify, cwd=THIS_CHECKOUT, stdout=subprocess.DEVNULL, timeout=TIMEOUT):
+            parser.error(f"{commit} is not a commit of this repository; choose one from git log")
+        if options.folder and (options.folder / commit).exists():
+            parser.error(f"{options.folder / commit} already exists; choose another --folder")
     adopt_orphans()
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(options.folder or temporary).resolve()
