@@ -39,8 +39,8 @@ SCENARIOS: dict[str, tuple[str, Any, dict[str, Any]]] = {
 def build_run(algorithm: str, partition: Any, horizon: dict[str, Any], model: str = "softmax") -> RunSpec:
     """Return a run with eight workers and steps of 100 ms."""
     from testbed.node.algorithm_loader import build_catalogue
+    from testbed.spec.loader.sweep import parse_sweep
     from testbed.spec.parsing.yaml_loader import Document
-    from testbed.spec.sweep import parse_sweep
 
     lr = 0.01 if model == "softmax" else 0.05
     experiment = {

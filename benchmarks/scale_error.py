@@ -14,9 +14,9 @@ from typing import Any
 from checkpoint import Checkpoint, make_parser
 from full_size import build_run
 
-from testbed.record.scale_error import TOLERANCE
+from testbed.record.annotations.scale_error import TOLERANCE
 from testbed.record.tables import read_rows
-from testbed.runner.scale_simulation import compare_messages, estimate_scale_error
+from testbed.runner.validation.scale_simulation import compare_messages, estimate_scale_error
 from testbed.spec.run import RunSpec
 from testbed.tools.calibrate.differential_runs import run_in_temp_dir
 

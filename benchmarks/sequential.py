@@ -15,9 +15,9 @@ from dataclasses import dataclass
 import numpy as np
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, compute_estimate
-from testbed.analysis.measures.confidence_intervals import FloatArray
-from testbed.analysis.measures.contenders import choose_seed_counts
-from testbed.analysis.measures.sequential import SequentialTest
+from testbed.analysis.measures.inference.confidence_intervals import FloatArray
+from testbed.analysis.measures.inference.contenders import choose_seed_counts
+from testbed.analysis.measures.inference.sequential import SequentialTest
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.spec.metric import METRICS
 from testbed.spec.sections.seeds import MIN_AUTO_SEEDS, StoppingRule

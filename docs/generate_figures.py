@@ -6,11 +6,11 @@ from pathlib import Path
 
 from matplotlib.figure import Figure
 
-from testbed.analysis.figures.link_speed import draw_panels
-from testbed.analysis.figures.paper_layout import PAGE_WIDTH
-from testbed.analysis.figures.screen_layout import SMALL_SIZE, TITLE_SIZE
-from testbed.analysis.figures.styles import GREY
-from testbed.analysis.figures.winners import GRID_KEY, draw_winners, get_grid_height
+from testbed.analysis.figures.drawing.paper_layout import PAGE_WIDTH
+from testbed.analysis.figures.drawing.screen_layout import SMALL_SIZE, TITLE_SIZE
+from testbed.analysis.figures.drawing.styles import GREY
+from testbed.analysis.figures.sweeps.link_speed import draw_panels
+from testbed.analysis.figures.sweeps.winners import GRID_KEY, draw_winners, get_grid_height
 from testbed.analysis.sweep import SweepSummary
 from testbed.tools.studies.claims_figure import plot_claim
 from testbed.tools.studies.manual.link_speed_tables import group_by_path

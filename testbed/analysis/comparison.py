@@ -21,9 +21,10 @@ from testbed.analysis.checks.learning import check_learning
 from testbed.analysis.checks.registry import find_caveats, format_cell
 from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
 from testbed.analysis.guard import ErrorGuard
-from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, EnergyUsage, Estimate, compute_estimate
-from testbed.analysis.measures.contributions import list_counted_runs
+from testbed.analysis.measures.cost.energy import add_energy, compute_energy
+from testbed.analysis.measures.cost.job_cost import JobCost, compute_job_cost, summarise_job_costs
+from testbed.analysis.measures.cost.step_timings import read_timings
 from testbed.analysis.measures.cost_ratios import TargetCosts, build_ratio_frame
 from testbed.analysis.measures.curves import (
     RUN_KEY,
@@ -34,20 +35,19 @@ from testbed.analysis.measures.curves import (
     compute_target_scores,
     get_metric,
 )
-from testbed.analysis.measures.delivery import may_be_undelivered
-from testbed.analysis.measures.energy import add_energy, compute_energy
 from testbed.analysis.measures.epochs import get_epoch_sizes
-from testbed.analysis.measures.job_cost import JobCost, compute_job_cost, summarise_job_costs
+from testbed.analysis.measures.failures.contributions import list_counted_runs
+from testbed.analysis.measures.failures.outages import get_worker_downtime, has_failures
+from testbed.analysis.measures.failures.resilience import Incidents, find_incidents, summarise_outages
+from testbed.analysis.measures.failures.stalls import truncate_at_stalls
+from testbed.analysis.measures.inference import confidence_intervals as stats
+from testbed.analysis.measures.inference.sequential import SequentialTest
+from testbed.analysis.measures.inference.significance import compute_speedup
+from testbed.analysis.measures.inference.speedup import find_slowest
 from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, list_quantities, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
-from testbed.analysis.measures.outages import get_worker_downtime, has_failures
-from testbed.analysis.measures.phases import (
-    compute_mean_phases,
-    compute_worker_breakdown,
-)
 from testbed.analysis.measures.program_usage import describe_usage, get_active_ends, list_silent_programs
 from testbed.analysis.measures.replicas import ScoreOutcome, compare_scores, summarise_replicas
-from testbed.analysis.measures.resilience import Incidents, find_incidents, summarise_outages
 from testbed.analysis.measures.retarget import retarget
 from testbed.analysis.measures.run_status import (
     count_degraded,
@@ -63,20 +63,20 @@ from testbed.analysis.measures.run_times import (
     get_time_limits,
     get_time_resolution,
 )
-from testbed.analysis.measures.sequential import SequentialTest
-from testbed.analysis.measures.significance import compute_speedup
-from testbed.analysis.measures.speedup import find_slowest
-from testbed.analysis.measures.stalls import truncate_at_stalls
-from testbed.analysis.measures.step_timings import read_timings
-from testbed.analysis.measures.stragglers import StragglerStats, analyse_stragglers
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.time_intervals import FloatArray
+from testbed.analysis.measures.validity.delivery import may_be_undelivered
+from testbed.analysis.measures.waiting.phases import (
+    compute_mean_phases,
+    compute_worker_breakdown,
+)
+from testbed.analysis.measures.waiting.stragglers import StragglerStats, analyse_stragglers
 from testbed.analysis.sweep import AxisValues, SweepSummary, build_sweep_summary
 from testbed.analysis.text.failures import format_stalls
+from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming
 from testbed.record.results import Results
-from testbed.record.scale_error import ScaleEstimate
 from testbed.spec.horizon import AVERAGE, WORKERS
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.note_names import ACCEPTED

@@ -10,8 +10,8 @@ import pandas as pd
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.algorithm_summary import describe_interval
+from testbed.analysis.measures.inference.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
-from testbed.analysis.measures.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results

@@ -15,9 +15,9 @@ from testbed.analysis.checks.registry import format_cell
 from testbed.analysis.checks.simulation import format_ignored_settings
 from testbed.analysis.checks.summaries import merge_caveats
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.job_cost import COST_COLUMNS
-from testbed.analysis.measures.link_speed import BandwidthCurve, build_bandwidth_curves, build_bandwidth_frame
-from testbed.analysis.measures.speedup import compute_ratio
+from testbed.analysis.measures.cost.job_cost import COST_COLUMNS
+from testbed.analysis.measures.cost.link_speed import BandwidthCurve, build_bandwidth_curves, build_bandwidth_frame
+from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.caveat import Caveat

@@ -25,7 +25,7 @@ from testbed.usercode.manifest import Dependencies, UserFile, trace_reference
 from testbed.usercode.observation import note_inputs
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import find_spec, is_library, is_library_path, pin_packages
-from testbed.workload.datasets.custom import list_read_files
+from testbed.workload.datasets.user.loader import list_read_files
 
 Files: TypeAlias = Mapping[str, bytes]
 """File contents by relative path."""

@@ -28,8 +28,8 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
 from testbed.spec.user_code import is_user_code
-from testbed.workload.datasets.custom import rebuild_custom
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
+from testbed.workload.datasets.user.loader import rebuild_custom
 from testbed.workload.dry_run import run_dry
 
 REPORT_INTERVAL = 1.0

@@ -13,7 +13,7 @@ from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo
 
 if TYPE_CHECKING:
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
 
 
 def check(
@@ -32,13 +32,13 @@ def check(
     from testbed.runner.loading import read_experiment
     from testbed.runner.output import format_debug_hint
     from testbed.runner.replacement import ReplacementPlan, build_plan
-    from testbed.runner.scale_check import preview_scale_warning
-    from testbed.runner.search import count_trials
     from testbed.runner.seeds import restore_seeds
-    from testbed.runner.settings_checks import find_settings_caveats, log_caveats, preview_caveats
-    from testbed.runner.smoke_test import run_smoke_tests
     from testbed.runner.staleness import find_pending_runs
-    from testbed.runner.tuning import apply_stored_rates, assume_finalists
+    from testbed.runner.tuner.search import count_trials
+    from testbed.runner.tuner.tuning import apply_stored_rates, assume_finalists
+    from testbed.runner.validation.scale_check import preview_scale_warning
+    from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats, preview_caveats
+    from testbed.runner.validation.smoke_test import run_smoke_tests
     from testbed.spec.search_space import format_values
     from testbed.workload.checks import describe_workload
 
@@ -98,9 +98,9 @@ def check(
 def _read_headline(sweep: Sweep, results: Path) -> str:
     """Return the headline of an experiment's finished runs, or an empty string if there are none."""
     from testbed.analysis.text.sweep import format_sweep_headline
-    from testbed.runner.comparison import load_comparison
     from testbed.runner.loading import contains_runs
-    from testbed.runner.tuning import apply_tuning
+    from testbed.runner.reporting.comparison import load_comparison
+    from testbed.runner.tuner.tuning import apply_tuning
 
     if not contains_runs(results / sweep.name):
         return ""

@@ -24,7 +24,7 @@ from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:
-    from testbed.runner.comparison import DirectoryComparison
+    from testbed.runner.reporting.comparison import DirectoryComparison
 
 MAIN_PAPER_FILES = {
     "over_time.pdf": "Learning curves",
@@ -57,9 +57,9 @@ def report(
 
     For runs that were started with --set and --name, --name is enough.
     """
-    from testbed.runner.comparison import with_baseline
     from testbed.runner.experiment import report_comparison
     from testbed.runner.loading import find_builtin_experiment
+    from testbed.runner.reporting.comparison import with_baseline
     from testbed.terminal.listener import TerminalListener
 
     if target is not None and not target.strip():
@@ -100,9 +100,9 @@ def _find_named_results(file: Path, results: Path, engine: Engine | None, name: 
 def _compare_experiment(
     file: Path, results: Path, engine: Engine | None, settings: Sequence[str], name: str | None
 ) -> DirectoryComparison:
-    from testbed.runner.comparison import compare
     from testbed.runner.experiment import read_with_results
     from testbed.runner.loading import format_rerun_command
+    from testbed.runner.reporting.comparison import compare
 
     sweep = read_with_results(file, engine, results, settings, name)
     if (comparison := compare(sweep, results)) is None:
@@ -112,7 +112,7 @@ def _compare_experiment(
 
 
 def _compare_directory(source: Path) -> DirectoryComparison:
-    from testbed.runner.comparison import compare_directory
+    from testbed.runner.reporting.comparison import compare_directory
 
     root = source.resolve()  # "." has no name
     if not any(root.glob("*/seed=*")) and not any(root.glob("*=*/*/seed=*")):

@@ -29,7 +29,7 @@ from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
     from testbed.runner.experiment import ExecutionOptions
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
 
 _flag = partial(typer.Option, rich_help_panel=EXPERIMENT)
 
@@ -107,8 +107,8 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     from testbed.runner.experiment import plan_experiment
     from testbed.runner.forecast import build_forecast, format_timeout_warning
     from testbed.runner.replacement import ReplacementPlan
-    from testbed.runner.search import count_trials
-    from testbed.runner.settings_checks import find_settings_caveats, log_caveats
+    from testbed.runner.tuner.search import count_trials
+    from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats
 
     plan = plan_experiment(sweep, results, options)
     log_caveats(sweep, find_settings_caveats(sweep))

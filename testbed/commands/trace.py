@@ -52,7 +52,7 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunDi
     from testbed.record.run_dir import RunDir
     from testbed.record.symlinks import check_symlinks
     from testbed.runner.loading import find_builtin_experiment
-    from testbed.spec.experiment_name import derive_name
+    from testbed.spec.loader.experiment_name import derive_name
     from testbed.spec.parsing.yaml_loader import read_yaml
 
     root = source

@@ -27,7 +27,7 @@ from testbed.commands.run import handle_interrupt
 from testbed.terminal.console import echo, echo_unwrapped, show_blocks
 
 if TYPE_CHECKING:
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
     from testbed.tools.what_if.findings import Findings
 
 _option = partial(typer.Option, rich_help_panel=EXPERIMENT)

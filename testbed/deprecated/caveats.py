@@ -13,8 +13,8 @@ from testbed.node.lifecycle import check_restarts
 from testbed.record.caveat import select_caveats
 from testbed.record.results import Results
 from testbed.spec.catalogue import Catalogue
-from testbed.spec.experiment import Experiment
-from testbed.spec.ineffective_settings import (
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.ineffective_settings import (
     check_containers,
     check_engine_sections,
     check_failures,
@@ -22,9 +22,9 @@ from testbed.spec.ineffective_settings import (
     check_nat,
     check_network_settings,
 )
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.run import RunSpec, Workload
 from testbed.spec.sections.algorithm_options import find_option_caveats
-from testbed.spec.sweep import Sweep
 from testbed.workload.checks import find_workload_caveats
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.feature_scale import find_unscaled_features

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING
 import pandas as pd
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.resilience import Incidents
+from testbed.analysis.measures.failures.resilience import Incidents
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary, build_sweep_summary
 from testbed.analysis.text import failures
 from testbed.analysis.text.failures import describe_incidents
+from testbed.record.annotations.scale_error import ScaleEstimate, format_scale_warning
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
-from testbed.record.scale_error import ScaleEstimate, format_scale_warning
-from testbed.runner.comparison import ExperimentComparison, SweepComparison
+from testbed.runner.reporting.comparison import ExperimentComparison, SweepComparison
 
 if TYPE_CHECKING:
-    from testbed.runner.comparison import ConfigResults
+    from testbed.runner.reporting.comparison import ConfigResults
 
 CONTROL_WARNING = "this task cannot rank communication methods; use a harder target or non-IID data"
 MAX_FAILURE_WARNINGS = 8

@@ -12,7 +12,7 @@ from matplotlib.axes import Axes
 
 from testbed.analysis.comparison import Curve
 from testbed.analysis.figures import energy, metric_vs_time
-from testbed.analysis.figures.styles import Style
+from testbed.analysis.figures.drawing.styles import Style
 from testbed.analysis.measures.curves import compute_mean_curve
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report import build, curves

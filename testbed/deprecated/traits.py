@@ -6,9 +6,9 @@ from typing import Any
 
 import pandas as pd
 
-from testbed.analysis.measures.graphs import group_runs_by_graph
-from testbed.analysis.measures.observed_traits import observe_traits
-from testbed.analysis.measures.weighting import get_weighting
+from testbed.analysis.measures.validity.graphs import group_runs_by_graph
+from testbed.analysis.measures.validity.observed_traits import observe_traits
+from testbed.analysis.measures.validity.weighting import get_weighting
 from testbed.api import Algorithm
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.record.results import Results

@@ -10,20 +10,21 @@ from typing import TYPE_CHECKING, TypeAlias
 from testbed.api.update_rule import UpdateRuleOptions
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
-from testbed.runner import search, staleness, tuning_trials
+from testbed.runner import staleness
 from testbed.runner.events import Listener
 from testbed.runner.executor import Executor
-from testbed.runner.search import read_searches
-from testbed.runner.tuning import record_tuning
-from testbed.runner.tuning_trials import TrialResult, load_result
+from testbed.runner.tuner import search, tuning_trials
+from testbed.runner.tuner.search import read_searches
+from testbed.runner.tuner.tuning import record_tuning
+from testbed.runner.tuner.tuning_trials import TrialResult, load_result
 from testbed.spec.catalogue import Catalogue
-from testbed.spec.expand import expand
-from testbed.spec.experiment import Experiment
 from testbed.spec.horizon import Horizon
+from testbed.spec.loader.expand import expand
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.sections import algorithm_options
 from testbed.spec.sections.tuning import LR
-from testbed.spec.sweep import Sweep
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems

@@ -1,8 +1,7 @@
 """Implementation of the node API on top of a transport and a compute backend.
 
-The transport may be TCP or the simulated network. Higher-level operations are in `testbed.node.point_to_point`,
-`testbed.node.collectives`, `testbed.node.membership` and `testbed.node.stages`. Models are submitted for evaluation
-through `testbed.node.snapshots`.
+The transport may be TCP or the simulated network. Higher-level operations are in `testbed.node.messaging`. Models are
+submitted for evaluation through `testbed.node.snapshots`.
 """
 
 from __future__ import annotations
@@ -32,24 +31,24 @@ from testbed.api import (
 from testbed.api.datatypes import Average
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
-from testbed.node.collectives import ALL_TO_ALL_TAG
-from testbed.node.failure_detector import PING, PONG
 from testbed.node.learning_rate import LearningRate
-from testbed.node.local_frame import pack_local
-from testbed.node.mailbox import Mailbox, RequiredPeers
-from testbed.node.membership import JOIN
+from testbed.node.messaging.collectives import ALL_TO_ALL_TAG
+from testbed.node.messaging.failure_detector import PING, PONG
+from testbed.node.messaging.mailbox import Mailbox, RequiredPeers
+from testbed.node.messaging.membership import JOIN
+from testbed.node.messaging.point_to_point import CONTROL_PREFIX
+from testbed.node.messaging.quorum import Quorum
+from testbed.node.messaging.ring import Ring
+from testbed.node.messaging.stages import StagesMixin
 from testbed.node.payload import Payload
 from testbed.node.placement import NodePlacement, Participants
-from testbed.node.point_to_point import CONTROL_PREFIX
 from testbed.node.processing_time import MessageProcessor, SendDelay
 from testbed.node.protocols import FrameTransport, RecordWriter, open_table
-from testbed.node.quorum import Quorum
-from testbed.node.ring import Ring
 from testbed.node.round_counter import RoundCounter
 from testbed.node.snapshots import Snapshots
-from testbed.node.stages import StagesMixin
 from testbed.node.tasks import TaskHandle, TaskSet
-from testbed.node.wire_format import Frame, FrameHeader, pack
+from testbed.node.wire.local_frame import pack_local
+from testbed.node.wire.wire_format import Frame, FrameHeader, pack
 from testbed.record.caveat import encode_caveat
 from testbed.record.tables import RING_TAGS
 from testbed.spec import note_names

@@ -8,7 +8,7 @@ from typing import Any
 
 from testbed.api import Algorithm
 from testbed.network.routes import compute_rtt
-from testbed.node.wire_names import WireNames
+from testbed.node.wire.wire_names import WireNames
 from testbed.spec.run import RunSpec
 
 

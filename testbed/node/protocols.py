@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from testbed.node.wire_format import Frame
+from testbed.node.wire.wire_format import Frame
 
 
 class FrameTransport(Protocol):

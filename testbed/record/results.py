@@ -17,19 +17,19 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from testbed.record.calibration import FILE as CALIBRATION
-from testbed.record.calibration import Calibration, read_calibration
+from testbed.record.annotations.calibration import FILE as CALIBRATION
+from testbed.record.annotations.calibration import Calibration, read_calibration
+from testbed.record.annotations.display_names import add_display_names
+from testbed.record.annotations.energy import read_power
+from testbed.record.annotations.pricing import read_pricing
+from testbed.record.annotations.scale_error import ScaleEstimate, read_scale_errors
+from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan
+from testbed.record.annotations.tuned_entries import mark_tuned_entries
 from testbed.record.caveat import Caveat, read_caveats
 from testbed.record.discovery import StoredRun, read_table, relabel_unpoolable
-from testbed.record.display_names import add_display_names
-from testbed.record.energy import read_power
-from testbed.record.pricing import read_pricing
 from testbed.record.run_dir import RunDir
-from testbed.record.scale_error import ScaleEstimate, read_scale_errors
-from testbed.record.seed_plan import SeedPlan, read_seed_plan
 from testbed.record.symlinks import check_symlinks
 from testbed.record.tables import TABLES, get_schema
-from testbed.record.tuned_entries import mark_tuned_entries
 from testbed.spec.horizon import Horizon
 from testbed.spec.note_names import DIVERGED
 from testbed.spec.pricing import Pricing

@@ -43,8 +43,8 @@ from typing import Any
 from testbed.atomic_write import write_atomically
 from testbed.errors import DISK_FULL, DiskFullError, UserError
 from testbed.locks import lock_file
+from testbed.record.annotations.learning_rates import SELECTION_KEY, SELECTION_REVISION
 from testbed.record.json_file import read_json
-from testbed.record.learning_rates import SELECTION_KEY, SELECTION_REVISION
 from testbed.record.legacy import translate_digest
 from testbed.record.masked_files import read_masked
 from testbed.record.output import merge_parts

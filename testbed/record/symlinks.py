@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.record.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
+from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.provenance.invocation import FILE as INVOCATION_FILE
 
 SWEEP_FILES = (INVOCATION_FILE, "sweep.csv", "link_speed.md", RATES_FILE, TRIALS_FILE, TUNING_FILE)

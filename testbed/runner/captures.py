@@ -24,8 +24,8 @@ from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.run import RunSpec
-    from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
 _SEPARATORS = "->,: "

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress
-    from testbed.runner.comparison import DirectoryComparison
+    from testbed.runner.reporting.comparison import DirectoryComparison
     from testbed.spec.run import RunSpec
 
 ProgressCallback: TypeAlias = "Callable[[Progress], None]"

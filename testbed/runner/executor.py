@@ -197,7 +197,7 @@ def _require_space(directory: Path, reason: str) -> None:
 
 def _describe_stall(run: RunSpec, run_dir: RunDir) -> str:
     """Return the time and the cause of a finished run's stall, or "" unless the whole run stalled."""
-    from testbed.analysis.measures.stalls import find_stalls
+    from testbed.analysis.measures.failures.stalls import find_stalls
     from testbed.analysis.text.failures import format_wait
     from testbed.record.results import load_single_run
 

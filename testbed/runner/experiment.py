@@ -19,10 +19,8 @@ from testbed.record.provenance.invocation import choose_reproduction_dir, read_c
 from testbed.record.provenance.stored_files import drop_shared_outputs
 from testbed.record.run_dir import find_run_dirs
 from testbed.runner.captures import log_captures
-from testbed.runner.comparison import DirectoryComparison, compare, retarget_comparison, write_report
 from testbed.runner.events import Listener
 from testbed.runner.executor import Executor, complete_swaps, event_log, execute_batch, open_executor
-from testbed.runner.finished_runs import update_source
 from testbed.runner.forecast import build_forecast, format_timeout_warning
 from testbed.runner.loading import (
     build_no_results_error,
@@ -34,26 +32,28 @@ from testbed.runner.loading import (
 from testbed.runner.output import format_debug_hint, show_output
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
-from testbed.runner.report_cache import record_report, restore_report
+from testbed.runner.reporting.comparison import DirectoryComparison, compare, retarget_comparison, write_report
+from testbed.runner.reporting.finished_runs import update_source
+from testbed.runner.reporting.report_cache import record_report, restore_report
+from testbed.runner.reporting.settle import is_seeds_setting
 from testbed.runner.seeds import log_added_seeds, record_seeds, restore_rule, restore_seeds
-from testbed.runner.settle import is_seeds_setting
-from testbed.runner.smoke_test import run_smoke_tests
 from testbed.runner.staleness import ConflictError, find_current_kernel
-from testbed.runner.tuning import (
+from testbed.runner.tuner.tuning import (
     IncompleteTuningError,
     apply_tuning,
     apply_winners,
     check_sweep_conflicts,
     record_tuning,
 )
-from testbed.runner.tuning_trials import run_trials
+from testbed.runner.tuner.tuning_trials import run_trials
+from testbed.runner.validation.smoke_test import run_smoke_tests
 
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder
     from testbed.runner.executor import WorkItems
-    from testbed.runner.settings_checks import Findings
+    from testbed.runner.validation.settings_checks import Findings
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.run import RunSpec
-    from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
 PRELOAD_DELAY = 10.0
@@ -221,8 +221,13 @@ def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[Ex
 
 def _warn_about_settings(plan: ExperimentPlan, options: ExecutionOptions) -> Findings:
     """Log every caveat that is known before training, and return those that must be stored with the results."""
-    from testbed.runner.scale_check import preview_scale_warning
-    from testbed.runner.settings_checks import check_reading, find_settings_caveats, log_caveats, preview_caveats
+    from testbed.runner.validation.scale_check import preview_scale_warning
+    from testbed.runner.validation.settings_checks import (
+        check_reading,
+        find_settings_caveats,
+        log_caveats,
+        preview_caveats,
+    )
 
     if options.quiet:
         return {}
@@ -259,7 +264,7 @@ def _tune(
 
 def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOptions) -> None:
     """Store the tuned settings, the seeds, the caveats, the experiment's source and the command with the results."""
-    from testbed.runner.settings_checks import store_caveats
+    from testbed.runner.validation.settings_checks import store_caveats
 
     record_tuning(plan.sweep, plan.searches, plan.results)
     record_seeds(plan.sweep, plan.results)
@@ -358,7 +363,7 @@ def read_with_results(
     Raises:
         UserError: If there are no results, or their settings differ from the file.
     """
-    from testbed.runner.settings_checks import update_caveats
+    from testbed.runner.validation.settings_checks import update_caveats
 
     read = partial(read_experiment, file, settings=settings, name=name, results=results)
     sweep = read(engine)

@@ -14,7 +14,7 @@ from testbed.runner.loading import install_builtin_datasets
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
     from testbed.runner.experiment import ExecutionOptions, Outcome
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
 
 log = logging.getLogger(__name__)
 FALLBACK_ENGINE = "sim"

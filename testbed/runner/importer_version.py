@@ -12,10 +12,10 @@ from testbed.network.controller import Controller
 from testbed.network.model import Network
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
-from testbed.spec.importers.mininet.version import LATEST_VERSION, use_default_version
+from testbed.spec.loader.sweep import Sweep
+from testbed.spec.network.importer_version import LATEST_VERSION, use_default_version
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
-from testbed.spec.sweep import Sweep
 
 
 def parse_as_stored(parse: Callable[[], Sweep], results: Path) -> Sweep:

@@ -19,10 +19,10 @@ from testbed.record.symlinks import check_symlinks
 from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
-    from testbed.spec.experiment import Experiment
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep, SweepConfig
     from testbed.spec.parsing.yaml_loader import Document
     from testbed.spec.run import RunSpec
-    from testbed.spec.sweep import Sweep, SweepConfig
 
 log = logging.getLogger(__name__)
 
@@ -46,10 +46,10 @@ def read_experiment(
         SpecError: If the file is invalid.
         UserError: If the engine does not support the experiment, or `only` or `settings` is invalid.
     """
-    from testbed.spec.masked_settings import mask_arguments
-    from testbed.spec.overrides import apply_overrides, attribute_errors
+    from testbed.spec.loader.masked_settings import mask_arguments
+    from testbed.spec.loader.overrides import apply_overrides, attribute_errors
+    from testbed.spec.loader.source_file import SourceFile, hash_sections
     from testbed.spec.parsing.yaml_loader import read_yaml
-    from testbed.spec.source_file import SourceFile, hash_sections
 
     path = find_builtin_experiment(file) or file
     with attribute_errors():
@@ -107,7 +107,7 @@ def match_stored_axes(sweep: Sweep, results: Path) -> Sweep:
 
 
 def _match_axis_names(sweep: Sweep, results: Path) -> Sweep:
-    from testbed.spec.matrix import format_cell_name
+    from testbed.spec.loader.matrix import format_cell_name
 
     if len(sweep.axis_spellings) < 2:
         return sweep
@@ -171,8 +171,8 @@ def read_document(document: Document, file: Path, engine: str | None = None, res
     from testbed.node.algorithm_loader import build_catalogue
     from testbed.runner.importer_version import parse_as_stored
     from testbed.runner.placement_order import use_numeric_order
+    from testbed.spec.loader.sweep import parse_sweep
     from testbed.spec.parsing.diagnostics import format_unknown
-    from testbed.spec.sweep import parse_sweep
 
     if engine is not None and engine not in ENGINES:
         raise UserError(format_unknown(str(engine), "an engine", ENGINES))

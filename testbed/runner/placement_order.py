@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from testbed.runner.importer_version import sample_stored_runs
-from testbed.spec.sweep import Sweep, SweepConfig
+from testbed.spec.loader.sweep import Sweep, SweepConfig
 from testbed.workload.partition.shards import find_placement
 
 

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING
 
 from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.runner.captures import add_captures
-from testbed.runner.search import SearchState, read_searches
 from testbed.runner.seeds import add_seeds, restore_seeds
 from testbed.runner.staleness import find_missing_or_stale
-from testbed.runner.tuning import apply_stored_rates, apply_winners, assume_finalists, check_sweep_conflicts
+from testbed.runner.tuner.search import SearchState, read_searches
+from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists, check_sweep_conflicts
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.run import RunSpec
-    from testbed.spec.sweep import Sweep
 
 
 @dataclass

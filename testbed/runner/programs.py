@@ -28,12 +28,12 @@ def read_programs(
     from pydantic import PlainValidator, TypeAdapter
 
     from testbed.runner.loading import read_document, require_single
-    from testbed.runner.settings_checks import warn_about_ignored_settings
+    from testbed.runner.validation.settings_checks import warn_about_ignored_settings
     from testbed.spec.failure_schedule import resolve_failures
+    from testbed.spec.loader.without_dataset import has_parameter_count
     from testbed.spec.parsing.yaml_loader import read_yaml, validate_document
     from testbed.spec.sections.failures import Failures, parse_failures
     from testbed.spec.sections.programs import mentions_timing_only
-    from testbed.spec.without_dataset import has_parameter_count
 
     document = original = read_yaml(file)
     sections = document.value if isinstance(document.value, dict) else {}

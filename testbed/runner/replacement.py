@@ -22,18 +22,18 @@ from testbed.record.spec_diff import summarise_changes
 from testbed.record.superseded import replace_experiment
 from testbed.runner.loading import match_stored_axes
 from testbed.runner.planning import ExperimentPlan
-from testbed.runner.search import SearchState, list_stored_trials, read_searches
 from testbed.runner.staleness import ConflictError, find_missing_or_stale, has_result, is_legacy_trial
-from testbed.runner.tuning import apply_stored_rates, apply_winners, assume_finalists, restore_tuned
-from testbed.runner.tuning_trials import TRIALS_DIR
+from testbed.runner.tuner.search import SearchState, list_stored_trials, read_searches
+from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists, restore_tuned
+from testbed.runner.tuner.tuning_trials import TRIALS_DIR
 from testbed.runner.upgrades import find_builtin_file, is_upgrade
-from testbed.spec.expand import expand
+from testbed.spec.loader.expand import expand
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
-    from testbed.spec.experiment import Experiment
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.run import AlgorithmConfig, RunSpec
-    from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
 Changes = dict[Path, list[str]]

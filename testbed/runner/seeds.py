@@ -13,9 +13,9 @@ from testbed.errors import skip_if_read_only
 from testbed.record.run_dir import RunDir
 
 if TYPE_CHECKING:
-    from testbed.spec.experiment import Experiment
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.run import RunSpec
-    from testbed.spec.sweep import Sweep
 
 log = logging.getLogger(__name__)
 DECIDING_TABLES = ("metrics", "links", "notes", "spans")
@@ -24,7 +24,7 @@ DECIDING_TABLES = ("metrics", "links", "notes", "spans")
 
 def record_seeds(sweep: Sweep, results: Path) -> None:
     """Store each algorithm's seeds, so that a results directory can be read without its experiment file."""
-    from testbed.record.seed_plan import SeedPlan, read_seed_plan, write_seed_plan
+    from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan, write_seed_plan
 
     for config in sweep.configs:
         experiment = config.experiment
@@ -51,7 +51,7 @@ def restore_seeds(sweep: Sweep, results: Path) -> Sweep:
 
 def restore_rule(sweep: Sweep, results: Path) -> Sweep:
     """Apply `seeds: auto` to each experiment that last ran with it, although its file has fixed seeds."""
-    from testbed.record.seed_plan import read_seed_plan
+    from testbed.record.annotations.seed_plan import read_seed_plan
     from testbed.spec.sections.seeds import AutoSeeds
 
     configs = []
@@ -80,8 +80,8 @@ def _map_auto(sweep: Sweep, change: Callable[[Experiment], Experiment]) -> Sweep
 
 
 def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
+    from testbed.record.annotations.seed_plan import read_seed_plan
     from testbed.record.results import find_run_keys
-    from testbed.record.seed_plan import read_seed_plan
     from testbed.spec.sections.seeds import MIN_AUTO_SEEDS
 
     assert experiment.stopping_rule is not None
@@ -103,10 +103,10 @@ def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
 
 def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Experiment:
     from testbed.analysis.comparison import Comparison
-    from testbed.analysis.measures.contenders import choose_seed_counts
-    from testbed.runner.comparison import load_runs
+    from testbed.analysis.measures.inference.contenders import choose_seed_counts
+    from testbed.runner.reporting.comparison import load_runs
     from testbed.runner.staleness import find_missing_or_stale
-    from testbed.spec.expand import expand
+    from testbed.spec.loader.expand import expand
 
     runs = expand(experiment)
     for run in runs:

@@ -18,11 +18,11 @@ from testbed.record.json_file import read_json
 from testbed.record.provenance.environment import hash_package
 from testbed.record.provenance.invocation import read_command
 from testbed.runner.loading import find_builtin_experiment
-from testbed.runner.settle import is_seeds_setting
+from testbed.runner.reporting.settle import is_seeds_setting
 from testbed.version import version
 
 if TYPE_CHECKING:
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
 
 GIT_TIMEOUT = 10.0
 

@@ -11,8 +11,8 @@ from testbed.errors import UserError
 from testbed.usercode.export import export_definition
 
 if TYPE_CHECKING:
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.parsing.yaml_loader import Document
-    from testbed.spec.sweep import Sweep
 
 Section: TypeAlias = Mapping[str, Any]
 HEADER = "# Written by testbed.Experiment.\n"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
-from testbed.analysis.measures.significance import compute_speedup, compute_speedup_interval
+from testbed.analysis.measures.inference.significance import compute_speedup, compute_speedup_interval
 
 if TYPE_CHECKING:
     from testbed.analysis.comparison import Comparison

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from testbed.analysis.comparison import Comparison
-    from testbed.analysis.figures.paper_layout import PaperFigure
+    from testbed.analysis.figures.drawing.paper_layout import PaperFigure
 
 
 class Plots(ABC):
@@ -26,7 +26,7 @@ class Plots(ABC):
         """Return the label of an algorithm, by default the fastest."""
 
     def _select_run(self, algorithm: str | None, seed: int | None) -> Comparison:
-        from testbed.analysis.figures.run_selection import analyse_run
+        from testbed.analysis.figures.drawing.run_selection import analyse_run
 
         try:
             run = analyse_run(self._get_only_analysis(), self._find_label(algorithm), seed)
@@ -51,7 +51,7 @@ class Plots(ABC):
         Returns:
             The figure, or None if no run reached the target.
         """
-        from testbed.analysis.figures.time_to_target import plot_time_to_target
+        from testbed.analysis.figures.paper.time_to_target import plot_time_to_target
 
         return _finalise(plot_time_to_target(self._get_only_analysis()))
 
@@ -64,7 +64,7 @@ class Plots(ABC):
         Returns:
             The figure, or None if there is nothing to compare.
         """
-        from testbed.analysis.figures.speedups import plot_speedups
+        from testbed.analysis.figures.paper.speedups import plot_speedups
 
         label = self._find_label(baseline) if baseline else ""
         return _finalise(plot_speedups(self._get_only_analysis(), label))
@@ -75,7 +75,7 @@ class Plots(ABC):
         Returns:
             The figure, or None if no steps were recorded.
         """
-        from testbed.analysis.figures.breakdown import plot_breakdown
+        from testbed.analysis.figures.paper.breakdown import plot_breakdown
 
         return _finalise(plot_breakdown(self._get_only_analysis()))
 
@@ -135,7 +135,7 @@ class Plots(ABC):
 
 
 def _finalise(figure: PaperFigure | None) -> Figure | None:
-    from testbed.analysis.figures.layout import finalise_layout
+    from testbed.analysis.figures.drawing.layout import finalise_layout
 
     if figure is not None:
         finalise_layout(figure)

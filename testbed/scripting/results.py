@@ -14,21 +14,21 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from testbed.analysis.measures.contributions import build_contribution_frame
+from testbed.analysis.measures.cost.energy import build_energy_frame
 from testbed.analysis.measures.curves import RUN_KEY
-from testbed.analysis.measures.energy import build_energy_frame
-from testbed.analysis.measures.outages import has_failures
+from testbed.analysis.measures.failures.contributions import build_contribution_frame
+from testbed.analysis.measures.failures.outages import has_failures
+from testbed.analysis.measures.failures.recovery import build_outage_frame
+from testbed.analysis.measures.failures.stalls import find_stalls
 from testbed.analysis.measures.privacy import build_privacy_frame
-from testbed.analysis.measures.recovery import build_outage_frame
 from testbed.analysis.measures.retarget import suggest_easier_target
-from testbed.analysis.measures.stalls import find_stalls
 from testbed.analysis.sweep import get_axis_column
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.failures import format_stall
 from testbed.errors import UserError
 from testbed.record.results import Results as Records
 from testbed.record.saved_model import list_saved_models
-from testbed.runner.comparison import LoadedRuns, find_label, retarget_comparison, split_configurations
+from testbed.runner.reporting.comparison import LoadedRuns, find_label, retarget_comparison, split_configurations
 from testbed.scripting.frames import build_lead_frame, build_time_frame
 from testbed.scripting.plots import Plots
 from testbed.scripting.what_if import WhatIf, what_if
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from testbed.analysis.comparison import Comparison
-    from testbed.runner.comparison import DirectoryComparison
+    from testbed.runner.reporting.comparison import DirectoryComparison
 
 
 def _add_stalls(records: Records) -> pd.DataFrame:
@@ -190,7 +190,7 @@ class Results(Plots):
     @cached_property
     def styles(self) -> pd.DataFrame:
         """One row per algorithm: its name and colour in the testbed's figures."""
-        from testbed.analysis.figures.styles import get_styles
+        from testbed.analysis.figures.drawing.styles import get_styles
 
         names = self._comparison.sweep.display_names
         colours = {label: style.colour for _, item in self._configs for label, style in get_styles(item).items()}

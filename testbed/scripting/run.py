@@ -100,7 +100,7 @@ def load(folder: Path | str) -> Results:
     Raises:
         UserError: If the directory does not exist, contains no finished run, or its runs are not comparable.
     """
-    from testbed.runner.comparison import load_directory
+    from testbed.runner.reporting.comparison import load_directory
 
     path = Path(folder).resolve()
     if not path.is_dir():
@@ -126,7 +126,7 @@ def load_or_run(experiment: Path | str, *, results: Path | str | None = None) ->
     Raises:
         UserError: As for `load` and `run`.
     """
-    from testbed.spec.experiment_name import read_name
+    from testbed.spec.loader.experiment_name import read_name
 
     if results is None:
         results = "." if Path.cwd().name == "results" else "results"

@@ -218,7 +218,7 @@ def _guess_file(experiment: str) -> str:
 
 def _find_experiment(experiment: str) -> Path | None:
     """Return the results directory of an experiment, else its file, or None for a built-in one without results."""
-    from testbed.spec.experiment_name import read_name
+    from testbed.spec.loader.experiment_name import read_name
 
     path, name = Path(experiment), experiment
     if os.path.isdir(experiment):

@@ -20,7 +20,7 @@ from testbed.confinement.execution import confine_user_code
 from testbed.node.algorithm_info import describe_algorithms, read_field_docs
 from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
-from testbed.spec.experiment import Experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.network.presets import PRESETS
 from testbed.spec.network.topology import SCHEMAS
 from testbed.spec.parsing.section import Section

@@ -13,8 +13,8 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.runner.comparison import DirectoryComparison, SweepComparison
 from testbed.runner.events import Batch, Listener, ProgressCallback
+from testbed.runner.reporting.comparison import DirectoryComparison, SweepComparison
 from testbed.spec.engines import ENGINES
 from testbed.spec.metric import METRICS
 from testbed.terminal.console import CONSOLE, Block, echo, echo_unwrapped, show_blocks

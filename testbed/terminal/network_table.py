@@ -16,7 +16,7 @@ from testbed.analysis.text.network import describe_channel, describe_topology, f
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
 from testbed.network.subnet import number_network
-from testbed.spec.importers.columns import format_names
+from testbed.spec.importers.tabular.columns import format_names
 from testbed.spec.network.topology import Topology
 
 MAX_ROWS = 30

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from testbed.analysis.checks.buffers import describe_effects, has_tuned_buffers
 from testbed.analysis.checks.programs import find_usage_caveats
-from testbed.analysis.measures.job_cost import extrapolate_step
+from testbed.analysis.measures.cost.job_cost import extrapolate_step
 from testbed.analysis.measures.program_usage import describe_timing_model, format_usage
-from testbed.analysis.measures.stock_buffers import estimate_from_totals
+from testbed.analysis.measures.validity.stock_buffers import estimate_from_totals
 from testbed.analysis.quantities import format_amount, format_volume
 from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job
 from testbed.analysis.text.formatting import format_count

@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from rich.table import Table
 from rich.text import Text
 
-from testbed.analysis.measures.link_speed import UTILISATION_LEVELS
+from testbed.analysis.measures.cost.link_speed import UTILISATION_LEVELS
 from testbed.analysis.quantities import MISSING, format_time
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.link_speed import FORMULA, MEASURED, build_bandwidth_rows, list_bandwidth_notes

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.runner.loading import read_document
-from testbed.runner.tuning import list_trials
+from testbed.runner.tuner.tuning import list_trials
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec

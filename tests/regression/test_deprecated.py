@@ -8,12 +8,12 @@ import pandas as pd
 import pytest
 from matplotlib.figure import Figure
 
-from testbed.analysis.figures.styles import assign_styles
+from testbed.analysis.figures.drawing.styles import assign_styles
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.results import create_empty_results
-from testbed.runner.comparison import compare_directory
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import apply_tuning
+from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.tuner.tuning import apply_tuning
 from tests.support.cli import run_without_report
 from tests.support.result_factory import make_run_spec
 
@@ -24,11 +24,11 @@ OLD_PARAMETERS = {
     "analysis.figures.metric_vs_time:score_curve": "axes label curve column style",
     "analysis.report.build:write_page": "results path summary descriptions",
     "analysis.report.curves:score_charts": "results summary",
-    "runner.comparison:OneExperiment": "path results summary subdir",
-    "runner.comparison:WholeSweep": "path sweep configs warnings subdir",
-    "runner.tuning:keep_rates": "sweep results",
-    "runner.tuning_trials:tried": "sweep results fractions",
-    "runner.tuning_trials:try_out": "trials results executor listener keep_going",
+    "runner.reporting.comparison:OneExperiment": "path results summary subdir",
+    "runner.reporting.comparison:WholeSweep": "path sweep configs warnings subdir",
+    "runner.tuner.tuning:keep_rates": "sweep results",
+    "runner.tuner.tuning_trials:tried": "sweep results fractions",
+    "runner.tuner.tuning_trials:try_out": "trials results executor listener keep_going",
 }
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
@@ -78,9 +78,11 @@ def test_curve_is_drawn_from_a_frame(name):
 def test_outputs_take_results_and_a_summary(project, tmp_path):
     current = compare_directory(project / "results/small")
     results, summary = current.results, current.summary
-    one = resolve("runner.comparison:OneExperiment")(current.path, results, summary)
+    one = resolve("runner.reporting.comparison:OneExperiment")(current.path, results, summary)
     assert one.summary is summary and isinstance(current, type(one))
-    whole = resolve("runner.comparison:WholeSweep")(current.path, current.sweep, current.configs, ("older code",))
+    whole = resolve("runner.reporting.comparison:WholeSweep")(
+        current.path, current.sweep, current.configs, ("older code",)
+    )
     assert whole.warnings == ("older code",)
     for name in ("draw_energy", "save_energy_figure"):
         assert resolve(f"analysis.figures.energy:{name}")(results, tmp_path, summary) == []
@@ -100,7 +102,7 @@ def test_removed_functions(project):
     assert resolve("analysis.measures.timing_caveats:format_caveats")(["a", "b"], {}) == ["Degraded: a (and 1 more)"]
     missed = pd.DataFrame({"algorithm": ["fedavg"], "seed": [1], "time": [float("inf")]})
     assert resolve("analysis.measures.summary:get_censoring_time")(results, missed, 2.0) == 2.0
-    outcome = resolve("runner.tuning_trials:compute_outcomes")(results, results.horizon)["fedavg"]
+    outcome = resolve("runner.tuner.tuning_trials:compute_outcomes")(results, results.horizon)["fedavg"]
     assert outcome.score == pytest.approx(comparison.summary.algorithms[0].final.value)
     assert resolve("runner.trial_cache:get_trial_result")([], project, lambda: outcome, True) is outcome
     list_warnings = resolve("spec.sections.algorithm_options:list_search_warnings")
@@ -109,16 +111,19 @@ def test_removed_functions(project):
 
 def test_tuning_takes_a_results_directory(project):
     sweep, results = read_experiment(project / "small.yaml"), project / "results"
-    fractions = resolve("runner.tuning_trials:lasting")(sweep, results)
+    fractions = resolve("runner.tuner.tuning_trials:lasting")(sweep, results)
     assert fractions == {"small": 1.0}
-    assert list(resolve("runner.tuning_trials:tried")(sweep, results, fractions)["small"]["fedavg"]) == [0.05, 0.1]
-    assert resolve("runner.tuning_trials:so_far")(sweep, results) == (1.0, None)
-    assert resolve("runner.tuning_trials:missing_trials")(sweep, results, again=False) == []
-    assert not resolve("runner.tuning_trials:has_diverged")(sweep.runs[0], results)
+    assert list(resolve("runner.tuner.tuning_trials:tried")(sweep, results, fractions)["small"]["fedavg"]) == [
+        0.05,
+        0.1,
+    ]
+    assert resolve("runner.tuner.tuning_trials:so_far")(sweep, results) == (1.0, None)
+    assert resolve("runner.tuner.tuning_trials:missing_trials")(sweep, results, again=False) == []
+    assert not resolve("runner.tuner.tuning_trials:has_diverged")(sweep.runs[0], results)
     for name in ("try_out", "run_trials"):
-        resolve(f"runner.tuning_trials:{name}")([], results, None, None, False)
+        resolve(f"runner.tuner.tuning_trials:{name}")([], results, None, None, False)
     (tuning := results / "small/tuning.json").unlink()
-    resolve("runner.tuning:keep_rates")(apply_tuning(sweep, results), results)
+    resolve("runner.tuner.tuning:keep_rates")(apply_tuning(sweep, results), results)
     assert tuning.exists()
 
 
@@ -147,9 +152,9 @@ def test_lists_and_flags_that_traits_replaced():
 
     specs = {(name, 1): make_run_spec(name, 1) for name in ("fedavg", "nbsync", "prague")}
     results = replace(create_empty_results(), specs=specs)
-    assert resolve("analysis.measures.weighting:find_weightings")(results)["fedavg"] == "samples"
+    assert resolve("analysis.measures.validity.weighting:find_weightings")(results)["fedavg"] == "samples"
     assert resolve("analysis.measures.replicas:find_stale_servers")(results) == ["nbsync"]
     assert resolve("analysis.measures.replicas:find_averaged")(results.metrics) == []
-    assert resolve("analysis.measures.graphs:group_by_graph")(results) == [{"prague": "complete"}]
-    assert resolve("analysis.measures.graphs:get_fixed_graph")(specs["prague", 1]) == "complete"
+    assert resolve("analysis.measures.validity.graphs:group_by_graph")(results) == [{"prague": "complete"}]
+    assert resolve("analysis.measures.validity.graphs:get_fixed_graph")(specs["prague", 1]) == "complete"
     assert resolve("analysis.algorithm_names:load_builtin")(specs["fedavg", 1].algorithm).roles == ("server",)

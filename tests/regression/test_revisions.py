@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load, revisions
-from testbed.record.calibration import hash_settings
+from testbed.record.annotations.calibration import hash_settings
 from testbed.record.provenance.collect import compute_provenance, diff_provenance
 from testbed.record.run_dir import RunDir
 from testbed.runner.staleness import find_pending_runs

@@ -11,7 +11,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.text.headline import format_headline, format_title
 from testbed.errors import UserError
 from testbed.runner.loading import read_document
-from testbed.runner.settings_checks import log_caveats, preview_caveats
+from testbed.runner.validation.settings_checks import log_caveats, preview_caveats
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.workload.datasets.registry import DATASETS
 from tests.support.cli import call_without_report

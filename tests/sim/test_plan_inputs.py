@@ -9,13 +9,13 @@ import numpy as np
 import pytest
 
 import testbed as tb
-from testbed.analysis.measures.ddp_estimate import estimate_ddp
+from testbed.analysis.measures.cost.ddp_estimate import estimate_ddp
 from testbed.engines.sim.fluid import FluidModel
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document
-from testbed.runner.settings_checks import check_plan_cost
-from testbed.runner.smoke_test_main import SyntheticObjective
+from testbed.runner.validation.settings_checks import check_plan_cost
+from testbed.runner.validation.smoke_test_main import SyntheticObjective
 from testbed.spec.note_names import ROUND_ENDED
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document, read_yaml

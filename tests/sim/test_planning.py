@@ -10,10 +10,10 @@ import pandas as pd
 import pytest
 
 import testbed as tb
-from testbed.analysis.measures.job_cost import count_devices
+from testbed.analysis.measures.cost.job_cost import count_devices
 from testbed.analysis.quantities import format_amount, format_job_duration, format_volume
 from testbed.errors import UserError
-from testbed.record.pricing import read_pricing
+from testbed.record.annotations.pricing import read_pricing
 from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_document
 from testbed.spec.model_size import list_assumed_shapes

@@ -34,12 +34,14 @@ UNTUNED = "Hyperparameters are untuned; add tune: {trials: 12} before quoting sp
 """What `check` and `run` print to stderr before they compare untuned algorithms."""
 PRELOADED_MODULES = (
     "testbed.analysis.figures.comparison", "testbed.analysis.report.build", "testbed.cli",
-    "testbed.node.algorithm_loader", "testbed.runner.experiment", "testbed.spec.sweep", "testbed.terminal.listener",
+    "testbed.node.algorithm_loader", "testbed.runner.experiment", "testbed.spec.loader.sweep",
+    "testbed.terminal.listener",
     "testbed.engines.inputs", "testbed.engines.programs.prepare", "testbed.engines.virtual.capacity",
-    "testbed.runner.settings_checks", "testbed.workload.objective",
+    "testbed.runner.validation.settings_checks", "testbed.workload.objective",
     "fontTools.subset", "matplotlib.backends.backend_agg", "matplotlib.backends.backend_pdf", "plotly.basedatatypes",
     "plotly.io", "pyarrow.dataset", "pyarrow.pandas_compat", "rich._emoji_codes", "urllib.request",
-    "PIL.TiffImagePlugin", "scipy.fft", "scipy.stats", "testbed.runner.report_files", "testbed.runner.search",
+    "PIL.TiffImagePlugin", "scipy.fft", "scipy.stats", "testbed.runner.reporting.report_files",
+    "testbed.runner.tuner.search",
 )  # fmt: skip
 """Modules that most commands import, including those that the libraries import on first use."""
 SERVER_ENV = {name: value for name, value in os.environ.items() if name != "COLUMNS"} | {"PYTHONPATH": str(ROOT)}

@@ -18,7 +18,7 @@ from testbed.node.algorithm_info import describe_algorithms
 from testbed.record.tables import TABLES
 from testbed.runner.loading import read_experiment
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
-from testbed.spec.experiment import Experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.network.topology import load_topology
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.parsing.section import Section

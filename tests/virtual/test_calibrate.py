@@ -9,7 +9,7 @@ from subprocess import CompletedProcess
 import pandas as pd
 import pytest
 
-from testbed.record.calibration import Calibration, read_calibration
+from testbed.record.annotations.calibration import Calibration, read_calibration
 from testbed.record.run_dir import RunDir
 from tests.support.cli import UNTUNED, run_cli
 

@@ -10,7 +10,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.analysis.measures.energy import build_energy_frame
+from testbed.analysis.measures.cost.energy import build_energy_frame
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
 from testbed.spec.sections.power import Power

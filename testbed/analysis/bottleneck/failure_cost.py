@@ -14,7 +14,7 @@ import numpy as np
 
 from testbed.analysis.bottleneck.causes import Attribution
 from testbed.analysis.bottleneck.loss_curve import LossCurve
-from testbed.analysis.measures.outages import get_host, merge_outages
+from testbed.analysis.measures.failures.outages import get_host, merge_outages
 from testbed.spec.run import Failure, RunSpec
 
 WAITS = ("idle", "timeout")

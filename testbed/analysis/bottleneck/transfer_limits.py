@@ -16,7 +16,7 @@ import pandas as pd
 
 from testbed.analysis.bottleneck.causes import Attribution
 from testbed.analysis.bottleneck.port_states import PortPath, PortStates
-from testbed.analysis.measures.outages import get_host
+from testbed.analysis.measures.failures.outages import get_host
 from testbed.network.model import Channel
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec

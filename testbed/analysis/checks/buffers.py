@@ -10,7 +10,7 @@ import pandas as pd
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.checks.simulation import list_ignored_settings
 from testbed.analysis.measures.program_usage import get_active_ends, read_usage
-from testbed.analysis.measures.stock_buffers import (
+from testbed.analysis.measures.validity.stock_buffers import (
     BufferEffect,
     estimate_from_messages,
     estimate_from_totals,

@@ -10,10 +10,10 @@ import pandas as pd
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.failures.resilience import Incidents
 from testbed.analysis.measures.replicas import ScoreOutcome
-from testbed.analysis.measures.resilience import Incidents
+from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.results import Results
-from testbed.record.scale_error import ScaleEstimate
 
 
 class Scored(Protocol):

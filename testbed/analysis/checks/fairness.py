@@ -16,10 +16,10 @@ from testbed.analysis.checks.lineup import (
     compare_weightings,
 )
 from testbed.analysis.checks.network import find_hashed_routes, find_tied_routes
-from testbed.analysis.measures.graphs import find_contended
-from testbed.analysis.measures.observed_traits import has_ring_messages, observe_traits
-from testbed.analysis.measures.ordering import are_interchangeable, name_ranked_structure
-from testbed.analysis.measures.weighting import (
+from testbed.analysis.measures.validity.graphs import find_contended
+from testbed.analysis.measures.validity.observed_traits import has_ring_messages, observe_traits
+from testbed.analysis.measures.validity.ordering import are_interchangeable, name_ranked_structure
+from testbed.analysis.measures.validity.weighting import (
     compute_sample_fractions,
 )
 from testbed.analysis.quantities import format_time

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from testbed.analysis.checks.checked import Checked, Ranked, name_algorithms
-from testbed.analysis.measures.delivery import find_undelivered
 from testbed.analysis.measures.privacy import build_privacy_frame
+from testbed.analysis.measures.validity.delivery import find_undelivered
 from testbed.analysis.quantities import format_number
 from testbed.analysis.text.formatting import capitalise, format_count
 from testbed.api.datatypes import Severity

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from testbed.analysis.measures.graphs import group_runs_by_graph
-from testbed.analysis.measures.weighting import MIN_IMBALANCE, compute_imbalance, get_weighting
+from testbed.analysis.measures.validity.graphs import group_runs_by_graph
+from testbed.analysis.measures.validity.weighting import MIN_IMBALANCE, compute_imbalance, get_weighting
 from testbed.analysis.text.formatting import join_truncated, list_names
 from testbed.record.caveat import Caveat
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS

@@ -10,9 +10,9 @@ from itertools import pairwise
 from pathlib import Path
 
 from testbed.analysis.checks.checked import Checked, name_algorithms
-from testbed.analysis.measures.ordering import MAX_INSPECTED
-from testbed.analysis.measures.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
-from testbed.analysis.measures.slowed_links import carries_models, find_slowed_links
+from testbed.analysis.measures.validity.ordering import MAX_INSPECTED
+from testbed.analysis.measures.validity.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
+from testbed.analysis.measures.validity.slowed_links import carries_models, find_slowed_links
 from testbed.analysis.text.formatting import format_count, list_names
 from testbed.api.datatypes import Severity
 from testbed.network.controller import ERRORS_FILE, LOG_FILE

@@ -6,15 +6,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from testbed.analysis.checks.checked import Checked, name_algorithms
-from testbed.analysis.measures.delivery import (
+from testbed.analysis.measures.peer_selection import PLAN_METRIC, POLICY_METRIC, WAIT_METRIC
+from testbed.analysis.measures.retarget import find_subsampled
+from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, get_display_status
+from testbed.analysis.measures.validity.delivery import (
     estimate_transfer_time,
     find_undelivered,
     find_unevaluated,
     get_model_size,
 )
-from testbed.analysis.measures.peer_selection import PLAN_METRIC, POLICY_METRIC, WAIT_METRIC
-from testbed.analysis.measures.retarget import find_subsampled
-from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, get_display_status
 from testbed.analysis.quantities import format_duration
 from testbed.analysis.text.failures import describe_incidents
 from testbed.analysis.text.formatting import format_count, join_truncated

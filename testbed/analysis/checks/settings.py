@@ -54,7 +54,7 @@ def _check_schedule(run: RunSpec) -> Iterator[Caveat]:
 
 
 def check_stored(comparison: Checked) -> Iterator[Caveat]:
-    """Report what `testbed.runner.settings_checks` stored, unless it concerns only algorithms that are not compared."""
+    """Report what the checks of the settings stored, unless it concerns only algorithms that are not compared."""
     results = comparison.results
     labels = {run.algorithm.label for run in results.specs.values()}
     for caveat in results.settings_caveats:

@@ -10,10 +10,10 @@ from pathlib import Path
 
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.resilience import Incidents
+from testbed.analysis.measures.failures.resilience import Incidents
 from testbed.analysis.text.formatting import capitalise, format_signed_percent
 from testbed.network.plan import MAX_SITES
-from testbed.record.calibration import Calibration
+from testbed.record.annotations.calibration import Calibration
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES

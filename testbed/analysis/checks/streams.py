@@ -14,8 +14,8 @@ import pandas as pd
 
 from testbed.analysis.bottleneck.port_states import PortStates
 from testbed.analysis.checks.checked import Checked, name_algorithms
+from testbed.analysis.measures.failures.outages import RunView, iter_runs
 from testbed.analysis.measures.network_bytes import get_hosts, select_inter_host
-from testbed.analysis.measures.outages import RunView, iter_runs
 from testbed.analysis.measures.time_intervals import union_length
 from testbed.network.busiest_port import find_busiest_port
 from testbed.network.sysctl import compute_max_window

@@ -11,9 +11,9 @@ from testbed.analysis.checks.runs import describe_degraded
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.failures import describe_incidents
 from testbed.analysis.text.formatting import format_count
+from testbed.record.annotations.scale_error import find_scale_caveats
 from testbed.record.caveat import Caveat, is_repeated, select_caveats, sort_caveats
 from testbed.record.caveat_kinds import Merge, get_kind
-from testbed.record.scale_error import find_scale_caveats
 
 
 def merge_caveats(

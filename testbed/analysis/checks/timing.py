@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.checks.lineup import describe_unknown_trait
-from testbed.analysis.measures.delivery import find_oversized
-from testbed.analysis.measures.round_timing import MIN_ROUNDS, measure_rounds
-from testbed.analysis.measures.stock_buffers import has_limited_path
+from testbed.analysis.measures.cost.round_timing import MIN_ROUNDS, measure_rounds
+from testbed.analysis.measures.validity.delivery import find_oversized
+from testbed.analysis.measures.validity.stock_buffers import has_limited_path
 from testbed.network.nccl import AWS_STREAMS
+from testbed.record.annotations.scale_error import find_scale_caveats
 from testbed.record.caveat import Caveat
-from testbed.record.scale_error import find_scale_caveats
 from testbed.spec.gpu import Gpu
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.profiles import load_builtin_profiles

@@ -11,10 +11,10 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
 from testbed.analysis.figures.comparison import save_figure
-from testbed.analysis.figures.fonts import escape_text
-from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.styles import BLACK, GREY, SLATE, style_axes
-from testbed.analysis.figures.worker_groups import MAX_WORKERS, average_similar_workers
+from testbed.analysis.figures.drawing.fonts import escape_text
+from testbed.analysis.figures.drawing.inline import InlineFigure
+from testbed.analysis.figures.drawing.styles import BLACK, GREY, SLATE, style_axes
+from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS, average_similar_workers
 from testbed.analysis.measures.label_skew import describe_skew
 from testbed.analysis.quantities import format_number
 from testbed.analysis.text.workload import describe_partition, strip_directory

@@ -19,24 +19,24 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
 from testbed.analysis.comparison import Comparison, Curve
-from testbed.analysis.figures.fonts import (
+from testbed.analysis.figures.drawing.fonts import (
     escape_text,
     omit_layout_tables,
     register_fallback_fonts,
     sanitise_figure,
 )
-from testbed.analysis.figures.layout import freeze_layout
-from testbed.analysis.figures.line_labels import label_hline
-from testbed.analysis.figures.metric_axis import describe_off_scale, find_first_outage, set_score_axis
+from testbed.analysis.figures.drawing.layout import freeze_layout
+from testbed.analysis.figures.drawing.line_labels import label_hline
+from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, find_first_outage, set_score_axis
+from testbed.analysis.figures.drawing.paper_layout import PaperFigure
+from testbed.analysis.figures.drawing.png import render_png
+from testbed.analysis.figures.drawing.point_labels import HALO
+from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.styles import BLACK, GREY, LOG_SCALE_RATIO, RED, Style, get_styles, style_axes
+from testbed.analysis.figures.drawing.target_markers import mark_crossings
 from testbed.analysis.figures.network_panel import draw_network
 from testbed.analysis.figures.outages import draw_downtime, mark_stalls
-from testbed.analysis.figures.paper_layout import PaperFigure
-from testbed.analysis.figures.png import render_png
-from testbed.analysis.figures.point_labels import HALO
 from testbed.analysis.figures.ranking_panel import draw_ranking, list_rows, measure_names
-from testbed.analysis.figures.screen_layout import create_screen_figure
-from testbed.analysis.figures.styles import BLACK, GREY, LOG_SCALE_RATIO, RED, Style, get_styles, style_axes
-from testbed.analysis.figures.target_markers import mark_crossings
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.caption import describe_replica_scores, format_paper_caption
 from testbed.analysis.text.explanation import describe_bottleneck

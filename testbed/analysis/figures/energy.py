@@ -6,14 +6,14 @@ import math
 from pathlib import Path
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import save_figure
-from testbed.analysis.figures.metric_axis import set_score_axis
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.metric_axis import set_score_axis
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, FigureLike, PaperFigure
+from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.styles import get_styles
+from testbed.analysis.figures.drawing.target_markers import describe_curves, mark_outcomes
 from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handle
-from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, FigureLike, PaperFigure
-from testbed.analysis.figures.screen_layout import create_screen_figure
-from testbed.analysis.figures.styles import get_styles
-from testbed.analysis.figures.target_markers import describe_curves, mark_outcomes
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import choose_energy_unit, format_joules
 from testbed.analysis.text.energy import describe_power

@@ -10,10 +10,10 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures.fonts import escape_text
-from testbed.analysis.figures.paper_layout import LABEL_SIZE
-from testbed.analysis.figures.screen_layout import create_screen_figure
-from testbed.analysis.figures.styles import Style, assign_styles
+from testbed.analysis.figures.drawing.fonts import escape_text
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE
+from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.styles import Style, assign_styles
 from testbed.analysis.quantities import format_job_duration, format_time, format_volume
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.amounts import ACCURACY_NOTE, format_money

@@ -7,13 +7,13 @@ from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
 from testbed.analysis.comparison import Comparison, Curve
-from testbed.analysis.figures import paper_layout as paper
 from testbed.analysis.figures.comparison import get_time_label
-from testbed.analysis.figures.metric_axis import describe_off_scale, find_first_outage, set_score_axis
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, find_first_outage, set_score_axis
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
+from testbed.analysis.figures.drawing.styles import BLACK, LOG_SCALE_RATIO, Style, get_styles
+from testbed.analysis.figures.drawing.target_markers import describe_curves, get_outcome_style, mark_outcomes
 from testbed.analysis.figures.outages import draw_downtime, make_stall_handles, mark_stalls
-from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
-from testbed.analysis.figures.styles import BLACK, LOG_SCALE_RATIO, Style, get_styles
-from testbed.analysis.figures.target_markers import describe_curves, get_outcome_style, mark_outcomes
 from testbed.analysis.quantities import choose_byte_unit
 from testbed.analysis.text.caption import describe_replica_scores
 from testbed.analysis.text.formatting import capitalise

@@ -21,12 +21,12 @@ from matplotlib.collections import LineCollection
 from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 
-from testbed.analysis.figures import map_layout as layout
 from testbed.analysis.figures.comparison import save_figure
-from testbed.analysis.figures.fonts import escape_text
-from testbed.analysis.figures.inline import InlineFigure
-from testbed.analysis.figures.point_labels import Points, place_labels
-from testbed.analysis.figures.styles import BLACK, GREY
+from testbed.analysis.figures.drawing import map_layout as layout
+from testbed.analysis.figures.drawing.fonts import escape_text
+from testbed.analysis.figures.drawing.inline import InlineFigure
+from testbed.analysis.figures.drawing.point_labels import Points, place_labels
+from testbed.analysis.figures.drawing.styles import BLACK, GREY
 from testbed.analysis.text.network import describe_topology, format_hosts, format_rate
 from testbed.network.model import Link, Network
 from testbed.spec.network.topology import Topology

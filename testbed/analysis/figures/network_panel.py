@@ -9,10 +9,10 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 
-from testbed.analysis.figures import map_layout as layout
-from testbed.analysis.figures.fonts import elide, measure_text, sanitise_text
-from testbed.analysis.figures.point_labels import Points, place_labels
-from testbed.analysis.figures.styles import BLACK, GREY, RED
+from testbed.analysis.figures.drawing import map_layout as layout
+from testbed.analysis.figures.drawing.fonts import elide, measure_text, sanitise_text
+from testbed.analysis.figures.drawing.point_labels import Points, place_labels
+from testbed.analysis.figures.drawing.styles import BLACK, GREY, RED
 from testbed.analysis.text.environment import list_link_ranges
 from testbed.analysis.text.formatting import format_count
 from testbed.network.model import Link, Network, Site

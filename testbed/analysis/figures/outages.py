@@ -9,12 +9,12 @@ from matplotlib.lines import Line2D
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
-from testbed.analysis.figures.styles import BLACK, RED, Style, get_styles
-from testbed.analysis.figures.worker_groups import average_workers, describe_groups
-from testbed.analysis.measures.contributions import compute_mean_shares, list_counted_runs
-from testbed.analysis.measures.outages import compute_downtime_profile, has_failures
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
+from testbed.analysis.figures.drawing.styles import BLACK, RED, Style, get_styles
+from testbed.analysis.figures.drawing.worker_groups import average_workers, describe_groups
+from testbed.analysis.measures.failures.contributions import compute_mean_shares, list_counted_runs
+from testbed.analysis.measures.failures.outages import compute_downtime_profile, has_failures
 from testbed.analysis.measures.summary import Summary
 from testbed.record.results import Results
 from testbed.spec.note_names import ACCEPTED

@@ -12,9 +12,9 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.fonts import elide, escape_text
-from testbed.analysis.figures.link_rates import (
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.fonts import elide, escape_text
+from testbed.analysis.figures.drawing.link_rates import (
     Slowdown,
     find_slow_ports,
     format_link,
@@ -23,12 +23,12 @@ from testbed.analysis.figures.link_rates import (
     get_port_rates,
     split_periods,
 )
-from testbed.analysis.figures.paper_layout import CMAP, LABEL_SIZE, PAGE_WIDTH, PaperFigure
-from testbed.analysis.figures.run_selection import format_run, get_run_spec, select_run
-from testbed.analysis.figures.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.paper_layout import CMAP, LABEL_SIZE, PAGE_WIDTH, PaperFigure
+from testbed.analysis.figures.drawing.run_selection import format_run, get_run_spec, select_run
+from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.styles import DASHES, GREY, RED, get_styles
+from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS, describe_groups, group_workers
 from testbed.analysis.figures.slow_pulls import SlowPulls, measure_slow_pulls
-from testbed.analysis.figures.styles import DASHES, GREY, RED, get_styles
-from testbed.analysis.figures.worker_groups import MAX_WORKERS, describe_groups, group_workers
 from testbed.analysis.measures.peer_selection import (
     POLICY_METRIC,
     compute_mean_policy,

@@ -13,8 +13,8 @@ from matplotlib.ticker import MaxNLocator, PercentFormatter
 from matplotlib.transforms import offset_copy
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures.fonts import elide, measure_text
-from testbed.analysis.figures.styles import BLACK, RED, Style
+from testbed.analysis.figures.drawing.fonts import elide, measure_text
+from testbed.analysis.figures.drawing.styles import BLACK, RED, Style
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.axis_labels import format_time_label

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from testbed.analysis.figures.link_rates import Slowdown, find_longest_slowdown, get_path_ports, get_port_rates
-from testbed.analysis.figures.run_selection import get_run_spec
+from testbed.analysis.figures.drawing.link_rates import Slowdown, find_longest_slowdown, get_path_ports, get_port_rates
+from testbed.analysis.figures.drawing.run_selection import get_run_spec
 from testbed.analysis.measures.peer_selection import PULL_METRIC, list_neighbours
 from testbed.network.routes import get_channels
 from testbed.record.results import Results

@@ -16,23 +16,23 @@ from matplotlib.lines import Line2D
 from matplotlib.patches import Patch
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.fonts import elide, escape_text, shorten_site
-from testbed.analysis.figures.link_rates import find_slow_ports, format_link, format_slowdown, get_port_rates
-from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH, PHASE_COLOURS, PaperFigure
-from testbed.analysis.figures.run_selection import analyse_run, format_run, get_run_spec, select_run
-from testbed.analysis.figures.screen_layout import create_screen_figure
-from testbed.analysis.figures.styles import BLACK, RED
-from testbed.analysis.figures.worker_groups import MAX_WORKERS
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.fonts import elide, escape_text, shorten_site
+from testbed.analysis.figures.drawing.link_rates import find_slow_ports, format_link, format_slowdown, get_port_rates
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, PHASE_COLOURS, PaperFigure
+from testbed.analysis.figures.drawing.run_selection import analyse_run, format_run, get_run_spec, select_run
+from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.styles import BLACK, RED
+from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS
 from testbed.analysis.measures.activity import (
     WindowActivity,
     drop_control_messages,
     extract_window,
     select_window,
 )
-from testbed.analysis.measures.overlap import find_round_window, select_overlap_pair
-from testbed.analysis.measures.recovery import find_timeline_end, find_timeline_window
+from testbed.analysis.measures.failures.recovery import find_timeline_end, find_timeline_window
 from testbed.analysis.measures.time_intervals import Intervals, compute_bin_coverage, merge_intervals
+from testbed.analysis.measures.waiting.overlap import find_round_window, select_overlap_pair
 from testbed.record.results import Results
 
 MAX_MESSAGES = 1500

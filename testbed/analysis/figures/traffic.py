@@ -12,13 +12,20 @@ from matplotlib.ticker import PercentFormatter
 
 from testbed.analysis.bottleneck.port_states import drop_repeated_readings
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.fonts import escape_text, sanitise_text, shorten_site
-from testbed.analysis.figures.link_rates import format_port_rates, get_port_rates
-from testbed.analysis.figures.paper_layout import CHAR_WIDTH, CMAP, LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
-from testbed.analysis.figures.run_selection import analyse_run, format_run, get_run_spec
-from testbed.analysis.figures.styles import BLACK, RED
-from testbed.analysis.figures.worker_groups import group_workers
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.fonts import escape_text, sanitise_text, shorten_site
+from testbed.analysis.figures.drawing.link_rates import format_port_rates, get_port_rates
+from testbed.analysis.figures.drawing.paper_layout import (
+    CHAR_WIDTH,
+    CMAP,
+    LABEL_SIZE,
+    PAGE_WIDTH,
+    SMALL_SIZE,
+    PaperFigure,
+)
+from testbed.analysis.figures.drawing.run_selection import analyse_run, format_run, get_run_spec
+from testbed.analysis.figures.drawing.styles import BLACK, RED
+from testbed.analysis.figures.drawing.worker_groups import group_workers
 from testbed.analysis.measures.activity import sort_nodes
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.record.results import Results

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.outages import get_host, iter_runs
+from testbed.analysis.measures.failures.outages import get_host, iter_runs
 from testbed.analysis.measures.time_intervals import Intervals, merge_intervals
 from testbed.record.results import Results
 from testbed.record.tables import RING_TAGS

@@ -11,12 +11,12 @@ from dataclasses import astuple, dataclass, field
 
 import numpy as np
 
-from testbed.analysis.measures import confidence_intervals as stats
-from testbed.analysis.measures.job_cost import JobCost
+from testbed.analysis.measures.cost.job_cost import JobCost
+from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
+from testbed.analysis.measures.inference import confidence_intervals as stats
+from testbed.analysis.measures.inference.sequential import SequentialTest
+from testbed.analysis.measures.inference.speedup import Speedup, round_time_bound
 from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome
-from testbed.analysis.measures.resilience import Incidents, OutageStats
-from testbed.analysis.measures.sequential import SequentialTest
-from testbed.analysis.measures.speedup import Speedup, round_time_bound
 from testbed.record.host_usage import StepTiming
 
 
@@ -71,7 +71,7 @@ class AlgorithmSummary:
     replicas: ReplicaStats | None
     """Final replica statistics of a decentralised algorithm."""
     phase_fractions: dict[str, float] | None
-    """Mean fraction of worker time in each phase (see `testbed.analysis.measures.phases`). Sums to 1."""
+    """Mean fraction of worker time in each phase (see `testbed.analysis.measures.waiting.phases`). Sums to 1."""
     energy: EnergyUsage | None = None
     """Energy usage. None if no power model is configured."""
     epoch: Estimate | None = None

@@ -9,9 +9,9 @@ from dataclasses import astuple, dataclass
 import pandas as pd
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
+from testbed.analysis.measures.inference.significance import compute_ratio_interval, compute_speedup_interval
+from testbed.analysis.measures.inference.speedup import compute_ratio, scale_resolution
 from testbed.analysis.measures.milestones import EPOCH_TIME
-from testbed.analysis.measures.significance import compute_ratio_interval, compute_speedup_interval
-from testbed.analysis.measures.speedup import compute_ratio, scale_resolution
 
 FRAME_COLUMNS = (
     "algorithm", "target", "quantity", "seeds", "reached", "median", "low", "high", "factor", "factor_low",

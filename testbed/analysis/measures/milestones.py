@@ -8,6 +8,9 @@ from collections.abc import Sequence
 import numpy as np
 import pandas as pd
 
+from testbed.analysis.measures.cost.energy import compute_energy
+from testbed.analysis.measures.cost.job_cost import compute_job_cost
+from testbed.analysis.measures.cost.step_timings import read_timings
 from testbed.analysis.measures.curves import (
     RUN_KEY,
     compute_target_scores,
@@ -15,11 +18,8 @@ from testbed.analysis.measures.curves import (
     count_bytes_sent,
     reject_harder_targets,
 )
-from testbed.analysis.measures.energy import compute_energy
 from testbed.analysis.measures.epochs import compute_epoch_times
-from testbed.analysis.measures.job_cost import compute_job_cost
 from testbed.analysis.measures.network_bytes import get_network_messages
-from testbed.analysis.measures.step_timings import read_timings
 from testbed.record.results import Results
 from testbed.spec.metric import ACCURACY, METRICS, Metric
 

@@ -10,7 +10,7 @@ from statistics import median
 import pandas as pd
 
 from testbed.analysis.measures.curves import RUN_KEY, compute_lower_bounds, compute_scores, compute_time_to_target
-from testbed.analysis.measures.speedup import round_time_bound
+from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import SCORES, Horizon
 from testbed.spec.metric import ACCURACY, METRICS, Metric

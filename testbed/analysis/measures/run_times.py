@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from testbed.analysis.measures import confidence_intervals as stats
 from testbed.analysis.measures.curves import (
     RUN_KEY,
 )
+from testbed.analysis.measures.inference import confidence_intervals as stats
 from testbed.analysis.measures.program_usage import get_active_ends
 from testbed.record.results import Results
 from testbed.record.tables import EXIT_CODE

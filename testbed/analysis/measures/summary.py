@@ -13,15 +13,15 @@ import pandas as pd
 from testbed.analysis.measures.algorithm_summary import (
     AlgorithmSummary,
 )
-from testbed.analysis.measures.resilience import Incidents, OutageStats
-from testbed.analysis.measures.significance import (
+from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
+from testbed.analysis.measures.failures.stalls import Stall
+from testbed.analysis.measures.inference.significance import (
     is_practical_tie,
     is_significantly_faster,
 )
-from testbed.analysis.measures.speedup import round_time_bound
-from testbed.analysis.measures.stalls import Stall
+from testbed.analysis.measures.inference.speedup import round_time_bound
+from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
-from testbed.record.scale_error import ScaleEstimate
 from testbed.spec.horizon import AVERAGE, CONSENSUS
 from testbed.spec.metric import STEP_TIME, Metric
 

@@ -7,10 +7,10 @@ import math
 import pandas as pd
 import plotly.graph_objects as go
 
-from testbed.analysis.measures.phases import PHASE_LABELS, PHASES
-from testbed.analysis.measures.significance import RATIO_INTERVAL_NAME
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.significance import RATIO_INTERVAL_NAME
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.measures.waiting.phases import PHASE_LABELS, PHASES
 from testbed.analysis.quantities import format_factor
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, escape, get_line_styles
 from testbed.analysis.text.outcomes import format_speedup

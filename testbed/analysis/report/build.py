@@ -21,12 +21,12 @@ from markupsafe import Markup
 from plotly.offline import get_plotlyjs
 
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.figures.drawing.run_selection import select_run
+from testbed.analysis.figures.drawing.styles import assign_styles
 from testbed.analysis.figures.mechanisms import MECHANISMS
-from testbed.analysis.figures.run_selection import select_run
-from testbed.analysis.figures.styles import assign_styles
 from testbed.analysis.figures.traffic import compute_utilisation
-from testbed.analysis.measures.phases import PHASES, describe_phases
-from testbed.analysis.measures.stragglers import describe_stragglers
+from testbed.analysis.measures.waiting.phases import PHASES, describe_phases
+from testbed.analysis.measures.waiting.stragglers import describe_stragglers
 from testbed.analysis.report import provenance, tables
 from testbed.analysis.report.bars import plot_speedups, plot_time_breakdown
 from testbed.analysis.report.curves import plot_scores

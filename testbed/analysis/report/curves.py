@@ -9,9 +9,9 @@ import numpy as np
 import plotly.graph_objects as go
 
 from testbed.analysis.comparison import Comparison, Curve
-from testbed.analysis.figures.metric_axis import describe_off_scale, find_first_outage, get_score_limits
-from testbed.analysis.figures.styles import LOG_SCALE_RATIO
-from testbed.analysis.measures.outages import compute_downtime_profile
+from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, find_first_outage, get_score_limits
+from testbed.analysis.figures.drawing.styles import LOG_SCALE_RATIO
+from testbed.analysis.measures.failures.outages import compute_downtime_profile
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.failures import add_downtime_strip, build_stall_markers
 from testbed.analysis.report.plotly_helpers import (

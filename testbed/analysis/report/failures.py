@@ -8,8 +8,8 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from testbed.analysis.measures.contributions import compute_mean_shares
-from testbed.analysis.measures.outages import DowntimeProfile, iter_runs
+from testbed.analysis.measures.failures.contributions import compute_mean_shares
+from testbed.analysis.measures.failures.outages import DowntimeProfile, iter_runs
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.heatmaps import plot_heatmap
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, escape, get_line_styles

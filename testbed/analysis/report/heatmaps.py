@@ -9,8 +9,8 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
-from testbed.analysis.figures.link_rates import format_port_rates, get_leaf_labels
-from testbed.analysis.figures.worker_groups import MAX_WORKERS, average_similar_workers
+from testbed.analysis.figures.drawing.link_rates import format_port_rates, get_leaf_labels
+from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS, average_similar_workers
 from testbed.analysis.measures.label_skew import describe_skew
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, escape

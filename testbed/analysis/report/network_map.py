@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 from matplotlib.ticker import MaxNLocator
 
-from testbed.analysis.figures import map_layout as layout
+from testbed.analysis.figures.drawing import map_layout as layout
 from testbed.analysis.text.environment import format_range
 from testbed.analysis.text.network import format_hosts
 from testbed.network import routes

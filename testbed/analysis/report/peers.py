@@ -8,7 +8,7 @@ import pandas as pd
 import plotly.graph_objects as go
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures.run_selection import format_run, select_run
+from testbed.analysis.figures.drawing.run_selection import format_run, select_run
 from testbed.analysis.figures.slow_pulls import measure_slow_pulls
 from testbed.analysis.measures.peer_selection import POLICY_METRIC, SELECTIONS, count_pulls, list_planning_algorithms
 from testbed.analysis.report.heatmaps import plot_heatmap

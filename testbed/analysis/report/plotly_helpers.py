@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 import plotly.graph_objects as go
 
-from testbed.analysis.figures.styles import DASHES, assign_styles
+from testbed.analysis.figures.drawing.styles import DASHES, assign_styles
 from testbed.record.results import Results
 
 FloatArray = npt.NDArray[np.float64]

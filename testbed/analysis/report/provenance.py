@@ -12,7 +12,7 @@ from testbed.record.masked_files import read_masked
 from testbed.record.provenance.invocation import read_command
 from testbed.record.results import Results
 from testbed.spec.hidden_values import list_hidden_values
-from testbed.spec.matrix import format_cell_name
+from testbed.spec.loader.matrix import format_cell_name
 from testbed.spec.parsing.diagnostics import quote
 
 MAX_SPEC_LINES = 1000

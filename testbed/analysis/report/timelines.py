@@ -12,13 +12,13 @@ import numpy as np
 import pandas as pd
 from matplotlib.ticker import MaxNLocator
 
-from testbed.analysis.figures.paper_layout import shorten_node_names
-from testbed.analysis.figures.run_selection import get_run_spec
+from testbed.analysis.figures.drawing.paper_layout import shorten_node_names
+from testbed.analysis.figures.drawing.run_selection import get_run_spec
 from testbed.analysis.measures.activity import extract_window
-from testbed.analysis.measures.outages import has_failures
-from testbed.analysis.measures.recovery import find_timeline_end, find_timeline_window
-from testbed.analysis.measures.stragglers import find_blocking_messages
+from testbed.analysis.measures.failures.outages import has_failures
+from testbed.analysis.measures.failures.recovery import find_timeline_end, find_timeline_window
 from testbed.analysis.measures.time_intervals import FloatArray, Intervals, compute_bin_coverage
+from testbed.analysis.measures.waiting.stragglers import find_blocking_messages
 from testbed.analysis.report.plotly_helpers import MAX_ROWS
 from testbed.record.results import Results
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from testbed.analysis.measures.job_cost import JobCost
+from testbed.analysis.measures.cost.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_amount, format_job_duration
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck
 from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.outages import has_failures
+from testbed.analysis.measures.failures.outages import has_failures
 from testbed.analysis.measures.peer_selection import compute_long_pull_fraction
-from testbed.analysis.measures.stragglers import StragglerStats
+from testbed.analysis.measures.waiting.stragglers import StragglerStats
 from testbed.analysis.quantities import format_factor, format_number
 from testbed.analysis.text.formatting import list_names
 from testbed.analysis.text.network import format_rate

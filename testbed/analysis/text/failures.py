@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from testbed.analysis.measures.outages import get_host
-from testbed.analysis.measures.resilience import Incidents, OutageStats
-from testbed.analysis.measures.stalls import Stall
+from testbed.analysis.measures.failures.outages import get_host
+from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
+from testbed.analysis.measures.failures.stalls import Stall
 from testbed.analysis.text.formatting import format_count, join_names, join_truncated
 from testbed.api.datatypes import Severity
 from testbed.record.caveat import Caveat

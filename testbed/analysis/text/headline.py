@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.significance import compute_energy_ratio, get_tie_margin
-from testbed.analysis.measures.speedup import round_time_bound
+from testbed.analysis.measures.inference.significance import compute_energy_ratio, get_tie_margin
+from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import (
     format_factor,

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.job_cost import JobCost
+from testbed.analysis.measures.cost.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_amount, format_job_duration, format_time, format_volume
 from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job, format_money

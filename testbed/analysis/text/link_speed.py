@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from testbed.analysis.measures.algorithm_summary import describe_interval
-from testbed.analysis.measures.link_speed import UTILISATION_LEVELS, BandwidthCurve
+from testbed.analysis.measures.cost.link_speed import UTILISATION_LEVELS, BandwidthCurve
 from testbed.analysis.text.environment import choose_rate_unit
 from testbed.analysis.text.formatting import format_text_table
 

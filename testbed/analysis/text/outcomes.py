@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import (
     MISSING,

@@ -6,8 +6,8 @@ import math
 from collections import Counter
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.significance import compute_speedup
-from testbed.analysis.measures.speedup import compute_ratio
+from testbed.analysis.measures.inference.significance import compute_speedup
+from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval, format_time
 from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.json_file import read_json
-from testbed.record.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.tuning import EFFECTIVE_LR, LR, MOMENTUM

@@ -18,7 +18,7 @@ from testbed.emulation.sdn.controller import ShortestPaths
 from testbed.emulation.sdn.openflow import HANDLER, AppManager, hub
 from testbed.emulation.sdn.port_stats import PortStatsMonitor
 from testbed.network.plan import Plan
-from testbed.node.journal import Journal
+from testbed.node.process.journal import Journal
 from testbed.spec.serialisation import deserialise
 
 

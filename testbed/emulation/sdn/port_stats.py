@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 from testbed.emulation.sdn.controller import ShortestPaths
 from testbed.emulation.sdn.openflow import MAIN_DISPATCHER, Application, hub, ofp_event, ofproto_v1_3, set_ev_cls
 from testbed.network.plan import Plan
-from testbed.node.journal import Journal
+from testbed.node.process.journal import Journal
 
 Counts: TypeAlias = tuple[int, int, int]
 """Port counters: (tx_bytes, tx_packets, tx_dropped)."""

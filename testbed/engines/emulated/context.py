@@ -14,10 +14,10 @@ from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.network.plan import Host
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
-from testbed.node.loop import HighResLoop, NodeLoop
-from testbed.node.participant import RunContext
 from testbed.node.placement import NodePlacement, place_nodes
-from testbed.node.tcp_transport import BASE_PORT
+from testbed.node.process.loop import HighResLoop, NodeLoop
+from testbed.node.process.participant import RunContext
+from testbed.node.wire.tcp_transport import BASE_PORT
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
 from testbed.usercode.search import pin_packages

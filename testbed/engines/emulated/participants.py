@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from testbed.engines.emulated.status import RunError as RunError  # noqa: PLC0414 (re-exported)
-from testbed.node.participant import Pipes
+from testbed.node.process.participant import Pipes
 
 STAGE_TIMEOUT = 120.0
 """Timeout in seconds for all participants to reach the next stage."""

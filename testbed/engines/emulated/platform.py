@@ -14,8 +14,8 @@ from testbed.emulation.namespaces import enter_netns
 from testbed.engines.emulated.context import ComputeProvider
 from testbed.engines.emulated.participants import Child, fork
 from testbed.network.plan import Plan
-from testbed.node.participant import RunContext, run_participant
 from testbed.node.placement import NodePlacement
+from testbed.node.process.participant import RunContext, run_participant
 
 
 class Platform(ComputeProvider):

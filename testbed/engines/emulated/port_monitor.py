@@ -12,7 +12,7 @@ from testbed.emulation.port_counters import PortCounterReader
 from testbed.emulation.shaping import change_link
 from testbed.network.model import Link
 from testbed.network.plan import Plan
-from testbed.node.journal import Journal
+from testbed.node.process.journal import Journal
 from testbed.spec.horizon import Horizon
 
 MIN_SAMPLES = 40

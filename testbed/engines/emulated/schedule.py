@@ -18,9 +18,9 @@ from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
 from testbed.engines.emulated.status import report_status
 from testbed.network.model import Link
 from testbed.network.plan import Plan
-from testbed.node.journal import Journal
-from testbed.node.participant import LIMIT_REACHED
-from testbed.node.supervisor import get_isolation_margin
+from testbed.node.process.journal import Journal
+from testbed.node.process.participant import LIMIT_REACHED
+from testbed.node.process.supervisor import get_isolation_margin
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.run import SILENT, RunSpec

@@ -31,8 +31,8 @@ from testbed.engines.emulated.status import report_status
 from testbed.engines.emulated.user_controller import start_user_controller
 from testbed.heap import build_frozen_heap
 from testbed.network.plan import Plan
-from testbed.node.journal import Journal
-from testbed.node.participant import Pipes
+from testbed.node.process.journal import Journal
+from testbed.node.process.participant import Pipes
 from testbed.node.tasks import format_task_error
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec

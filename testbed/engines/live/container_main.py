@@ -49,7 +49,7 @@ def _run_worker(name: str, workdir: Path, records_dir: Path, report_fd: int, com
     try:
         from testbed.engines.emulated.context import build_run_context
         from testbed.engines.live.platform import HostPlatform
-        from testbed.node.participant import Pipes, run_participant
+        from testbed.node.process.participant import Pipes, run_participant
 
         config = json.loads((workdir / "launch.json").read_text())
         context = build_run_context(config, records_dir, HostPlatform(workdir, config))

@@ -23,9 +23,9 @@ from testbed.engines.emulated.participants import Child, fork
 from testbed.engines.emulated.platform import Platform
 from testbed.engines.live.timing_fidelity import TimingMonitor
 from testbed.network.plan import Plan
-from testbed.node.loop import RealTimeLoop
-from testbed.node.participant import RunContext, run_participant
 from testbed.node.placement import NodePlacement
+from testbed.node.process.loop import RealTimeLoop
+from testbed.node.process.participant import RunContext, run_participant
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
 from testbed.workload.backends.base import needs_torch

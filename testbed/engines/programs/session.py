@@ -52,7 +52,7 @@ from testbed.engines.programs.outages import Outages
 from testbed.engines.programs.overlay import protect_files
 from testbed.network.model import Change
 from testbed.network.plan import Plan
-from testbed.node.journal import Journal
+from testbed.node.process.journal import Journal
 from testbed.pidfd import open_exit_fd
 from testbed.spec.run import PAUSE, Failure, RunSpec
 from testbed.spec.serialisation import deserialise, serialise

@@ -13,8 +13,8 @@ from itertools import count
 
 from testbed.api import PeerLostError, Vector
 from testbed.engines.sim.protocols import Connection, NetworkModel
-from testbed.node.striping import split_frame
-from testbed.node.wire_format import Frame, FrameHeader
+from testbed.node.wire.striping import split_frame
+from testbed.node.wire.wire_format import Frame, FrameHeader
 from testbed.spec.run import RunSpec
 
 OnMessage = Callable[[str, FrameHeader, Vector], None]

@@ -15,7 +15,7 @@ from testbed.emulation.namespaces import join_namespace, use_pid_namespace
 from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
-from testbed.node.participant import Pipes, run_participant
+from testbed.node.process.participant import Pipes, run_participant
 
 
 def main(path: str) -> None:

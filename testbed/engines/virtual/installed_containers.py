@@ -22,8 +22,8 @@ from testbed.emulation import namespaces
 from testbed.emulation.build import get_namespace_fd
 from testbed.emulation.namespaces import bind, bind_read_only, mount, use_pid_namespace
 from testbed.engines.emulated.participants import Child, fork
-from testbed.node.participant import Pipes, RunContext, run_participant
 from testbed.node.placement import NodePlacement
+from testbed.node.process.participant import Pipes, RunContext, run_participant
 from testbed.paths import ALGORITHMS, IMPORT_ROOT, PACKAGE
 from testbed.record.output import get_part_path
 

@@ -16,8 +16,8 @@ from testbed.engines.virtual.container_workers import start_workers
 from testbed.engines.virtual.installed_containers import InstalledContainers
 from testbed.engines.virtual.reproducibility import align_clock_and_rng, prioritise_softirqs
 from testbed.network.plan import Plan
-from testbed.node.participant import RunContext
 from testbed.node.placement import NodePlacement
+from testbed.node.process.participant import RunContext
 
 
 class GuestPlatform(GuestComputeProvider, Platform):

@@ -12,8 +12,8 @@ from pathlib import Path
 from testbed.errors import UserError
 from testbed.record.json_file import read_json
 from testbed.record.provenance.invocation import FILE, update_invocation
+from testbed.spec.loader.source_file import SourceFile, hash_sections
 from testbed.spec.parsing.yaml_loader import read_yaml
-from testbed.spec.source_file import SourceFile, hash_sections
 from testbed.usercode.credentials import are_different, hash_value
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
-from testbed.spec.masked_settings import mask_command
+from testbed.spec.loader.masked_settings import mask_command
 
 FILE = "invocation.json"
 

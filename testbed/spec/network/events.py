@@ -27,7 +27,7 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_v
 from testbed.network import dynamics
 from testbed.network.model import Network
 from testbed.network.routes import find_site_paths
-from testbed.spec.importers.bandwidth_trace import QUANTITIES, LinkTrace, load_trace
+from testbed.spec.importers.traces.bandwidth_trace import QUANTITIES, LinkTrace, load_trace
 from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.parsing.diagnostics import Issue, field_error, format_unknown, raise_issues, value_error
 from testbed.spec.parsing.section import Section, accepts
@@ -177,7 +177,7 @@ class DiurnalCycle(Event):
 
 
 class Trace(Event, ImportKeys):
-    """Looped trace of bandwidth, latency or loss; see `testbed.spec.importers.bandwidth_trace` for the formats."""
+    """Looped trace of bandwidth, latency or loss; see `testbed.spec.importers.traces` for the formats."""
 
     quantities = QUANTITIES
 

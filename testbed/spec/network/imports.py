@@ -15,9 +15,9 @@ from typing import Annotated, Any, ClassVar, TypeVar
 
 from pydantic import Field, ValidationInfo, field_validator
 
-from testbed.spec.importers.columns import EXAMPLE_UNITS, convert
-from testbed.spec.importers.mapping import UNIT, ColumnMapping
-from testbed.spec.importers.trace_times import TIME_UNITS
+from testbed.spec.importers.tabular.columns import EXAMPLE_UNITS, convert
+from testbed.spec.importers.tabular.timestamps import is_date_format
+from testbed.spec.importers.traces.trace_times import TIME_UNITS
 from testbed.spec.parsing.diagnostics import (
     Issue,
     field_error,
@@ -26,9 +26,9 @@ from testbed.spec.parsing.diagnostics import (
     format_unknown,
     raise_issues,
 )
+from testbed.spec.parsing.mapping import UNIT, ColumnMapping
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
-from testbed.spec.parsing.timestamps import is_date_format
 
 T = TypeVar("T")
 

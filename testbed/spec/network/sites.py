@@ -9,7 +9,6 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, ValidationInfo, field_validator, model_validator
 
 from testbed.network.model import Link, Network, Processing, Site
-from testbed.spec.importers.site_names import check_site_name
 from testbed.spec.network.ecmp import with_ecmp
 from testbed.spec.network.ecn import with_ecn
 from testbed.spec.network.events import Events, validate_events
@@ -22,6 +21,7 @@ from testbed.spec.network.tcp import TcpSection
 from testbed.spec.network.traffic import Flows, validate_traffic
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, raise_issues
 from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.site_names import check_site_name
 
 MAX_HOST_NAME = 10
 """Maximum host name length. Linux limits interface names to 15 characters, including the "-ethN" suffix."""

@@ -13,14 +13,13 @@ from testbed.network.dynamics import Event
 from testbed.network.model import Network, Tcp
 from testbed.network.traffic import Traffic
 from testbed.paths import NETWORKS
-from testbed.spec.importers.graph_file import SUFFIXES as GRAPHS
-from testbed.spec.importers.mapping import command_line_hints
+from testbed.spec.importers.backbones.graph_file import SUFFIXES as GRAPHS
+from testbed.spec.importers.backbones.section import BackboneSection, GraphSection, MatrixSection, TopohubSection
+from testbed.spec.importers.backbones.topohub import looks_like_topohub
+from testbed.spec.importers.mininet.section import MininetSection
 from testbed.spec.importers.mininet.topo import is_topo_reference
-from testbed.spec.importers.topohub import looks_like_topohub
-from testbed.spec.network.backbone import BackboneSection, GraphSection, MatrixSection, TopohubSection
 from testbed.spec.network.events import Trace
 from testbed.spec.network.forwarding import resolve_controller_paths, with_project
-from testbed.spec.network.mininet import MininetSection
 from testbed.spec.network.presets import PRESETS, Preset, check_worker_count
 from testbed.spec.network.sites import SitesSection
 from testbed.spec.parsing.diagnostics import (
@@ -38,6 +37,7 @@ from testbed.spec.parsing.diagnostics import (
     wrap_spec_error,
 )
 from testbed.spec.parsing.key_aliases import merge_keys
+from testbed.spec.parsing.mapping import command_line_hints
 from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document

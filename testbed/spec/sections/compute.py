@@ -14,7 +14,7 @@
       interconnect: 300 GB/s                       their NVLink or PCIe rate, for timing-only programs
       slowdown: {w3: 2}                            constant factor per worker
       jitter: {lognormal: 0.1}                     random factor with mean 1 per step; or {pareto: 2}
-      jitter: {trace: ./steps.csv}                 or measured factors; see `testbed.spec.importers.step_trace`
+      jitter: {trace: ./steps.csv}                 or measured factors; see `testbed.spec.importers.traces.step_trace`
       stragglers: {slowdown: 5, on: 10 s, off: 60 s}
       changes: [{at: 300 s, worker: w3, slowdown: 4, duration: 60 s}]
       compression: 500 MB/s                        encoding and decoding; or per method: {top_k: 200 MB/s}
@@ -35,7 +35,7 @@ from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, TypeAdapt
 
 from testbed.spec.catalogue import Context
 from testbed.spec.gpu import Gpu
-from testbed.spec.importers.step_trace import read_step_trace
+from testbed.spec.importers.traces.step_trace import read_step_trace
 from testbed.spec.parsing.counts import parse_count
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative

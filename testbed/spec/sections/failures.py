@@ -22,8 +22,8 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo
 
 from testbed.network.model import Network
 from testbed.spec.failure_schedule import MAX_OUTAGES, RESOLUTION, estimate_outages
-from testbed.spec.importers.availability_trace import QUANTITIES, AvailabilityTrace, Outages, load_availability
-from testbed.spec.importers.columns import format_names
+from testbed.spec.importers.tabular.columns import format_names
+from testbed.spec.importers.traces.availability_trace import QUANTITIES, AvailabilityTrace, Outages, load_availability
 from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.parsing.diagnostics import (
     Issue,
@@ -91,7 +91,7 @@ def _load_trace(value: Any, info: ValidationInfo) -> AvailabilityTrace:
 
 
 class TraceSection(ImportKeys):
-    """Outages from a file; see `testbed.spec.importers.availability_trace` for the layouts."""
+    """Outages from a file; see `testbed.spec.importers.traces.availability_trace` for the layouts."""
 
     quantities = QUANTITIES
 

@@ -11,7 +11,7 @@
       payload: 44.7 MB                overrides the model size on the wire
       scale: 1/100                    scales down the payload and all bandwidths
 
-    workload: {parameters: 1B, precision: bf16}     times steps without a dataset; see `testbed.spec.without_dataset`
+    workload: {parameters: 1B, precision: bf16}     times steps without a dataset; see `loader/without_dataset.py`
 
 Learning rate schedules use the global sample count, so they are the same for every algorithm.
 """

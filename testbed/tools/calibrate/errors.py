@@ -13,7 +13,7 @@ import pandas as pd
 
 from testbed.analysis.measures.curves import compute_scores
 from testbed.analysis.measures.milestones import compute_run_times
-from testbed.record.calibration import Calibration, EventTiming, hash_settings
+from testbed.record.annotations.calibration import Calibration, EventTiming, hash_settings
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon

@@ -7,20 +7,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.record.calibration import PROBES_DIR, Calibration, write_calibration
+from testbed.record.annotations.calibration import PROBES_DIR, Calibration, write_calibration
 from testbed.record.run_dir import lock_experiment
-from testbed.runner.comparison import log_incomplete_runs
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor, complete_swaps, execute_batch
-from testbed.runner.finished_runs import list_expected_runs
 from testbed.runner.loading import read_experiment, require_single
-from testbed.runner.smoke_test import run_smoke_tests
+from testbed.runner.reporting.comparison import log_incomplete_runs
+from testbed.runner.reporting.finished_runs import list_expected_runs
 from testbed.runner.staleness import find_pending_runs
-from testbed.runner.tuning import apply_tuning
+from testbed.runner.tuner.tuning import apply_tuning
+from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
-    from testbed.spec.experiment import Experiment
+    from testbed.spec.loader.experiment import Experiment
 
 
 @dataclass(frozen=True)

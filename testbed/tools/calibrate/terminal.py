@@ -7,7 +7,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.text.formatting import format_signed_percent
-from testbed.record.calibration import Calibration, EventTiming
+from testbed.record.annotations.calibration import Calibration, EventTiming
 
 TOLERANCE = 0.10
 """Relative timing error above which simulated times are considered unreliable."""

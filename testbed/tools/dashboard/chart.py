@@ -9,8 +9,8 @@ from itertools import pairwise
 
 from matplotlib.ticker import MaxNLocator
 
-from testbed.analysis.figures.metric_axis import compute_limits
-from testbed.analysis.figures.styles import CONTROL_GREY, assign_styles
+from testbed.analysis.figures.drawing.metric_axis import compute_limits
+from testbed.analysis.figures.drawing.styles import CONTROL_GREY, assign_styles
 from testbed.analysis.report.plotly_helpers import choose_log_ticks
 from testbed.analysis.report.sweep import MAX_PANELS, compute_time_limits, list_panels, list_utilisation_panels
 from testbed.analysis.sweep import SweepSummary

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from itertools import cycle
 from typing import TypeAlias
 
-from testbed.analysis.figures.styles import LOG_SCALE_RATIO
+from testbed.analysis.figures.drawing.styles import LOG_SCALE_RATIO
 from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.quantities import MISSING, format_number
 from testbed.analysis.report.curves import AXES, find_log_start
@@ -22,7 +22,7 @@ from testbed.record.provenance.collect import diff_provenance
 from testbed.record.provenance.experiment_file import describe_edited_file
 from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes, summarise_changes
-from testbed.runner.finished_runs import describe_edited_code
+from testbed.runner.reporting.finished_runs import describe_edited_code
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.tools.dashboard.chart import Chart, LineStyle, assign_line_styles, plot_curves

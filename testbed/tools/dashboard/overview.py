@@ -10,7 +10,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
-from testbed.analysis.measures.link_speed import join_measurements
+from testbed.analysis.measures.cost.link_speed import join_measurements
 from testbed.analysis.report.curves import find_log_start
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.environment import describe_network
@@ -21,8 +21,8 @@ from testbed.analysis.text.workload import describe_model_size
 from testbed.network.scaling import scale_network
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.symlinks import SWEEP_FILES, is_inside
-from testbed.runner.axis_values import find_axis_values
-from testbed.runner.tuning_trials import TRIALS_DIR
+from testbed.runner.reporting.axis_values import find_axis_values
+from testbed.runner.tuner.tuning_trials import TRIALS_DIR
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import CONTROL, RunSpec

@@ -16,7 +16,7 @@ from testbed.record.progress_file import FILE, BatchProcess, Report, read_report
 from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.record.superseded import get_rerun_path
 from testbed.record.symlinks import ExternalLinkError, check_symlinks
-from testbed.runner.tuning_trials import HORIZON_FRACTIONS, TRIALS_DIR
+from testbed.runner.tuner.tuning_trials import HORIZON_FRACTIONS, TRIALS_DIR
 from testbed.spec.metric import METRICS
 from testbed.terminal.progress import FINAL_STATES, format_progress
 from testbed.terminal.watch import CommandStatus

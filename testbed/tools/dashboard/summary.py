@@ -12,10 +12,10 @@ from typing import NamedTuple, TypeAlias
 from joblib import Memory
 
 from testbed.analysis.comparison import Comparison, needs_activity
-from testbed.analysis.measures.link_speed import LinkMeasurement, measure_link
-from testbed.analysis.measures.outages import DowntimeProfile, compute_downtime_profile
+from testbed.analysis.measures.cost.link_speed import LinkMeasurement, measure_link
+from testbed.analysis.measures.failures.outages import DowntimeProfile, compute_downtime_profile
+from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.analysis.measures.run_status import describe_excluded_runs
-from testbed.analysis.measures.speedup import round_time_bound
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.curves import AXES, list_axes
 from testbed.analysis.report.settings import build_trial_tables, list_settings
@@ -25,14 +25,14 @@ from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.tuning import list_outdated_settings
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir
-from testbed.record.calibration import FILE as CALIBRATION
+from testbed.record.annotations.calibration import FILE as CALIBRATION
+from testbed.record.annotations.energy import FILE as POWER
+from testbed.record.annotations.learning_rates import TRIALS_FILE
+from testbed.record.annotations.pricing import FILE as PRICES
+from testbed.record.annotations.seed_plan import FILE as SEED_PLAN
 from testbed.record.caveat import FILE as CAVEATS
 from testbed.record.caveat import select_caveats
-from testbed.record.energy import FILE as POWER
-from testbed.record.learning_rates import TRIALS_FILE
-from testbed.record.pricing import FILE as PRICES
 from testbed.record.results import load_results
-from testbed.record.seed_plan import FILE as SEED_PLAN
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.spec.shown_settings import get_shown_lr

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations
 
 from testbed.network.model import Channel
-from testbed.spec.importers.site_names import MAX_SITE_NAME
+from testbed.spec.parsing.site_names import MAX_SITE_NAME
 from testbed.spec.parsing.units import DURATION, PERCENTAGE, SIZE, Quantity, format_quantity
 from testbed.tools.measure.estimates import compute_retransmitted_fraction, estimate_goodput, format_rate
 from testbed.tools.measure.fit import Direction, FittedNetwork, FittedSite

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from testbed.spec.importers.ping import list_rtts
+from testbed.spec.importers.tabular.ping import list_rtts
 from testbed.tools.measure.records import HostRecord, Pair, PingRecord
 from testbed.tools.measure.shell import MeasurementError, RemoteShell, get_last_line
 

@@ -9,7 +9,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from testbed.network.model import Channel
-from testbed.spec.importers.iperf import list_reports
+from testbed.spec.importers.tabular.iperf import list_reports
 from testbed.tools.measure.estimates import align_flows, estimate_goodput, format_rate, scales_with_streams
 from testbed.tools.measure.probes import Session, inspect_host, run_iperf, run_pings
 from testbed.tools.measure.records import ExchangeRecord, FlowRecord, Measurements, Pair, list_incoming, list_outgoing

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.errors import UserError
 from testbed.record.symlinks import check_symlinks
-from testbed.runner.comparison import ExperimentComparison
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.experiment import run_experiment
 from testbed.runner.loading import read_document, require_single
-from testbed.runner.tuning_trials import HORIZON_FRACTIONS
+from testbed.runner.reporting.comparison import ExperimentComparison
+from testbed.runner.tuner.tuning_trials import HORIZON_FRACTIONS
 from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.catalogue import is_path
 from testbed.spec.engines import ENGINES
@@ -52,7 +52,7 @@ from testbed.tools.studies.subsets import build_subset
 
 if TYPE_CHECKING:
     from testbed.runner.experiment import ExecutionOptions
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
 
 Sections: TypeAlias = Mapping[str, Any]
 """The content of an experiment file."""
@@ -156,7 +156,7 @@ def derive_results_name(source: str, payload: str = "", step: str = "") -> str:
     Raises:
         SpecError: If no valid name can be derived from the file name.
     """
-    from testbed.spec.experiment_name import derive_name
+    from testbed.spec.loader.experiment_name import derive_name
 
     document = _read_if_experiment(Path(source))
     if document is not None and "name" in document.value:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from testbed.analysis.quantities import format_duration
 from testbed.engines.runtime_estimate import STARTUP_TIME, estimate_makespan, estimate_runtime
 from testbed.runner.events import Batch, Listener, ProgressCallback
-from testbed.runner.tuning_trials import HORIZON_FRACTIONS
+from testbed.runner.tuner.tuning_trials import HORIZON_FRACTIONS
 
 if TYPE_CHECKING:
     from testbed.record.progress import Progress

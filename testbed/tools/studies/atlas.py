@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import EXPERIMENTS
-from testbed.runner.comparison import compare
 from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import (
     find_builtin_experiment,
@@ -19,6 +18,7 @@ from testbed.runner.loading import (
     read_experiment,
     select_configs,
 )
+from testbed.runner.reporting.comparison import compare
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.tools.studies.common import require_finished, shorten_path, write_markdown
@@ -26,7 +26,7 @@ from testbed.tools.studies.subsets import build_subset
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
     from testbed.tools.studies.leaderboard import RankEntry
 
 log = logging.getLogger(__name__)
@@ -47,7 +47,7 @@ def add_to_atlas(
         UserError: If the algorithm or the baseline is invalid, or no run finishes.
     """
     from testbed.node.algorithm_loader import list_algorithm_names
-    from testbed.spec.experiment_name import derive_name
+    from testbed.spec.loader.experiment_name import derive_name
     from testbed.spec.parsing.yaml_loader import Document, read_yaml
     from testbed.tools.studies.leaderboard import compute_ranks, read_reference_times
 

@@ -17,8 +17,8 @@ from testbed.tools.studies.common import SIM_ENGINE, shorten_path, summarise_stu
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.summary import Summary
-    from testbed.spec.experiment import Experiment
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep
     from testbed.tools.studies.claim_schema import Claim, QualityClaim
     from testbed.tools.studies.pages.claims import ClaimResult, StudySummary
 

@@ -10,12 +10,12 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.patches import Patch
 
-from testbed.analysis.figures import paper_layout as paper
-from testbed.analysis.figures.fonts import escape_text
-from testbed.analysis.figures.speedups import draw_whisker, set_speedup_axis
-from testbed.analysis.figures.styles import BLACK, GREY
-from testbed.analysis.measures.significance import compute_speedup
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.fonts import escape_text
+from testbed.analysis.figures.drawing.styles import BLACK, GREY
+from testbed.analysis.figures.paper.speedups import draw_whisker, set_speedup_axis
+from testbed.analysis.measures.inference.significance import compute_speedup
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.tools.studies.claim_schema import Claim
 

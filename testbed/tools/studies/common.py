@@ -14,14 +14,14 @@ from testbed.errors import UserError, convert_write_errors
 from testbed.paths import PROJECT
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
-from testbed.runner.finished_runs import list_provenance_warnings, load_complete_results, update_targets
 from testbed.runner.loading import build_no_results_error, format_run_command
+from testbed.runner.reporting.finished_runs import list_provenance_warnings, load_complete_results, update_targets
 from testbed.runner.staleness import find_pending_runs
-from testbed.runner.tuning import apply_tuning, list_trials
+from testbed.runner.tuner.tuning import apply_tuning, list_trials
 from testbed.spec.spec_yaml import write_spec_yaml
 
 if TYPE_CHECKING:
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
     from testbed.tools.studies.pages.claims import StudySummary
 
 SIM_ENGINE = "sim"
@@ -68,7 +68,7 @@ def summarise_study(file: Path, sweep: Sweep, results: Path, engine: str | None,
         UserError: If runs are unfinished or have different settings.
     """
     from testbed.analysis.comparison import summarise_sweep
-    from testbed.runner.scale_check import update_scale_errors
+    from testbed.runner.validation.scale_check import update_scale_errors
     from testbed.tools.studies.pages.claims import StudySummary
 
     trials = list_trials(sweep, results)

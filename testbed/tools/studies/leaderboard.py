@@ -11,7 +11,7 @@ from typing import TypeAlias
 import pandas as pd
 
 from testbed.analysis.measures.algorithm_summary import Estimate
-from testbed.analysis.measures.confidence_intervals import compute_ratio_interval
+from testbed.analysis.measures.inference.confidence_intervals import compute_ratio_interval
 from testbed.analysis.quantities import format_time
 from testbed.analysis.sweep import AxisValues, SweepSummary, get_axis_column
 from testbed.analysis.text.formatting import unescape_formula

@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 from statistics import fmean
 
-from testbed.analysis.measures.speedup import compute_ratio
+from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.sweep import SweepSummary
 
 MAX_RATIO = 4.0

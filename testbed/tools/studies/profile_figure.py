@@ -6,8 +6,8 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
 
-from testbed.analysis.figures.paper_layout import LABEL_SIZE, PAGE_WIDTH
-from testbed.analysis.figures.styles import assign_styles, style_axes
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH
+from testbed.analysis.figures.drawing.styles import assign_styles, style_axes
 from testbed.analysis.sweep import MAX_ALGORITHMS_SHOWN, SweepSummary
 from testbed.tools.studies.performance_profile import MAX_RATIO, compute_profiles
 

@@ -24,17 +24,17 @@ from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.lookup import read_metadata
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.errors import UserError
+from testbed.record.annotations.learning_rates import TRIALS_FILE
 from testbed.record.json_file import read_json
-from testbed.record.learning_rates import TRIALS_FILE
 from testbed.record.revisions import REVISION_LOG, get_revision, list_components
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import apply_tuning, list_trials
-from testbed.spec.expand import expand
+from testbed.runner.tuner.tuning import apply_tuning, list_trials
+from testbed.spec.loader.expand import expand
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.parsing.yaml_loader import read_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
-from testbed.spec.sweep import Sweep
 from testbed.tools.studies.common import summarise_study
 
 DIGITS = 7

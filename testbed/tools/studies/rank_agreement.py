@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import permutations
 
-from testbed.analysis.measures.significance import is_significantly_faster
+from testbed.analysis.measures.inference.significance import is_significantly_faster
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary, find_winner
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from testbed.spec.sections.tuning import ALL_ALGORITHMS
 
 if TYPE_CHECKING:
-    from testbed.spec.sweep import Sweep
+    from testbed.spec.loader.sweep import Sweep
 
 
 def build_subset(sections: Mapping[str, Any], build: Callable[[Mapping[str, Any]], Sweep]) -> Sweep:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.outages import get_host
+from testbed.analysis.measures.failures.outages import get_host
 from testbed.network.model import Network
 from testbed.tools.trace.format import Tracks, format_event
 from testbed.tools.trace.threads import IntArray, Slices, assign_threads, bind_arrows

@@ -18,7 +18,7 @@ from testbed.network.model import Network
 from testbed.network.relaxation import explain_fixed_server
 from testbed.network.routes import compute_site_rtt, find_site_paths
 from testbed.record.results import Results
-from testbed.spec.experiment import Experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.relax import SETTINGS, Relaxation
 from testbed.tools.what_if.free_changes import NO_IDLE_RESTART, list_tcp_changes, list_tcp_names

@@ -11,7 +11,7 @@ from typing import Literal, TypeAlias
 
 import pandas as pd
 
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import diff_provenance

@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 
 from testbed.analysis.bottleneck.transfer_limits import MAX_CONTROL_BYTES
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.confidence_intervals import compute_ratio_interval, sample_median
-from testbed.analysis.measures.speedup import Speedup, compare_times
-from testbed.analysis.measures.step_timings import read_timings
+from testbed.analysis.measures.cost.step_timings import read_timings
+from testbed.analysis.measures.inference.confidence_intervals import compute_ratio_interval, sample_median
+from testbed.analysis.measures.inference.speedup import Speedup, compare_times
 from testbed.record.caveat import select_caveats
 from testbed.record.results import Results
 from testbed.record.tables import EXIT_CODE
-from testbed.spec.experiment import Experiment
 from testbed.spec.horizon import STOP_GRACE_PERIOD
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.metric import METRICS, STEP_TIME
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.horizon import MAX_DURATION

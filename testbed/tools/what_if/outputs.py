@@ -10,9 +10,9 @@ from testbed.analysis.figures.comparison import save_figure
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import restore_ownership
-from testbed.runner.comparison import REPORT_FILE, WRITE_HINT, compare_experiment, write_report
+from testbed.runner.reporting.comparison import REPORT_FILE, WRITE_HINT, compare_experiment, write_report
 from testbed.spec.engines import ENGINES
-from testbed.spec.sweep import Sweep
+from testbed.spec.loader.sweep import Sweep
 from testbed.tools.what_if.figure import plot_gains
 from testbed.tools.what_if.findings import SUFFIX, Findings, read_findings, write_findings
 from testbed.tools.what_if.report import build_section

@@ -25,15 +25,15 @@ from testbed.record.results import Results
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, tune_experiment
 from testbed.runner.loading import install_builtin_datasets
-from testbed.runner.settings_checks import warn_about_ignored_settings
-from testbed.spec.expand import expand
-from testbed.spec.experiment import Experiment
+from testbed.runner.validation.settings_checks import warn_about_ignored_settings
+from testbed.spec.loader.expand import expand
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.metric import STEP_TIME
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.sections.relax import MAX_FACTOR, Relaxation
 from testbed.spec.sections.seeds import MAX_NUM_SEEDS
 from testbed.spec.sim_limits import PACKETS, list_unsupported
-from testbed.spec.sweep import Sweep
 from testbed.tools.what_if import measurement
 from testbed.tools.what_if.candidates import SUBJECTS, list_candidates
 from testbed.tools.what_if.findings import SUFFIX, AlgorithmGains, Findings

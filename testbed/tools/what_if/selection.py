@@ -10,8 +10,8 @@ from typing import TypeAlias
 from testbed.analysis.algorithm_names import format_algorithm
 from testbed.analysis.text.formatting import join_names
 from testbed.record.run_dir import RunDir
-from testbed.spec.expand import expand
-from testbed.spec.experiment import Experiment
+from testbed.spec.loader.expand import expand
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.sections.relax import Relaxation
 from testbed.tools.what_if.candidates import describe_change, format_relax
 from testbed.tools.what_if.findings import MIN_SPEEDUP, AlgorithmGains, Gain, Group

@@ -15,13 +15,13 @@ from testbed.record.results import Results, load_results
 from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, run_experiment
-from testbed.runner.finished_runs import list_expected_runs
-from testbed.spec.expand import expand
-from testbed.spec.experiment import Experiment
+from testbed.runner.reporting.finished_runs import list_expected_runs
 from testbed.spec.hidden_values import hash_hidden_values
+from testbed.spec.loader.expand import expand
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.sweep import Sweep, SweepConfig
 from testbed.spec.sections.relax import Relaxation
 from testbed.spec.serialisation import serialise
-from testbed.spec.sweep import Sweep, SweepConfig
 from testbed.tools.what_if.reuse import copy_finished_runs, find_finished_run
 
 log = logging.getLogger(__name__)

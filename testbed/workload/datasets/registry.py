@@ -11,13 +11,6 @@ from testbed.workload.datasets.base import Dataset, DatasetError, DatasetInfo, M
 from testbed.workload.datasets.cache import load_metadata
 from testbed.workload.datasets.char_lm import TINY_SHAKESPEARE, load_tiny_shakespeare
 from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, load_cifar10, load_cifar100
-from testbed.workload.datasets.custom import (
-    get_custom_digest,
-    get_custom_info,
-    get_labelled_info,
-    rebuild_custom,
-    refresh_custom,
-)
 from testbed.workload.datasets.digits import load_uci_digits
 from testbed.workload.datasets.fashion_mnist import (
     FASHION_MNIST,
@@ -28,6 +21,13 @@ from testbed.workload.datasets.fashion_mnist import (
 from testbed.workload.datasets.least_squares import make_least_squares
 from testbed.workload.datasets.mnist import MNIST, load_mnist
 from testbed.workload.datasets.shakespeare import SHAKESPEARE, load_shakespeare
+from testbed.workload.datasets.user.loader import (
+    get_custom_digest,
+    get_custom_info,
+    get_labelled_info,
+    rebuild_custom,
+    refresh_custom,
+)
 
 DATASETS: dict[str, DatasetInfo] = {
     "fashion-mnist": DatasetInfo(

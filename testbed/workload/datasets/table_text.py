@@ -11,10 +11,10 @@ import numpy as np
 from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.spec.table_reference import TABLE_SUFFIXES, TableReference
 from testbed.workload.datasets.base import Array, DatasetError
-from testbed.workload.datasets.cells import NO_NAME, Sheet, fold_category, read_sheet
 from testbed.workload.datasets.labels import fold_name, merge_names
-from testbed.workload.datasets.lazy_inspection import TEST_FRACTION, select_test_rows
-from testbed.workload.datasets.table import list_table_files
+from testbed.workload.datasets.user.cells import NO_NAME, Sheet, fold_category, read_sheet
+from testbed.workload.datasets.user.lazy_inspection import TEST_FRACTION, select_test_rows
+from testbed.workload.datasets.user.table import list_table_files
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from testbed.analysis.measures.ordering import name_ranked_structure
+from testbed.analysis.measures.validity.ordering import name_ranked_structure
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.failure_schedule import resolve_failures
 from testbed.spec.run import AlgorithmConfig, Churn, FailureModel

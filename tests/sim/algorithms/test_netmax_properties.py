@@ -20,7 +20,7 @@ from testbed.network.model import Channel, Network
 from testbed.network.presets import UNSHAPED, mesh
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_experiment
-from testbed.spec.expand import expand
+from testbed.spec.loader.expand import expand
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from tests.support.quadratic import Quadratic, get_models, get_notes, solve
 

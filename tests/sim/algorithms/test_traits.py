@@ -14,7 +14,7 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.observed_traits import observe_traits
+from testbed.analysis.measures.validity.observed_traits import observe_traits
 from testbed.analysis.preview import PlannedComparison, WorkloadPreview
 from testbed.api import Traits
 from testbed.errors import UserError
@@ -22,9 +22,9 @@ from testbed.record.results import load
 from testbed.record.spec_diff import diff_specs
 from testbed.record.tables import MEAN, RING_TAGS
 from testbed.runner.loading import read_document
-from testbed.runner.settings_checks import preview_caveats
+from testbed.runner.validation.settings_checks import preview_caveats
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
-from testbed.spec.ineffective_settings import check_keys
+from testbed.spec.loader.ineffective_settings import check_keys
 from testbed.spec.note_names import WEIGHTED
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import AlgorithmConfig, RunSpec

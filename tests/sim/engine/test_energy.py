@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from algorithms.ssgd import SSGD
-from testbed.analysis.measures.energy import build_energy_frame, compute_energy, compute_host_energy
+from testbed.analysis.measures.cost.energy import build_energy_frame, compute_energy, compute_host_energy
 from testbed.record.tables import TABLES
 from testbed.spec.horizon import Horizon
 from testbed.spec.sections.power import Power

@@ -14,7 +14,7 @@ from testbed.analysis.measures import privacy
 from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.results import load
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import list_trials
+from testbed.runner.tuner.tuning import list_trials
 from tests.support.cli import run_cli
 
 pytestmark = pytest.mark.exhaustive

@@ -15,7 +15,7 @@ from testbed.network import presets
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Processing, Site, Tcp
 from testbed.network.scaling import scale_network
-from testbed.node.ring_plan import plan_ring
+from testbed.node.messaging.ring_plan import plan_ring
 from testbed.record.caveat import decode_caveat
 from testbed.spec.run import Failure, FlowModel, Workload
 from tests.sim.engine.test_node_api import get_notes, run

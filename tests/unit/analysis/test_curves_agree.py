@@ -13,12 +13,12 @@ import pytest
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.energy import plot_energy_to_accuracy
-from testbed.analysis.figures.metric_vs_rounds import plot_metric_vs_rounds
 from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
+from testbed.analysis.figures.paper.metric_vs_rounds import plot_metric_vs_rounds
 from testbed.analysis.report.curves import plot_scores
 from testbed.record import load_results
 from tests.support.result_factory import TARGET, FakeRun
-from tests.unit.analysis.measures.test_energy import WORKER
+from tests.unit.analysis.measures.cost.test_energy import WORKER
 
 QUANTITIES = {"time": "time", "sent": "bytes", "rounds": "rounds", "samples": "samples", "energy": "energy"}
 """The table's name for each axis."""

@@ -4,8 +4,8 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.checks import registry
-from testbed.runner.comparison import compare_directory
 from testbed.runner.experiment import report_comparison
+from testbed.runner.reporting.comparison import compare_directory
 from testbed.terminal.listener import TerminalListener
 from tests.support.result_factory import FakeRun
 
@@ -21,8 +21,8 @@ PARTS = (
     "analysis.report.build.compute_utilisation",
     "analysis.report.build.plot_speedups",
     "analysis.report.build.list_settings",
-    "runner.report_files.save_class_distribution",
-    "runner.report_files.save_energy_figure",
+    "runner.reporting.report_files.save_class_distribution",
+    "runner.reporting.report_files.save_energy_figure",
 )
 
 
@@ -60,7 +60,7 @@ def test_every_failing_part_is_named_and_the_answer_remains(directory, monkeypat
 
 def test_failing_report_leaves_the_figure(directory, monkeypatch, caplog):
     monkeypatch.delenv("TESTBED_STRICT")
-    monkeypatch.setattr("testbed.runner.report_files.write_report", fail_with("planted"))
+    monkeypatch.setattr("testbed.runner.reporting.report_files.write_report", fail_with("planted"))
     names = [path.name for path in compare_directory(directory).write_files()]
     assert "time_to_accuracy.png" in names
     assert "report.html" not in names

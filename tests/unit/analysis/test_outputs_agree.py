@@ -16,9 +16,9 @@ import testbed as tb
 from testbed.analysis import comparison as comparison_module
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.exports import export
-from testbed.analysis.figures.render import EXPERIMENT_PLOTS
-from testbed.analysis.figures.speedups import plot_speedups
-from testbed.analysis.figures.sweep import plot_sweep
+from testbed.analysis.figures.paper.render import EXPERIMENT_PLOTS
+from testbed.analysis.figures.paper.speedups import plot_speedups
+from testbed.analysis.figures.sweeps.sweep import plot_sweep
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.report.build import write_report
 from testbed.analysis.text.sweep import describe_sweep
@@ -26,7 +26,7 @@ from testbed.record import load_results
 from testbed.record.caveat import PROBLEMS, SEVERITIES, encode_caveat
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
-from testbed.runner.comparison import compare_directory, retarget_comparison
+from testbed.runner.reporting.comparison import compare_directory, retarget_comparison
 from testbed.tools.dashboard.summary import load_summary
 from testbed.tools.studies.pages.claims import StudySummary, render_experiments
 from testbed.tools.trackers.tracked_run import build_tracked_runs
@@ -221,11 +221,11 @@ def test_summarises_once_per_configuration_and_target(sweep_dir: Path, monkeypat
 
     for name in (functions := ("summarise", "milestones")):
         count(name)
-    monkeypatch.setattr("testbed.runner.report_files.save_figure", lambda *_: [])
-    for module in ("comparison", "energy", "render"):  # drawing the pixels takes most of the time
+    monkeypatch.setattr("testbed.runner.reporting.report_files.save_figure", lambda *_: [])
+    for module in ("comparison", "energy", "paper.render"):  # drawing the pixels takes most of the time
         monkeypatch.setattr(f"testbed.analysis.figures.{module}.save_figure", lambda *_: [])
-    monkeypatch.setattr("testbed.analysis.figures.render.finalise_layout", lambda _: None)
-    monkeypatch.setattr("testbed.analysis.figures.render.WIDTHS", {"": 7.0})
+    monkeypatch.setattr("testbed.analysis.figures.paper.render.finalise_layout", lambda _: None)
+    monkeypatch.setattr("testbed.analysis.figures.paper.render.WIDTHS", {"": 7.0})
     single = compare_directory(sweep_dir / "case=a")
     for item in (single, retarget_comparison(single, "70%")):
         assert str(tb.Results(item)) and list(item.write_files())

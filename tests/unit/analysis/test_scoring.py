@@ -10,7 +10,7 @@ import pytest
 import testbed as tb
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.exports import comparison_frame
-from testbed.analysis.figures.styles import assign_styles
+from testbed.analysis.figures.drawing.styles import assign_styles
 from testbed.analysis.measures.curves import compute_scores, compute_time_to_target
 from testbed.record.evaluations import Evaluations
 from testbed.spec.horizon import Horizon

@@ -10,7 +10,7 @@ import pytest
 import testbed as tb
 from testbed.analysis.checks.buffers import find_buffer_caveats
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.stock_buffers import estimate_from_messages
+from testbed.analysis.measures.validity.stock_buffers import estimate_from_messages
 from testbed.engines.programs.supervisor import ProgramResult
 from testbed.record.caveat import select_caveats
 from testbed.record.host_usage import HostUsage

@@ -11,13 +11,13 @@ from matplotlib.text import Text
 
 from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.figures.comparison import plot_time_to_accuracy
-from testbed.analysis.figures.fonts import sanitise_figure
-from testbed.analysis.figures.sweep import plot_sweep, plot_sweep_screen
+from testbed.analysis.figures.drawing.fonts import sanitise_figure
+from testbed.analysis.figures.sweeps.sweep import plot_sweep, plot_sweep_screen
 from testbed.network.model import Site
 from testbed.record import load_results
 from testbed.runner.loading import read_experiment
-from testbed.spec.importers.measurements import load_measurements
-from testbed.spec.importers.step_trace import read_step_trace
+from testbed.spec.importers.backbones.measurements import load_measurements
+from testbed.spec.importers.traces.step_trace import read_step_trace
 from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.result_factory import FakeRun, build_star
 

@@ -13,8 +13,8 @@ from testbed.errors import UserError
 from testbed.paths import EXPERIMENTS
 from testbed.record.provenance.invocation import read_command
 from testbed.runner.loading import find_builtin_experiment, install_builtin_datasets, read_experiment
-from testbed.runner.settings_checks import find_settings_caveats
-from testbed.spec.sweep import Sweep
+from testbed.runner.validation.settings_checks import find_settings_caveats
+from testbed.spec.loader.sweep import Sweep
 from testbed.workload.datasets import fashion_mnist, registry
 from tests.support.cli import print_comparison, run_cli, run_without_report
 

@@ -19,7 +19,7 @@ from testbed.compute.shared_memory import Job, Slot, SlotLayout
 from testbed.compute.snapshot import Snapshot
 from testbed.compute.spool import Spool, claim_files, consume_file
 from testbed.engines.live.timing_fidelity import TimingMonitor
-from testbed.node.loop import RealTimeLoop
+from testbed.node.process.loop import RealTimeLoop
 from testbed.workload.objective import Objective
 from tests.support.live_run import make_run
 

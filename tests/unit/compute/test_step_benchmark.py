@@ -12,7 +12,7 @@ from testbed.compute.step_benchmark import StepTiming, measure_steps
 from testbed.compute.step_profile import StepProfile, check_profile_path, choose_batch_sizes
 from testbed.compute.throughput_benchmark import measure_throughputs
 from testbed.errors import UserError
-from testbed.spec.expand import expand
+from testbed.spec.loader.expand import expand
 from tests.support.small_experiment import FILE, load
 
 

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from testbed.api import PeerLostError, Vector
 from testbed.network.model import Tcp
-from testbed.node.striping import ReorderBuffer, StripeAssembler, join_stripes, split_frame
-from testbed.node.tcp_transport import BASE_PORT, TcpTransport
-from testbed.node.wire_format import HEADER, Frame, FrameError, FrameHeader, pack, unpack
+from testbed.node.wire.striping import ReorderBuffer, StripeAssembler, join_stripes, split_frame
+from testbed.node.wire.tcp_transport import BASE_PORT, TcpTransport
+from testbed.node.wire.wire_format import HEADER, Frame, FrameError, FrameHeader, pack, unpack
 
 TEXT = st.text(max_size=40)
 META = st.dictionaries(TEXT, st.integers() | TEXT, max_size=3)

@@ -8,7 +8,8 @@ import pytest
 
 import testbed
 from testbed.errors import UserError
-from testbed.runner import experiment, report_cache
+from testbed.runner import experiment
+from testbed.runner.reporting import report_cache
 from tests.support.cli import call_without_report, run_cli
 
 pytestmark = pytest.mark.exhaustive
@@ -104,6 +105,6 @@ def test_loaded_results_outlive_their_directory(monkeypatch):
     loaded = testbed.load("results/e")
     shutil.rmtree("results")
     warnings = []
-    monkeypatch.setattr("testbed.runner.comparison.log.warning", lambda text, *_: warnings.append(text))
+    monkeypatch.setattr("testbed.runner.reporting.comparison.log.warning", lambda text, *_: warnings.append(text))
     assert loaded.answer == answer
     assert "has changed since it was loaded" in warnings[0]

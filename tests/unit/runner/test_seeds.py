@@ -13,14 +13,14 @@ from testbed.analysis.exports import format_comparison
 from testbed.analysis.text.caption import describe_seeds
 from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.errors import UserError
-from testbed.runner.comparison import compare_directory
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.loading import read_experiment
-from testbed.runner.search import count_trials
+from testbed.runner.reporting.comparison import compare_directory
 from testbed.runner.seeds import record_seeds, restore_seeds
+from testbed.runner.tuner.search import count_trials
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sections.seeds import StoppingRule
-from testbed.spec.sweep import Sweep
 from tests.support.cli import call_without_report, print_comparison, run_cli, run_without_report
 from tests.support.result_factory import FakeRun
 

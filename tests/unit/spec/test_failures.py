@@ -9,10 +9,10 @@ from statistics import fmean, stdev
 import pytest
 
 import testbed as tb
-from testbed.record.calibration import hash_settings
+from testbed.record.annotations.calibration import hash_settings
 from testbed.record.spec_diff import diff_specs
 from testbed.runner.programs import read_programs
-from testbed.runner.settings_checks import warn_about_ignored_settings
+from testbed.runner.validation.settings_checks import warn_about_ignored_settings
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import Failure

@@ -9,7 +9,7 @@ from itertools import product
 import pytest
 
 from testbed.record.spec_diff import diff_specs
-from testbed.spec.masked_settings import mask_command
+from testbed.spec.loader.masked_settings import mask_command
 from testbed.spec.run import AlgorithmConfig, ProgramSpec, RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.support.result_factory import make_run_spec

@@ -11,9 +11,9 @@ import pytest
 from jsonschema import Draft7Validator
 
 from testbed.node.algorithm_info import describe_algorithms
-from testbed.spec.experiment import Experiment
-from testbed.spec.matrix import expand_matrix
-from testbed.spec.overrides import apply_overrides
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.matrix import expand_matrix
+from testbed.spec.loader.overrides import apply_overrides
 from testbed.spec.parsing.yaml_loader import parse_yaml, read_yaml
 from testbed.templates.generate import TemplateError, create_experiment, write_schema
 from tests.support.manual import PAGES, iter_blocks

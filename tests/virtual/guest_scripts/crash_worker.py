@@ -9,7 +9,7 @@ from testbed.engines.emulated import platform
 from testbed.engines.emulated.session import execute_run
 from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.platform import GuestPlatform
-from testbed.node.participant import run_participant
+from testbed.node.process.participant import run_participant
 
 
 def run_or_crash(context, placement, pipes, setns):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from testbed.network.script import ImportCaveat
-from testbed.spec.importers.columns import format_names
+from testbed.spec.importers.tabular.columns import format_names
 
 DEPENDENT_SHAPING = ImportCaveat(
     "shaping may depend on the output or status of a command, but commands are not run",

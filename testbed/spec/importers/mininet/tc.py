@@ -13,7 +13,7 @@ from decimal import Decimal
 
 from testbed.network.model import Channel
 from testbed.spec.importers.mininet.queues import Egress
-from testbed.spec.importers.mininet.version import LATEST_VERSION
+from testbed.spec.network.importer_version import LATEST_VERSION
 
 ROOT = "root"
 _PREFIXES = {"": 1, "k": 10**3, "m": 10**6, "g": 10**9, "t": 10**12, "ki": 2**10, "mi": 2**20, "gi": 2**30}

@@ -23,7 +23,7 @@ from testbed.spec.importers.mininet.links import read_egress
 from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, Notes
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.shell import is_option
-from testbed.spec.importers.mininet.version import LATEST_VERSION
+from testbed.spec.network.importer_version import LATEST_VERSION
 from testbed.spec.parsing.encoding import file_error
 from testbed.usercode.file_references import get_file_stamp
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from testbed.analysis.measures.significance import compute_speedup
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.significance import compute_speedup
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.tools.studies.manual.learning import LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH
 from testbed.tools.studies.manual.real_networks import Predictions, format_median

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint
+from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.analysis.text.link_speed import FORMULA, build_bandwidth_rows, format_bandwidth
 from testbed.tools.studies.published import Publication

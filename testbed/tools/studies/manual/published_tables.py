@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from textwrap import fill
 
-from testbed.analysis.measures.significance import compute_speedup
+from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_megabytes
 from testbed.analysis.text.formatting import capitalise, format_count, format_markdown_table

@@ -27,9 +27,9 @@ from testbed.analysis.text.outcomes import format_time_to_target, format_verdict
 from testbed.analysis.text.sweep import MAX_TIED, format_time_ratio
 from testbed.analysis.text.workload import describe_task
 from testbed.record.caveat import select_caveats
-from testbed.spec.experiment import Experiment
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.metric import METRICS
-from testbed.spec.sweep import Sweep
 from testbed.tools.studies.pages.gallery import WIDTH
 from testbed.tools.studies.pages.rankings import format_profile_table
 

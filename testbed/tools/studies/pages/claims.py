@@ -8,8 +8,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.analysis.measures.algorithm_summary import Estimate
-from testbed.analysis.measures.significance import compute_epoch_speedup, compute_speedup, is_significantly_faster
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.significance import (
+    compute_epoch_speedup,
+    compute_speedup,
+    is_significantly_faster,
+)
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING, format_number
 from testbed.analysis.sweep import SweepSummary, find_winner

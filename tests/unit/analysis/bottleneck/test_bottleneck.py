@@ -6,7 +6,7 @@ import pytest
 
 from testbed.analysis.bottleneck.time_sampling import RunSampler
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.measures.stalls import find_stalls
+from testbed.analysis.measures.failures.stalls import find_stalls
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.record.results import load
 from testbed.runner.events import Listener

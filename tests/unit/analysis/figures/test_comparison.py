@@ -19,9 +19,9 @@ from testbed.analysis.bottleneck.bottleneck import Bottleneck, Cause
 from testbed.analysis.comparison import Comparison, summarise
 from testbed.analysis.exports import export
 from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comparison
-from testbed.analysis.figures.png import render_png
-from testbed.analysis.figures.screen_layout import create_screen_figure
-from testbed.analysis.figures.styles import RED
+from testbed.analysis.figures.drawing.png import render_png
+from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
+from testbed.analysis.figures.drawing.styles import RED
 from testbed.analysis.text.caption import format_seeds, format_subtitle, list_warnings
 from testbed.analysis.text.environment import describe_compute, describe_network
 from testbed.analysis.text.explanation import describe_bottleneck

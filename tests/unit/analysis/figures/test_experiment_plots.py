@@ -10,14 +10,14 @@ import pytest
 from matplotlib.axes import Axes
 from matplotlib.patches import Rectangle
 
-from testbed.analysis.figures.breakdown import plot_breakdown
-from testbed.analysis.figures.local_steps import plot_local_steps, tabulate_steps
-from testbed.analysis.figures.metric_vs_rounds import compute_progress_curves, plot_metric_vs_rounds
-from testbed.analysis.figures.paper_layout import PaperFigure
-from testbed.analysis.figures.render import render_figures
-from testbed.analysis.figures.speedups import plot_speedups
-from testbed.analysis.figures.staleness import plot_staleness
-from testbed.analysis.measures.phases import compute_mean_phases, compute_worker_phases
+from testbed.analysis.figures.drawing.paper_layout import PaperFigure
+from testbed.analysis.figures.paper.breakdown import plot_breakdown
+from testbed.analysis.figures.paper.local_steps import plot_local_steps, tabulate_steps
+from testbed.analysis.figures.paper.metric_vs_rounds import compute_progress_curves, plot_metric_vs_rounds
+from testbed.analysis.figures.paper.render import render_figures
+from testbed.analysis.figures.paper.speedups import plot_speedups
+from testbed.analysis.figures.paper.staleness import plot_staleness
+from testbed.analysis.measures.waiting.phases import compute_mean_phases, compute_worker_phases
 from testbed.record import load_results
 from tests.support.frame_factory import make_run_results
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results

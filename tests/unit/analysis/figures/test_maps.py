@@ -9,11 +9,11 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from testbed.analysis.figures import map_layout as layout
-from testbed.analysis.figures.breakdown import plot_breakdown
 from testbed.analysis.figures.comparison import plot_time_to_accuracy
+from testbed.analysis.figures.drawing import map_layout as layout
+from testbed.analysis.figures.drawing.worker_groups import average_similar_workers
+from testbed.analysis.figures.paper.breakdown import plot_breakdown
 from testbed.analysis.figures.timeline import timeline
-from testbed.analysis.figures.worker_groups import average_similar_workers
 from testbed.analysis.report.heatmaps import plot_link_utilisation
 from testbed.analysis.report.network_map import build_network_map
 from testbed.network.model import Channel, Link

@@ -11,7 +11,7 @@ import pytest
 from matplotlib.text import Text
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.figures.link_rates import PortRate, Slowdown, find_longest_slowdown
+from testbed.analysis.figures.drawing.link_rates import PortRate, Slowdown, find_longest_slowdown
 from testbed.analysis.figures.mechanisms import save_mechanism_figures
 from testbed.analysis.figures.peer_selection import plot_slow_link
 from testbed.analysis.figures.slow_pulls import measure_slow_pulls

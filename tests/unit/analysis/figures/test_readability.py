@@ -11,13 +11,13 @@ from matplotlib.figure import Figure
 
 from testbed.analysis.comparison import Comparison, summarise_sweep
 from testbed.analysis.figures.comparison import plot_time_to_accuracy
-from testbed.analysis.figures.layout import finalise_layout
-from testbed.analysis.figures.metric_axis import get_score_limits
-from testbed.analysis.figures.paper_layout import OPTIONAL_GID, create_figure
-from testbed.analysis.figures.speedups import plot_speedups
-from testbed.analysis.figures.styles import BUILTIN_COLOURS, assign_styles
-from testbed.analysis.figures.sweep_curves import plot_sweep_curves
-from testbed.analysis.figures.winners import draw_winners
+from testbed.analysis.figures.drawing.layout import finalise_layout
+from testbed.analysis.figures.drawing.metric_axis import get_score_limits
+from testbed.analysis.figures.drawing.paper_layout import OPTIONAL_GID, create_figure
+from testbed.analysis.figures.drawing.styles import BUILTIN_COLOURS, assign_styles
+from testbed.analysis.figures.paper.speedups import plot_speedups
+from testbed.analysis.figures.sweeps.sweep_curves import plot_sweep_curves
+from testbed.analysis.figures.sweeps.winners import draw_winners
 from testbed.analysis.measures.replicas import ScoreOutcome
 from testbed.analysis.report import bars as report_bars
 from testbed.analysis.text.caption import format_setup_line

@@ -10,7 +10,13 @@ import pandas as pd
 import pytest
 from matplotlib.collections import LineCollection, PolyCollection
 
-from testbed.analysis.figures.link_rates import find_impaired_ports, find_slow_ports, format_link, get_port_rates
+from testbed.analysis.figures.drawing.link_rates import (
+    find_impaired_ports,
+    find_slow_ports,
+    format_link,
+    get_port_rates,
+)
+from testbed.analysis.figures.paper.utilisation_map import plot_utilisation_map
 from testbed.analysis.figures.peer_selection import (
     compute_mean_policy,
     compute_pull_fractions,
@@ -19,7 +25,6 @@ from testbed.analysis.figures.peer_selection import (
 )
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import compute_traffic_matrix, compute_utilisation, plot_traffic
-from testbed.analysis.figures.utilisation_map import plot_utilisation_map
 from testbed.analysis.measures.activity import extract_window, find_default_window
 from testbed.analysis.measures.time_intervals import compute_bin_coverage, merge_intervals
 from testbed.network.model import Channel, Link, Network, Site

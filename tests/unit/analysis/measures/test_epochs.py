@@ -10,9 +10,9 @@ from rich.console import Console
 
 from testbed.analysis.comparison import summarise
 from testbed.analysis.exports import comparison_frame, format_comparison
-from testbed.analysis.figures.epochs import plot_epochs
+from testbed.analysis.figures.paper.epochs import plot_epochs
+from testbed.analysis.measures.inference.significance import compute_epoch_speedup
 from testbed.analysis.measures.milestones import milestones
-from testbed.analysis.measures.significance import compute_epoch_speedup
 from testbed.analysis.sweep import build_sweep_summary
 from testbed.record import load_results
 from testbed.record.results import Results

@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 from testbed.analysis.exports import comparison_frame, export, format_comparison
-from testbed.analysis.measures.confidence_intervals import compute_interval, compute_ratio_interval, mean
+from testbed.analysis.measures.inference.confidence_intervals import compute_interval, compute_ratio_interval, mean
 from testbed.analysis.measures.milestones import milestones
 from testbed.record import load_results
 from tests.support.result_factory import FakeRun, write_demo_results

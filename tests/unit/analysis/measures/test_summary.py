@@ -11,7 +11,7 @@ import pytest
 
 from testbed.analysis.comparison import summarise
 from testbed.analysis.measures.algorithm_summary import Estimate, compute_estimate
-from testbed.analysis.measures.speedup import Speedup, compare_times, find_slowest
+from testbed.analysis.measures.inference.speedup import Speedup, compare_times, find_slowest
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
 from testbed.terminal.comparison_table import build_comparison_table

@@ -14,8 +14,8 @@ from matplotlib.figure import Figure
 
 import testbed
 from testbed.analysis.exports import escape_formulas
-from testbed.analysis.figures.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
-from testbed.analysis.figures.winners import draw_winners, get_grid_height
+from testbed.analysis.figures.drawing.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
+from testbed.analysis.figures.sweeps.winners import draw_winners, get_grid_height
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
@@ -25,11 +25,11 @@ from testbed.engines import runtime_estimate
 from testbed.engines.runtime_estimate import RuntimePredictor, estimate_runtime
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.progress import Progress
-from testbed.runner.comparison import _log_progress
 from testbed.runner.forecast import EtaEstimator, format_timeout_warning
+from testbed.runner.reporting.comparison import _log_progress
+from testbed.spec.loader.sweep import Sweep, load_sweep
 from testbed.spec.metric import ACCURACY
 from testbed.spec.run import RunSpec
-from testbed.spec.sweep import Sweep, load_sweep
 from testbed.terminal.console import render_plain
 from testbed.terminal.sweep_table import build_sweep_table, fit_sweep_tables
 from testbed.tools.studies.rank_agreement import Agreement, compute_agreement
@@ -253,7 +253,7 @@ def test_replaces_newlines_in_axis_labels(tmp_path: Path) -> None:
 
 
 def test_logs_comparison_progress(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("testbed.runner.comparison.LOG_INTERVAL", -1.0)
+    monkeypatch.setattr("testbed.runner.reporting.comparison.LOG_INTERVAL", -1.0)
     with caplog.at_level("INFO"):
         assert "".join(_log_progress("abc", "read")) == "abc"
     assert caplog.messages == [f"{count} of 3 combinations read so far" for count in range(3)]

@@ -11,17 +11,17 @@ from matplotlib.text import Text
 
 from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.exports import export
-from testbed.analysis.figures.sweep import plot_sweep_screen
+from testbed.analysis.figures.sweeps.sweep import plot_sweep_screen
 from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.environment import format_buffers
 from testbed.network.sysctl import build_sysctls
+from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.results import load_results
-from testbed.record.scale_error import ScaleEstimate
 from testbed.runner.loading import read_experiment
-from testbed.runner.scale_check import preview_scale_warning
-from testbed.runner.scale_simulation import compare_messages
+from testbed.runner.validation.scale_check import preview_scale_warning
+from testbed.runner.validation.scale_simulation import compare_messages
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.sweep import Sweep
 from testbed.terminal.answer import format_sweep_answer
 from testbed.terminal.console import render_blocks
 from testbed.tools.trace.timeline import write_trace

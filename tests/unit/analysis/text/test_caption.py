@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.comparison import summarise_sweep
-from testbed.analysis.figures.sweep import plot_sweep
+from testbed.analysis.figures.sweeps.sweep import plot_sweep
 from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.caption import format_paper_caption
 from testbed.record import load_results

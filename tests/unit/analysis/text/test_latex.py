@@ -13,12 +13,12 @@ import pytest
 
 from testbed.analysis.comparison import Comparison, summarise_sweep
 from testbed.analysis.exports import export, export_sweep
-from testbed.analysis.figures.paper_layout import PaperFigure
-from testbed.analysis.figures.render import write_figures
+from testbed.analysis.figures.drawing.paper_layout import PaperFigure
+from testbed.analysis.figures.paper.render import write_figures
 from testbed.analysis.text.latex import escape_latex, format_latex_table
 from testbed.record import load_results
+from testbed.record.annotations.display_names import write_display_names
 from testbed.record.caveat import Caveat
-from testbed.record.display_names import write_display_names
 from testbed.spec.run import AlgorithmConfig
 from tests.support.result_factory import FakeRun
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 import testbed as tb
-from testbed.spec.matrix import expand_matrix
+from testbed.spec.loader.matrix import expand_matrix
+from testbed.spec.loader.sweep import parse_sweep
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithms import validate_hparams
-from testbed.spec.sweep import parse_sweep
 from testbed.tools.studies.claim_schema import Claim
 from tests.support.small_experiment import CATALOGUE
 

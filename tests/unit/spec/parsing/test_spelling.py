@@ -9,10 +9,10 @@ import pytest
 
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.parsing.yaml_loader import read_yaml
 from testbed.spec.sections.compute import load_gpu
 from testbed.spec.spec_yaml import write_spec_yaml
-from testbed.spec.sweep import Sweep
 from testbed.templates.schema import build_schema
 
 EXPERIMENT = """

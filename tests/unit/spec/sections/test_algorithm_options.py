@@ -6,7 +6,7 @@ import pytest
 
 from algorithms import fedavg
 from testbed.runner.loading import read_experiment
-from testbed.runner.settings_checks import warn_about_ignored_settings
+from testbed.runner.validation.settings_checks import warn_about_ignored_settings
 from testbed.spec.parsing.diagnostics import SpecError
 
 

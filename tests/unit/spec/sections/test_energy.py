@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.expand import expand
+from testbed.spec.loader.expand import expand
 from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import write_spec_yaml
 from tests.support.small_experiment import FILE, collect_diagnostics, load

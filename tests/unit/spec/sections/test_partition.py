@@ -15,7 +15,7 @@ from testbed.cli import main
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
-from testbed.spec.expand import expand
+from testbed.spec.loader.expand import expand
 from testbed.spec.run import Partition, Workload
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from testbed.workload.partition.class_counts import count_classes

@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from testbed.analysis.text.environment import describe_compute
 from testbed.cli import app
-from testbed.spec.expand import expand
+from testbed.spec.loader.expand import expand
 from testbed.spec.sections.profiles import fit_step_model, load_builtin_profiles
 from tests.support.small_experiment import FILE, collect_diagnostics, load
 

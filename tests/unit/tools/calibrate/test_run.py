@@ -13,7 +13,7 @@ from rich.console import Console
 from testbed.analysis.checks.simulation import format_sim_caveat
 from testbed.network.model import Tcp
 from testbed.record import load_results
-from testbed.record.calibration import (
+from testbed.record.annotations.calibration import (
     FILE,
     Calibration,
     EventTiming,

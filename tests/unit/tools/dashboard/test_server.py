@@ -21,7 +21,7 @@ import pytest
 from testbed.analysis.comparison import summarise
 from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results
-from testbed.record.energy import write_power
+from testbed.record.annotations.energy import write_power
 from testbed.record.progress import Progress
 from testbed.record.progress_file import FILE, BatchProcess, Reporter
 from testbed.record.run_dir import RunDir

@@ -14,7 +14,7 @@ from testbed.record.progress import Progress
 from testbed.runner.events import Batch, Listener
 from testbed.runner.experiment import ExecutionOptions
 from testbed.runner.loading import read_experiment
-from testbed.spec.sweep import Sweep
+from testbed.spec.loader.sweep import Sweep
 from testbed.tools.studies import advice
 from testbed.tools.studies.advice import advise, derive_results_name, read_sections
 from testbed.tools.studies.advice_progress import AdviceProgress, Status

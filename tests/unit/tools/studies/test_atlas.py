@@ -15,7 +15,7 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
-from testbed.runner.tuning import apply_tuning
+from testbed.runner.tuner.tuning import apply_tuning
 from testbed.spec.metric import ACCURACY
 from testbed.tools.studies.leaderboard import NOT_REACHED, compute_ranks, describe_rank
 from tests.support.cli import run_cli, run_without_report

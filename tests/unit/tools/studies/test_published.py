@@ -14,7 +14,7 @@ from testbed.engines.virtual.kernel import recipe
 from testbed.errors import UserError
 from testbed.paths import PROJECT
 from testbed.record import revisions
-from testbed.record.scale_error import ScaleEstimate
+from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.runner.loading import read_experiment
 from testbed.spec.metric import ACCURACY
 from testbed.tools.studies.claim_schema import Claim

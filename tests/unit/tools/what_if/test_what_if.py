@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 import testbed as tb
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.record.results import load
 from testbed.tools.what_if.findings import AlgorithmGains, Gain, read_findings
 from testbed.tools.what_if.measurement import Times

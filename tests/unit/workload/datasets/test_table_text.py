@@ -9,8 +9,8 @@ import pytest
 from testbed.paths import EXPERIMENTS
 from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import DatasetError
-from testbed.workload.datasets.table import read_table
 from testbed.workload.datasets.table_text import read_labelled_text
+from testbed.workload.datasets.user.table import read_table
 
 
 def test_sites_share_classes_and_keep_their_text(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 
 #define INITIAL_BUFFER 131072
 #define PACKETS_PER_PIECE 16      /* that share one overhead, and are read as one */
-#define MAX_LOW_WATER (1 << 20)   /* as in `testbed.node.receiver` */
+#define MAX_LOW_WATER (1 << 20)   /* as in `testbed.node.wire.receiver` */
 #define MAX_UNIT (1 << 14)        /* RFC 7323, section 2.3 */
 #define AUTOTUNING_GAIN 12        /* measured: buffer per byte read in an RTT */
 #define MIN_PREDICTED_SIZE 16384

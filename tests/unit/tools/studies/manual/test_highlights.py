@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from testbed.analysis.measures.speedup import Speedup
+from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.engines.virtual.kernel import recipe
 from testbed.record import revisions
 from testbed.tools.studies.manual.highlights import _format_fidelity, format_speedup_range

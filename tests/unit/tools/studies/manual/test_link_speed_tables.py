@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from testbed.analysis.measures.link_speed import BandwidthCurve, BandwidthPoint, RoundStats
+from testbed.analysis.measures.cost.link_speed import BandwidthCurve, BandwidthPoint, RoundStats
 from testbed.analysis.sweep import SweepSummary
 from testbed.tools.studies.manual.link_speed_tables import format_utilisation
 from testbed.tools.studies.published import Publication

@@ -1,0 +1,94 @@
+"""Rendering of all publication figures and their captions to files."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias
+
+from testbed.analysis.comparison import Comparison
+from testbed.analysis.figures.comparison import save_figure
+from testbed.analysis.figures.drawing.layout import finalise_layout
+from testbed.analysis.figures.drawing.paper_layout import COLUMN_WIDTH, PAGE_WIDTH, PaperFigure
+from testbed.analysis.figures.drawing.run_selection import analyse_run
+from testbed.analysis.figures.energy import plot_energy_to_accuracy
+from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
+from testbed.analysis.figures.outages import plot_update_shares
+from testbed.analysis.figures.paper.breakdown import plot_breakdown
+from testbed.analysis.figures.paper.epochs import plot_epochs
+from testbed.analysis.figures.paper.local_steps import plot_local_steps
+from testbed.analysis.figures.paper.metric_vs_rounds import plot_metric_vs_rounds
+from testbed.analysis.figures.paper.speedups import plot_speedups
+from testbed.analysis.figures.paper.staleness import plot_staleness
+from testbed.analysis.figures.paper.time_to_target import plot_time_to_target
+from testbed.analysis.figures.paper.utilisation_map import plot_utilisation_map
+from testbed.analysis.figures.peer_selection import plot_peer_selection
+from testbed.analysis.figures.timeline import timeline
+from testbed.analysis.figures.traffic import plot_traffic
+from testbed.analysis.guard import ErrorGuard
+from testbed.analysis.text.latex import escape_latex
+from testbed.atomic_write import write_atomically
+from testbed.record.results import Results
+
+PlotFunction: TypeAlias = Callable[..., PaperFigure | None]
+"""Plot function that accepts a `width` keyword argument."""
+
+EXPERIMENT_PLOTS: dict[str, PlotFunction] = {
+    "time_to_target": plot_time_to_target,
+    "epochs": plot_epochs,
+    "over_time": plot_metric_vs_time,
+    "speedups": plot_speedups,
+    "over_rounds": plot_metric_vs_rounds,
+    "energy_to_accuracy": plot_energy_to_accuracy,
+    "breakdown": plot_breakdown,
+    "policy": plot_peer_selection,
+    "local_steps": plot_local_steps,
+    "staleness": plot_staleness,
+    "update_shares": plot_update_shares,
+}
+"""Figures that are plotted once per experiment, keyed by file stem."""
+RUN_PLOTS: dict[str, PlotFunction] = {"timeline": timeline, "traffic": plot_traffic, "load_map": plot_utilisation_map}
+"""Figures that are plotted for the first finished run of each algorithm, keyed by file stem."""
+WIDTHS = {"": PAGE_WIDTH, "column": COLUMN_WIDTH}
+"""Figure width for each output subdirectory."""
+
+
+def render_figures(results: Results | Comparison, out_dir: Path) -> list[Path]:
+    """Write every figure for which data was recorded, and return the paths."""
+    comparison = Comparison.of(results)
+    runs = {label: analyse_run(comparison, label) for label in comparison.results.done["algorithm"].unique()}
+    plots: dict[str, PlotFunction] = {stem: partial(plot, comparison) for stem, plot in EXPERIMENT_PLOTS.items()}
+    for stem, plot in RUN_PLOTS.items():
+        plots |= {f"{stem}-{label}": partial(plot, run) for label, run in runs.items()}
+    return write_figures(plots, out_dir)
+
+
+def write_figures(plots: Mapping[str, PlotFunction], out_dir: Path) -> list[Path]:
+    """Write each figure as PNG and PDF with a caption file, plus a `figures.tex` that includes them all.
+
+    Page-width figures go to `out_dir`, and column-width figures to its `column` subdirectory.
+    """
+    guard = ErrorGuard()
+    paths = []
+    for subdir, width in WIDTHS.items():
+        directory, environments = out_dir / subdir, []
+        for name, plot in plots.items():
+            with guard.attempt(f"{name}.pdf"):
+                figure = plot(width=width)
+                if figure is None:
+                    continue
+                finalise_layout(figure)
+                paths += [*save_figure(figure, directory, name), directory / f"{name}.txt"]
+                environments.append(_format_latex(name, figure.caption, "figure*" if width == PAGE_WIDTH else "figure"))
+        if environments:
+            paths.append(write_atomically(directory / "figures.tex", "\n".join(environments)))
+    return paths
+
+
+def _format_latex(name: str, caption: str, kind: str) -> str:
+    r"""Return a LaTeX figure environment. The image must be on the \graphicspath."""
+    return (
+        f"\\begin{{{kind}}}\n  \\centering\n  \\includegraphics{{{name}}}\n"
+        f"  \\caption{{{escape_latex(caption)}}}\n  \\label{{fig:{name}}}\n\\end{{{kind}}}\n"
+    )

@@ -1,0 +1,165 @@
+"""Plot of time to target against one matrix axis, with a panel for each combination of the other axes."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from itertools import product
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure
+from matplotlib.lines import Line2D
+from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
+
+from testbed.analysis.comparison import Comparison
+from testbed.analysis.figures.drawing import paper_layout as paper
+from testbed.analysis.figures.drawing.fonts import escape_text
+from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, FigureLike, PaperFigure
+from testbed.analysis.figures.drawing.screen_layout import MAX_TITLE_CHARS, create_screen_figure
+from testbed.analysis.figures.drawing.styles import GREY, Style, assign_styles
+from testbed.analysis.figures.metric_vs_time import make_handles
+from testbed.analysis.figures.sweeps.link_speed import plot_bandwidth, plot_bandwidth_screen
+from testbed.analysis.figures.sweeps.winners import GRID_KEY, draw_winners, get_grid_height
+from testbed.analysis.measures.algorithm_summary import describe_interval
+from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_time_label
+from testbed.analysis.text.caption import describe_setup
+from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.record.results import Results
+
+COLUMNS = 3
+"""Panels per row at page width."""
+MAX_HEIGHT = 8.5
+"""Maximum height of the publication figure in inches."""
+
+
+@escape_text
+def plot_sweep_screen(summary: SweepSummary, reference: Results | Sequence[Results]) -> Figure:
+    """Plot the screen figure of a sweep. The matrix axis with the most values becomes the x-axis.
+
+    `reference` holds the results of all configurations, or only of the first, and supplies the setup for the caption.
+    """
+    if summary.bandwidth_curves:
+        return plot_bandwidth_screen(summary, reference)
+    setup, title, notes = _describe_sweep(summary, reference)
+    height = get_grid_height(summary) if summary.winners_only else 0.6 + 2.1 * -(-_count_panels(summary) // COLUMNS)
+    heading, _, rest = title.partition(". ")  # further sentences qualify the first
+    if len(heading) > MAX_TITLE_CHARS:
+        heading, rest = f"Time to {summary.goal} in {len(summary.configs)} configurations", title
+    key = ""
+    if summary.winners_only:
+        key = GRID_KEY
+    elif setup.results.done["seed"].nunique() > 1:
+        key = "Medians over seeds"
+    fig = create_screen_figure(setup, heading, height, [rest, *notes], key=key)
+    _draw_panels(fig, summary, COLUMNS)
+    return fig.figure
+
+
+@escape_text
+def plot_sweep(summary: SweepSummary, reference: Results | Sequence[Results], width: float = PAGE_WIDTH) -> PaperFigure:
+    """Plot the publication figure of a sweep. See `plot_sweep_screen`."""
+    if summary.bandwidth_curves:
+        return plot_bandwidth(summary, reference, width)
+    setup, title, notes = _describe_sweep(summary, reference)
+    columns = COLUMNS if width == PAGE_WIDTH else 1
+    rows = -(-_count_panels(summary) // columns)
+    height = get_grid_height(summary) if summary.winners_only else min(0.3 + 1.8 * rows, MAX_HEIGHT)
+    fig = paper.create_figure(setup, title, height, width, notes)
+    _draw_panels(fig, summary, columns)
+    return fig
+
+
+def _count_panels(summary: SweepSummary) -> int:
+    """Return the number of panels."""
+    sizes = sorted(map(len, summary.axes.values()))
+    return math.prod(sizes[:-1])
+
+
+def _describe_sweep(summary: SweepSummary, reference: Results | Sequence[Results]) -> tuple[Comparison, str, list[str]]:
+    """Return the setup that the caption describes, the title and the caption notes."""
+    num_seeds = max(result.num_seeds for _, config in summary.configs for result in config.algorithms)
+    notes = [f"Markers show the median and whiskers {describe_interval(num_seeds)}."] if num_seeds > 1 else []
+    if any(math.isinf(result.time.value) for _, config in summary.configs for result in config.algorithms):
+        notes.append("Hollow markers at the top: target not reached.")
+    if any(config.stalls for _, config in summary.configs):
+        notes.append("Crosses: at least one run stalled.")
+    if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.configs):
+        notes.append("Missing markers: no finished run.")
+    if summary.winners_only:
+        notes = ["Cells show the algorithm with the shortest time to target, and bars that time."]
+        if any(len(config.leaders) != 1 for _, config in summary.configs):
+            notes.append("Cells without a blue bar have no clear winner.")
+    return describe_setup(summary, reference), _format_finding(summary), notes
+
+
+def _format_finding(summary: SweepSummary) -> str:
+    if len(summary.configs) == 1:
+        return format_headline(summary.configs[0][1], brief=True, advice=False)
+    return format_sweep_headline(summary, brief=True)
+
+
+def _draw_panels(fig: FigureLike, summary: SweepSummary, columns: int) -> None:
+    """Draw the panels and the legend, or a grid of winners if there are too many algorithms."""
+    if summary.winners_only:
+        draw_winners(fig, summary.with_display_names())
+        return
+    matrix = summary.axes
+    x_axis = max(matrix, key=lambda axis: len(matrix[axis]))
+    others = [axis for axis in matrix if axis != x_axis]
+    cells = list(product(*(matrix[axis] for axis in others)))
+    styles = assign_styles(sorted(summary.algorithms), summary.controls, summary.display_names)
+    frame, (x_label, ticks) = summary.to_frame(), format_axis(x_axis, matrix[x_axis])
+    low, high = _compute_limits(frame)
+    for panel, fixed in zip(paper.add_panels(fig, len(cells), columns, sharex=True, sharey=True), cells, strict=True):
+        rows = frame
+        for axis, value in zip(others, fixed, strict=True):
+            rows = rows[rows[summary.get_column(axis)] == value]
+        paper.set_title(panel, ", ".join(map(format_axis_value, others, fixed)))
+        _draw_lines(panel, rows, matrix[x_axis], summary.get_column(x_axis), styles, high)
+        panel.set_yscale("log")
+        panel.set_ylim(low, high)
+        panel.yaxis.set_major_locator(LogLocator(10, subs=(1, 2, 5) if high > 5 * low else range(1, 10)))
+        panel.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,.10g}"))
+        panel.yaxis.set_minor_formatter(NullFormatter())
+        panel.set_xticks(range(len(ticks)), ticks, fontsize=SMALL_SIZE)
+        panel.grid(axis="y", color="#e6e6e6", linewidth=0.6)
+    fig.supxlabel(x_label, fontsize=LABEL_SIZE)
+    fig.supylabel(format_time_label(summary), fontsize=LABEL_SIZE)
+    missed = Line2D([], [], color=GREY, linestyle="", marker="^", ms=5, mfc="white", label="target not reached")
+    paper.add_legend(fig, make_handles(styles) + ([missed] if np.isinf(frame["time"]).any() else []))
+
+
+def _compute_limits(frame: pd.DataFrame) -> tuple[float, float]:
+    """Return the limits of the time axis, with space above the horizon if there are censored markers."""
+    finite = frame["time"][np.isfinite(frame["time"]) & (frame["time"] > 0)]
+    horizon = float(frame["horizon"].max())
+    ends = frame["low"][np.isfinite(frame["low"]) & (frame["low"] > 0)]
+    is_complete = len(finite) and frame["high"].max() < math.inf and not frame.get("stalled", pd.Series()).any()
+    return 0.7 * float(ends.min() if len(ends) else horizon / 10), 1.4 * (
+        frame["high"].max() if is_complete else horizon
+    )
+
+
+def _draw_lines(
+    axes: Axes, frame: pd.DataFrame, values: list[str], column: str, styles: dict[str, Style], top: float
+) -> None:
+    """Draw a line per algorithm, with the x values in matrix order."""
+    for index, (label, style) in enumerate(styles.items()):
+        rows = frame[frame["algorithm"] == label].set_index(column).reindex(values)
+        x = np.arange(len(values)) + min(0.06, 0.3 / len(styles)) * (
+            index - (len(styles) - 1) / 2
+        )  # offset to separate equal times
+        time = rows["time"].to_numpy(dtype=float)
+        reached, censored = np.isfinite(time), np.isinf(time)
+        kwargs: dict[str, Any] = {"color": style.colour, "zorder": 3}
+        axes.plot(x, np.where(reached, time, np.nan), zorder=3, **style.line)
+        ends = np.minimum(rows[["low", "high"]].to_numpy(dtype=float), top)
+        axes.vlines(x[reached], ends[reached, 0], ends[reached, 1], linewidth=1.3, **kwargs)
+        axes.plot(x[censored], [top / 1.15] * int(censored.sum()), "^", markersize=5, markerfacecolor="white", **kwargs)
+        if "stalled" in rows and (stalled := rows["stalled"].to_numpy(dtype=float) > 0).any():
+            axes.plot(x[stalled], [top / 1.07] * int(stalled.sum()), "x", markersize=4, clip_on=False, **kwargs)

@@ -1,0 +1,204 @@
+"""Transport-independent collective operations, built on point-to-point messages."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import numpy as np
+
+from testbed.api import Message, Vector, count_quantised_bytes, dequantise, quantise, split_evenly
+from testbed.node.learning_rate import SAMPLES, LearningRate
+from testbed.node.messaging.ring import Ring, Step
+from testbed.node.payload import Payload
+from testbed.node.processing_time import MessageProcessor
+
+T = TypeVar("T")
+ALL_TO_ALL_TAG = "\0all"
+"""Suffix of the tags of an all-to-all."""
+
+
+class CollectivesMixin:
+    """Mixin that adds collective operations to a node."""
+
+    name: str
+    _lr: LearningRate
+    _payload: Payload
+    _processor: MessageProcessor
+    _ring: Ring
+
+    if TYPE_CHECKING:  # implemented by the node
+
+        def send(
+            self, peer: str, tag: str, vector: Vector | None = None, *, version: int = 0,
+            meta: dict[str, Any] | None = None, deadline: float | None = None, payload_bytes: int | None = None,
+        ) -> Coroutine[Any, Any, None]: ...  # fmt: skip
+
+        def broadcast(
+            self, peers: Sequence[str], tag: str, vector: Vector | None = None, *, version: int = 0,
+            meta: dict[str, Any] | None = None, deadline: float | None = None,
+        ) -> Coroutine[Any, Any, None]: ...  # fmt: skip
+
+        async def recv(
+            self, tag: str, sender: str | None = None, *, version: int | None = None, deadline: float | None = None
+        ) -> Message: ...
+
+        async def wait_for(self, coro: Coroutine[Any, Any, T], description: str, timeout: float | None) -> T: ...
+
+    def _get_index(self, group: Sequence[str]) -> int:
+        """Return this node's index in a group."""
+        if len(set(group)) != len(group) or self.name not in group:
+            raise ValueError(f"invalid group {list(group)}: members must be unique and include {self.name}")
+        return list(group).index(self.name)
+
+    async def _execute(self, operation: Callable[[], Coroutine[Any, Any, T]], tag: str, timeout: float | None) -> T:
+        return await self.wait_for(operation(), f"collective {tag!r}", timeout)
+
+    async def _send_and_receive(
+        self, sends: Sequence[Coroutine[Any, Any, None]], recvs: Sequence[Coroutine[Any, Any, Message]]
+    ) -> list[Message]:
+        """Send and receive concurrently, and return the received messages in the order of `recvs`."""
+        send_tasks = [asyncio.ensure_future(coro) for coro in sends]
+        recv_tasks = [asyncio.ensure_future(coro) for coro in recvs]
+        try:
+            await asyncio.gather(*send_tasks, *recv_tasks)
+            return [task.result() for task in recv_tasks]
+        finally:
+            for task in (*send_tasks, *recv_tasks):
+                task.cancel()  # still pending if another task failed
+
+    # Neighbour averaging
+
+    def mix(
+        self, weights: Mapping[str, float], tag: str, vector: Vector, *, version: int = 0, deadline: float | None = None
+    ) -> Coroutine[Any, Any, Vector]:
+        return self._execute(partial(self._mix, dict(weights), tag, vector.copy(), version), tag, deadline)
+
+    async def _mix(self, weights: dict[str, float], tag: str, vector: Vector, version: int) -> Vector:
+        tag, mixed = f"{tag}\0mix", vector.copy()
+        sends = [self.broadcast(list(weights), tag, vector, version=version)] if weights else []
+        received = await self._send_and_receive(sends, [self.recv(tag, peer, version=version) for peer in weights])
+        for weight, other in zip(weights.values(), received, strict=True):
+            mixed += np.float32(weight) * (other.vector - vector)  # differences, as 3 * (1/3) != 1 in float32
+        return mixed
+
+    # Ring collectives
+
+    def reduce_scatter(
+        self, group: Sequence[str], tag: str, vector: Vector, *, deadline: float | None = None
+    ) -> Coroutine[Any, Any, Vector]:
+        return self._execute(partial(self._reduce_scatter, group, tag, vector.copy()), tag, deadline)
+
+    async def _reduce_scatter(self, group: Sequence[str], tag: str, vector: Vector) -> Vector:
+        shard, steps = _plan_scatter(tag, vector, self._get_index(group), len(group))
+        (total,) = await self._ring.circulate(group, steps, shard, None, keep=1)
+        return total
+
+    def all_gather(
+        self,
+        group: Sequence[str],
+        tag: str,
+        part: Vector,
+        *,
+        deadline: float | None = None,
+        payload_bytes: int | None = None,
+    ) -> Coroutine[Any, Any, Vector]:
+        return self._execute(partial(self._all_gather, group, tag, part.copy(), payload_bytes), tag, deadline)
+
+    async def _all_gather(self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None) -> Vector:
+        return np.concatenate(await self._gather_parts(group, tag, part, nbytes))
+
+    async def _gather_parts(self, group: Sequence[str], tag: str, part: Vector, nbytes: int | None) -> list[Vector]:
+        index, size = self._get_index(group), len(group)
+        return _sort_gathered(await self._ring.circulate(group, _plan_gather(tag, size), part, nbytes, size), index)
+
+    # All-to-all
+
+    def all_to_all(
+        self,
+        group: Sequence[str],
+        tag: str,
+        parts: Sequence[Vector],
+        *,
+        deadline: float | None = None,
+        payload_bytes: int | None = None,
+    ) -> Coroutine[Any, Any, list[Vector]]:
+        copies = [part.copy() for part in parts]
+        return self._execute(partial(self._all_to_all, group, tag, copies, payload_bytes), tag, deadline)
+
+    async def _all_to_all(
+        self, group: Sequence[str], tag: str, parts: Sequence[Vector], nbytes: int | None
+    ) -> list[Vector]:
+        index, size = self._get_index(group), len(group)
+        if len(parts) != size:
+            raise ValueError(f"expected {size} parts, one per group member, got {len(parts)}")
+        tag, samples = tag + ALL_TO_ALL_TAG, self._lr.propose()
+        meta = None if samples is None else {SAMPLES: samples}
+        peers = [(index + step) % size for step in range(1, size)]  # each node starts with a different peer
+        sends = [self.send(group[peer], tag, parts[peer], meta=meta, payload_bytes=nbytes) for peer in peers]
+        received = await self._send_and_receive(sends, [self.recv(tag, group[peer]) for peer in peers])
+        if samples is not None:
+            self._lr.agree(max([samples, *(message.meta[SAMPLES] for message in received)]))
+        by_index = {peer: message.vector for peer, message in zip(peers, received, strict=True)} | {index: parts[index]}
+        return [by_index[i] for i in range(size)]
+
+    # All-reduce
+
+    def all_reduce(
+        self,
+        group: Sequence[str],
+        tag: str,
+        vector: Vector,
+        *,
+        bits: int | None = None,
+        deadline: float | None = None,
+        payload_bytes: int | None = None,
+    ) -> Coroutine[Any, Any, Vector]:
+        vector = vector.copy()
+        nbytes = payload_bytes if self._payload.has_shapes else None
+        if bits is None:
+            return self._execute(partial(self._all_reduce, group, tag, vector, nbytes), tag, deadline)
+        return self._execute(partial(self._quantised_all_reduce, group, tag, vector, bits, nbytes), tag, deadline)
+
+    async def _all_reduce(self, group: Sequence[str], tag: str, vector: Vector, payload_bytes: int | None) -> Vector:
+        index, size = self._get_index(group), len(group)
+        nbytes = None if payload_bytes is None else round(payload_bytes / size)
+        shard, steps = _plan_scatter(tag, vector, index, size)
+        sums = await self._ring.circulate(group, steps + _plan_gather(tag, size), shard, nbytes, size)
+        return np.concatenate(_sort_gathered(sums, index))
+
+    async def _quantised_all_reduce(
+        self, group: Sequence[str], tag: str, vector: Vector, bits: int, payload_bytes: int | None
+    ) -> Vector:
+        index, chunks = self._get_index(group), split_evenly(len(vector), len(group))
+        sizes = [chunk.stop - chunk.start for chunk in chunks]
+        total = np.zeros(sizes[index], np.float32)
+        itemsize = self._payload.itemsize
+        length = self._payload.scale_length(len(vector)) if payload_bytes is None else payload_bytes // itemsize
+        part_length = -(-length // len(group))
+        nbytes = count_quantised_bytes(part_length, bits)
+        await self._processor.compress("quantisation", itemsize * length)
+        encoded = [quantise(vector[chunk], bits) for chunk in chunks]
+        for message in await self._all_to_all(group, tag, encoded, nbytes):
+            total += dequantise(message, len(total), bits)
+        await self._processor.compress("quantisation", itemsize * part_length)
+        sums = await self._gather_parts(group, tag, quantise(total, bits), nbytes)
+        return np.concatenate([dequantise(message, size, bits) for message, size in zip(sums, sizes, strict=True)])
+
+
+def _plan_scatter(tag: str, vector: Vector, index: int, size: int) -> tuple[Vector, list[Step]]:
+    """Return the first shard and the steps of a reduce-scatter that ends with the sum of shard `index`."""
+    shards, tag = split_evenly(len(vector), size), f"{tag}\0scatter"
+    steps = [Step(tag, step, vector[shards[(index - 1 - step) % size]]) for step in range(1, size)]
+    return vector[shards[index - 1]], steps
+
+
+def _plan_gather(tag: str, size: int) -> list[Step]:
+    return [Step(f"{tag}\0gather", step) for step in range(1, size)]
+
+
+def _sort_gathered(parts: Sequence[Vector], index: int) -> list[Vector]:
+    """Return the parts of an all-gather in group order, given the order in which member `index` obtained them."""
+    return [parts[(index - member) % len(parts)] for member in range(len(parts))]

@@ -1,0 +1,178 @@
+"""Loading, updating and consistency checks of an experiment's finished runs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from testbed.errors import UserError, skip_if_read_only
+from testbed.record.annotations.display_names import write_display_names
+from testbed.record.annotations.tuned_entries import write_tuned_entries
+from testbed.record.json_file import read_json
+from testbed.record.provenance.collect import Provenance, hash_user_files
+from testbed.record.provenance.pooling import diff_shared_code
+from testbed.record.run_dir import RunDir
+
+if TYPE_CHECKING:
+    from testbed.record.results import Results
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep
+    from testbed.spec.run import RunSpec
+
+
+def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
+    """Return the (label, seed) pair of each run, ordered by seed."""
+    return [(config.label, seed) for config, seed in experiment.list_runs()]
+
+
+def update_targets(sweep: Sweep, results: Path) -> None:
+    """Store the current target and import caveats in finished runs. They affect only the analysis."""
+    for run in sweep.runs:
+        run_dir = RunDir.for_run(results, run)
+        # Damaged runs are reported when they are read.
+        with skip_if_read_only(), suppress(FileNotFoundError, UnicodeDecodeError):
+            if run_dir.done:
+                run_dir.spec.update_target(run.horizon)
+                run_dir.spec.update_script(run)
+
+
+def update_power_and_prices(sweep: Sweep, results: Path) -> None:
+    """Store the current power parameters and prices with the results. They only affect the analysis."""
+    from testbed.record.annotations.energy import write_power
+    from testbed.record.annotations.pricing import write_pricing
+
+    for config in sweep.configs:
+        root = results / config.experiment.name
+        if root.is_dir():
+            with skip_if_read_only():
+                write_power(root, config.experiment.power)
+                write_pricing(root, config.experiment.pricing)
+
+
+def update_display_names(sweep: Sweep, results: Path) -> None:
+    """Store the current display names and `tuned` keys with the results. They only affect the outputs."""
+    for config in sweep.configs:
+        root = results / config.experiment.name
+        if root.is_dir():
+            with skip_if_read_only():
+                write_display_names(root, config.experiment.algorithms)
+                write_tuned_entries(root, config.experiment.algorithms)
+
+
+def update_source(sweep: Sweep, results: Path) -> None:
+    """Record the experiment's file, once the stored runs are known to agree with it."""
+    from testbed.record.provenance.experiment_file import has_source, write_source
+
+    root = results / sweep.name
+    if sweep.only and has_source(root):  # the other runs were not compared with the file
+        return
+    with suppress(OSError):  # an unwritable directory is reported when results are written
+        write_source(root, sweep.source)
+
+
+def describe_edited_code(run_dir: RunDir, run: RunSpec, name: str, current: Provenance | None = None) -> str:
+    """Return a warning if a run's user code differs from `current` or else from the files at its recorded paths."""
+    if current is None:
+        current = hash_user_files(run)
+    changed = run_dir.find_edits(run, run_dir.read_provenance(run), current)
+    return f"{name}: produced by an earlier version of {', '.join(changed)}" if changed else ""
+
+
+def _list_misread_outputs(run: RunSpec, run_dir: RunDir) -> list[str]:
+    """Return a warning if the version that produced a run scored or trained this model wrongly."""
+    from testbed.engines.inputs import describe_misread_outputs
+
+    try:
+        cause = describe_misread_outputs(run, read_json(run_dir.path / "env.json"))
+    except UserError:  # the results stay readable, although the model is now refused
+        return [f"{run.algorithm.label} was scored without checking the model's outputs; run testbed check"]
+    if not cause:
+        return []
+    return [f"{run.algorithm.label} was produced by {cause}; run the experiment again"]
+
+
+def add_stale_warnings(records: Results, runs: Sequence[RunSpec] = ()) -> Results:
+    """Return the results with warnings about user code, tuned settings or an experiment file that have changed.
+
+    `runs` are the experiment's current specs. Without them, user files are looked up at their recorded paths.
+    """
+    from testbed.analysis.text.tuning import list_outdated_settings
+    from testbed.engines.inputs import collect_user_inputs
+    from testbed.record.provenance.experiment_file import describe_edited_file
+
+    requested = {run.algorithm.label: run for run in runs}
+    run_dirs = {str(run.algorithm): RunDir(Path(str(run.path))) for run in records.done.itertuples()}
+    lines: list[str] = []
+    for label, run_dir in run_dirs.items():
+        if run_dir.path.parent.name == label:  # skip runs already relabelled "(earlier)"
+            run = requested.get(label) or next(spec for (name, _), spec in records.specs.items() if name == label)
+            current = collect_user_inputs(run) if label in requested else hash_user_files(run)
+            for path in records.done.loc[records.done["algorithm"] == label, "path"]:  # each seed has its own files
+                if warning := describe_edited_code(RunDir(Path(str(path))), run, label, current):
+                    lines.append(warning)
+                    break
+            if label in requested:
+                lines += _list_misread_outputs(run, run_dir)
+    lines += list_outdated_settings(records, runs)
+    if run_dirs and not runs:
+        root = next(iter(run_dirs.values())).path.parents[1]
+        lines += filter(None, [describe_edited_file(root)])
+    return replace(records, unlike=(*records.warnings, *lines))
+
+
+def apply_declarations(records: Results, runs: Sequence[RunSpec]) -> Results:
+    """Return the results with the `tuned` keys of the current specs, and their traits where a run stored none."""
+    entries = {run.algorithm.label: run.algorithm for run in runs}
+    specs = dict(records.specs)
+    for (label, seed), run in records.specs.items():
+        if label not in entries:
+            continue
+        algorithm = replace(run.algorithm, is_tuned=entries[label].is_tuned)
+        if algorithm.stored_traits is None:
+            algorithm = replace(algorithm, stored_traits=entries[label].stored_traits)
+        specs[label, seed] = replace(run, algorithm=algorithm)
+    return replace(records, specs=specs)
+
+
+def list_provenance_warnings(configs: Sequence[Results]) -> list[str]:
+    """Return warnings about provenance differences within and between the configurations of a sweep."""
+    latest = []
+    for records in configs:
+        done = records.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None)
+        runs = [(RunDir(Path(path)), records.specs[label, seed]) for label, seed, path in done]
+        if runs:
+            latest.append(max(runs, key=lambda run: run[0].end_time))
+    finished = [run_dir.read_finished_run(spec) for run_dir, spec in latest]
+    newest = max(finished, key=lambda run: run.end_time, default=None)
+    counts = Counter(", ".join(diff_shared_code(run, newest)) for run in finished if newest)
+    del counts[""]
+    lines = list(dict.fromkeys(line for records in configs for line in records.warnings))
+    for changes, count in counts.items():
+        lines.append(f"{count} of {len(configs)} combinations used different code than the latest run: {changes}")
+    return lines
+
+
+def load_complete_results(experiment: Experiment, results: Path, tables: Collection[str] | None = None) -> Results:
+    """Load all runs of an experiment. If `tables` is given, read only those tables and `metrics`.
+
+    Raises:
+        UserError: If a run is missing, unreadable, cannot be pooled or has no evaluations.
+    """
+    from testbed.record import load_results
+    from testbed.record.tables import TABLES
+
+    runs, tables = list_expected_runs(experiment), tuple(TABLES) if tables is None else {"metrics", *tables}
+    records = load_results(results, experiment.name, runs, tables).only(runs)
+    for label, seed in sorted(set(runs) - set(records.runs[["algorithm", "seed"]].itertuples(index=False, name=None))):
+        raise UserError(f"{label} seed {seed} used different code than the other seeds; rerun the experiment")
+    for run in records.lost.itertuples():
+        raise UserError(f"{run.path} is {run.state}: {run.reason}; remove the directory and rerun the experiment")
+    evaluated = set(records.metrics[["algorithm", "seed"]].itertuples(index=False, name=None))
+    for run in records.done.itertuples():
+        if (run.algorithm, run.seed) not in evaluated:
+            raise UserError(f"{run.path} has no evaluations; remove the directory and rerun the experiment")
+    return records

@@ -1,0 +1,129 @@
+"""Writing of the figures, tables and report of an experiment or a sweep."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias
+
+from matplotlib.figure import Figure
+
+from testbed.analysis.comparison import Comparison
+from testbed.analysis.exports import escape_formulas, export, export_sweep
+from testbed.analysis.figures.class_distribution import save_class_distribution
+from testbed.analysis.figures.comparison import plot_plain_curves, save_comparison, save_figure
+from testbed.analysis.figures.energy import save_energy_figure
+from testbed.analysis.figures.job_cost import list_plotted_jobs, plot_job_cost
+from testbed.analysis.figures.mechanisms import save_mechanism_figures
+from testbed.analysis.figures.paper.render import render_figures, write_figures
+from testbed.analysis.figures.sweeps.sweep import plot_sweep, plot_sweep_screen
+from testbed.analysis.figures.sweeps.sweep_curves import compares_controllers, plot_sweep_curves
+from testbed.analysis.report.build import write_report, write_sweep_report
+from testbed.analysis.report.section import SectionBuilder
+from testbed.analysis.sweep import AxisValues, SweepSummary
+from testbed.analysis.text.caption import describe_setup
+from testbed.analysis.text.link_speed import TABLE_FILE, format_bandwidth_markdown
+from testbed.atomic_write import write_atomically
+from testbed.record.caveat import select_caveats
+from testbed.record.results import Results
+from testbed.spec.hidden_values import mask_assignments
+
+Configurations: TypeAlias = Sequence[tuple[AxisValues, Comparison]]
+
+
+def write_experiment_files(
+    comparison: Comparison, sweep: SweepSummary, page: Path, sections: Sequence[SectionBuilder]
+) -> Iterator[Path]:
+    """Write an experiment's figures beside `page`, and then the report itself, yielding each path."""
+    out_dir = page.parent
+    out_dir.mkdir(exist_ok=True)
+    results = comparison.results
+    guard = comparison.guard
+    if not results.metrics.empty:
+        paths = guard.call("the full main figure", save_comparison, comparison, out_dir)
+        with guard.attempt("time_to_accuracy.png"):
+            yield from paths or save_figure(plot_plain_curves(comparison), out_dir, "time_to_accuracy")
+    with guard.attempt("cost.png"):
+        yield from _write_cost(sweep, [results], out_dir)
+    mechanisms = save_mechanism_figures(comparison, out_dir)
+    yield from mechanisms
+    with guard.attempt("the figure of energy"):
+        yield from save_energy_figure(comparison, out_dir)
+    with guard.attempt("the figure of classes"):
+        yield from save_class_distribution(results, out_dir)
+    with guard.attempt(page.name):
+        yield write_report(comparison, page, _collect_descriptions(results), mechanisms, sections)
+
+
+def write_sweep_files(sweep: SweepSummary, configs: Configurations, page: Path) -> Iterator[Path]:
+    """Write a sweep's tables and figures beside `page`, and then the report itself, yielding each path."""
+    out_dir = page.parent
+    out_dir.mkdir(exist_ok=True)
+    comparisons = [comparison for _, comparison in configs]
+    results = [comparison.results for comparison in comparisons]
+    guard = comparisons[0].guard  # the report lists the errors of every configuration
+
+    yield write_atomically(out_dir / "sweep.csv", escape_formulas(sweep.to_frame()).to_csv(index=False))
+    if sweep.bandwidth_curves:
+        caveats = "".join(f"\n{line}.\n" for line in select_caveats(sweep.caveats))
+        yield write_atomically(out_dir / TABLE_FILE, format_bandwidth_markdown(sweep.bandwidth_curves) + caveats)
+        frame = escape_formulas(sweep.to_bandwidth_frame())
+        yield write_atomically(out_dir / "link_speed.csv", frame.to_csv(index=False))
+    with guard.attempt("sweep.png"):
+        yield from save_figure(plot_sweep_screen(sweep, results), out_dir, "sweep")
+    with guard.attempt("cost.png"):
+        yield from _write_cost(sweep, results, out_dir)
+    if compares_controllers(configs):
+        with guard.attempt("learning_curves.png"):
+            yield from save_figure(plot_sweep_curves(sweep, configs), out_dir, "learning_curves")
+    with guard.attempt(page.name):
+        yield write_sweep_report(sweep, comparisons, page)
+
+
+def write_experiment_paper(comparison: Comparison, out_dir: Path) -> list[Path]:
+    """Write an experiment's publication tables and figures, and return their paths."""
+    tables = export(comparison, out_dir)
+    return tables + render_figures(comparison, out_dir)
+
+
+def write_sweep_paper(sweep: SweepSummary, results: Sequence[Results], out_dir: Path) -> list[Path]:
+    """Write a sweep's publication tables and figure, and return their paths."""
+    tables = export_sweep(sweep, out_dir)
+    return tables + write_figures({"sweep": partial(plot_sweep, sweep, results)}, out_dir)
+
+
+def plot_cost(sweep: SweepSummary, results: Sequence[Results]) -> Figure | None:
+    """Plot the duration, traffic and cost, or return None if there are neither costs nor step times."""
+    if not list_plotted_jobs(sweep):
+        return None
+    return plot_job_cost(sweep, describe_setup(sweep, results))
+
+
+def _write_cost(sweep: SweepSummary, results: Sequence[Results], out_dir: Path) -> Iterator[Path]:
+    """Write the table and the figure of costs and step times, or remove those of prices that no longer apply."""
+    if not list_plotted_jobs(sweep) and (out_dir / "cost.csv").is_file():
+        for suffix in ("csv", "png", "pdf", "txt"):
+            (out_dir / f"cost.{suffix}").unlink(missing_ok=True)
+    frame = sweep.to_cost_frame()
+    if not frame.empty:
+        yield write_atomically(out_dir / "cost.csv", escape_formulas(frame).to_csv(index=False))
+    figure = plot_cost(sweep, results)
+    if figure is not None:
+        yield from save_figure(figure, out_dir, "cost")
+
+
+def _collect_descriptions(records: Results) -> dict[str, str]:
+    """Return descriptions of built-in algorithms and programs by label, without importing user code."""
+    from testbed.node.algorithm_info import summarise_algorithm
+    from testbed.node.algorithm_loader import AlgorithmLoadError, list_algorithm_names
+
+    descriptions = {}
+    for choice in {run.algorithm.label: run.algorithm for run in records.specs.values()}.values():
+        with suppress(AlgorithmLoadError):
+            if choice.programs:
+                descriptions[choice.label] = "; ".join(mask_assignments(program.run) for program in choice.programs)
+            elif not choice.file and choice.name in list_algorithm_names():
+                descriptions[choice.label] = summarise_algorithm(choice.name)
+    return descriptions

@@ -1,0 +1,219 @@
+"""Selection of hyperparameters from finished searches, and the record of that selection.
+
+The trial with the shortest time to target is selected, falling back to the best score at the end of its curve if none
+reaches the target. Each matrix configuration is tuned separately. If `tune.finalists` is set, only the fastest
+algorithms advance to the main runs.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import logging
+import math
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from testbed.atomic_write import write_atomically
+from testbed.errors import UserError, skip_if_read_only
+from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
+from testbed.record.json_file import read_json
+from testbed.record.run_dir import RunDir
+from testbed.runner.staleness import check_conflicts, is_legacy_trial, warn_once
+from testbed.runner.tuner.search import SearchState, read_searches
+from testbed.runner.tuner.tuning_trials import DIVERGED_RESULT, TrialResult
+from testbed.spec.metric import METRICS
+from testbed.spec.run import RunSpec
+from testbed.spec.search_space import format_values
+from testbed.spec.sections.tuning import EFFECTIVE_LR, LR, MOMENTUM, Search
+from testbed.spec.serialisation import serialise
+
+if TYPE_CHECKING:
+    from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep
+
+log = logging.getLogger(__name__)
+COLUMNS = (
+    "experiment", "algorithm", "settings", "time", "time_limit", "score", "diverged", "selected", "directory",
+    "tail_score", "repeat_seed", "repeat_time", "repeat_tail_score", "repeat_directory",
+)  # fmt: skip
+"""Columns of the table of trials."""
+
+
+class IncompleteTuningError(UserError):
+    """A search lacks trials, so it has selected no settings yet."""
+
+
+def list_trials(sweep: Sweep, results: Path) -> list[RunSpec]:
+    """Return the trial runs of all batches up to and including the current one."""
+    return [run for state in read_searches(sweep, results).values() for run in state.runs]
+
+
+def apply_tuning(sweep: Sweep, results: Path) -> Sweep:
+    """Return the sweep with the settings of its best stored trial applied to each algorithm.
+
+    Raises:
+        UserError: If trials are missing or corrupt.
+    """
+    searches = read_searches(sweep, results)
+    pending = [run_dir for state in searches.values() for _, run_dir in state.pending]
+    for run_dir in pending:
+        if run_dir.done and (message := run_dir.find_corruption()):
+            raise UserError(f"{message}; rerun the experiment to repeat that trial")
+    if pending:
+        subject = "tuning" if sweep.first.searches else "learning rate tuning"
+        raise IncompleteTuningError(f"{subject} of {sweep.name} is incomplete; run the experiment first")
+    return apply_winners(sweep, searches)
+
+
+def apply_winners(sweep: Sweep, searches: Mapping[str, SearchState]) -> Sweep:
+    """Return the sweep with only the finalists of its finished searches, each with the settings of its best trial.
+
+    For trials from version 0.1.0, which used the test set, `tune.validation` is set to 0 and a warning is logged.
+    """
+    tuned = {}
+    for name, state in searches.items():
+        winners = {label: state.select_winner(label).algorithm for label in state.select_finalists()}
+        advancing = [config for config in state.experiment.algorithms if config.programs or config.label in winners]
+        # Trials ignore max_seeds, but the reported runs do not.
+        algorithms = (replace(winners.get(config.label, config), max_seeds=config.max_seeds) for config in advancing)
+        changes: dict[str, object] = {"algorithms": tuple(algorithms)}
+        if any(is_legacy_trial(run_dir) for run_dir in _iter_run_dirs(state)):
+            problem = f"{sweep.name}: an earlier version tuned these learning rates on the test set"
+            warn_once(f"{problem}; to tune on a validation split, use another --results directory")
+            changes["tune"] = state.tune.model_copy(update={"validation": 0.0})
+        tuned[name] = state.experiment.model_copy(update=changes)
+    return _replace_experiments(sweep, tuned)
+
+
+def _iter_run_dirs(state: SearchState) -> Iterator[RunDir]:
+    """Yield the first run directory of each trial that can be selected."""
+    return (RunDir.for_run(state.results, trial.runs[0]) for trials in state.outcomes.values() for trial in trials)
+
+
+def _replace_experiments(sweep: Sweep, changed: Mapping[str, Experiment]) -> Sweep:
+    configs = (replace(item, experiment=changed.get(item.experiment.name, item.experiment)) for item in sweep.configs)
+    return replace(sweep, configs=tuple(configs)) if changed else sweep
+
+
+def assume_finalists(sweep: Sweep) -> Sweep:
+    """Return the sweep with only its first `tune.finalists` algorithms, as placeholders until tuning is complete."""
+    assumed = {}
+    for experiment in (config.experiment for config in sweep.configs):
+        if experiment.tune is not None and (count := experiment.tune.finalists):
+            first = [item.label for item in experiment.algorithms if not item.programs and not item.is_control][:count]
+            labels = {*experiment.always_advancing, *first}
+            selected = tuple(item for item in experiment.algorithms if item.programs or item.label in labels)
+            assumed[experiment.name] = experiment.model_copy(update={"algorithms": selected})
+    return _replace_experiments(sweep, assumed)
+
+
+def check_sweep_conflicts(sweep: Sweep, results: Path) -> None:
+    """Raise UserError if finished runs differ from the experiment in anything but tuned hyperparameters."""
+    check_conflicts(apply_stored_rates(sweep, results), results)
+
+
+def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
+    """Return all run specs, using the stored values of tuned hyperparameters for finished runs."""
+    runs, tuned = [], {config.experiment.name: config.experiment for config in sweep.configs if config.experiment.tune}
+    for run in sweep.runs:
+        run_dir = RunDir.for_run(results, run)
+        if run.experiment in tuned and run_dir.done and not run_dir.matches_spec(run):
+            stored = run_dir.spec.read()
+            if stored is not None:
+                run = restore_tuned(run, stored, tuned[run.experiment].searches.get(run.algorithm.label))
+        runs.append(run)
+    return runs
+
+
+def restore_tuned(run: RunSpec, stored: RunSpec, search: Search | None) -> RunSpec:
+    """Return a run with the stored values of the hyperparameters that `search`, or else a grid of rates, chooses."""
+    searched = search.plan_revision_1().space if search else [LR]  # it includes the current space
+    space = {LR if key == EFFECTIVE_LR else key for key in searched}
+    hyper = {key: value for key, value in run.algorithm.hyper.items() if key not in space}
+    hyper |= {key: value for key, value in stored.algorithm.hyper.items() if key in space}
+    lr, momentum = ((stored if key in space else run).workload for key in (LR, MOMENTUM))
+    workload = replace(run.workload, lr=lr.lr, momentum=momentum.momentum)
+    return replace(run, workload=workload, algorithm=replace(run.algorithm, hyper=hyper))
+
+
+def record_tuning(sweep: Sweep, searches: Mapping[str, SearchState], results: Path) -> None:
+    """Write the rates of a tuned sweep, its tuning settings and all trials, and log the selected settings."""
+    from testbed.workload.datasets.registry import get_dataset_info
+
+    if not searches:
+        return
+    tuned = {config.experiment.name: config.experiment for config in sweep.configs if config.experiment.tune}
+    rates = {name: {config.label: config.lr for config in item.algorithms if config.lr} for name, item in tuned.items()}
+    settings = {name: serialise(dict(item.tune or {})) for name, item in tuned.items()}
+    for name, state in searches.items():
+        digest = get_dataset_info(state.experiment.workload.data).validation_digest
+        stored = (read_json(run_dir.path / "env.json").get("validation_data") for run_dir in _iter_run_dirs(state))
+        settings[name]["loader_split"] = bool(digest) and digest in stored
+    table, root = io.StringIO(), results / sweep.name
+    writer = csv.DictWriter(table, COLUMNS, lineterminator="\n")
+    writer.writeheader()
+    writer.writerows(row for state in searches.values() for row in _iter_rows(state))
+    with skip_if_read_only():
+        write_atomically(root / RATES_FILE, json.dumps(rates, indent=1) + "\n")
+        write_atomically(root / TUNING_FILE, json.dumps(settings, indent=1) + "\n")
+        write_atomically(root / TRIALS_FILE, table.getvalue())
+    _log_winners(sweep, searches)
+
+
+def _iter_rows(state: SearchState) -> Iterator[dict[str, object]]:
+    """Yield a row for each configuration, which includes the result of its repeat."""
+    sign = 1 if METRICS[state.experiment.horizon.target[0]].higher_is_better else -1
+    for label, outcomes in state.outcomes.items():
+        winner = state.select_winner(label)
+        for trial, result in outcomes.items():
+            row: dict[str, object] = {
+                "experiment": state.experiment.name,
+                "algorithm": label,
+                "settings": json.dumps(trial.point),
+                "time": _format_time(result),
+                "time_limit": f"{trial.runs[0].horizon.time:g}",
+                "diverged": result == DIVERGED_RESULT,
+                "selected": trial is winner,
+                "directory": f"{trial.experiment.name}/{label}",
+            }
+            if result != DIVERGED_RESULT:
+                row["score"] = f"{sign * result.final_score:.6g}"
+            if result != DIVERGED_RESULT and not state.uses_earlier_rule:
+                row["tail_score"] = f"{sign * result.score:.6g}"
+            if trial in state.repeats:
+                repeat, repeated = state.repeats[trial]
+                row["repeat_seed"] = repeat.runs[0].seed
+                row["repeat_time"] = _format_time(repeated)
+                row["repeat_tail_score"] = "" if repeated == DIVERGED_RESULT else f"{sign * repeated.score:.6g}"
+                row["repeat_directory"] = f"{repeat.experiment.name}/{label}"
+            yield row
+
+
+def _format_time(result: TrialResult) -> str:
+    return f"{result.time:.6g}" if math.isfinite(result.time) else ""
+
+
+def _log_winners(sweep: Sweep, searches: Mapping[str, SearchState]) -> None:
+    """Log the settings that Sobol' searches selected, and warn of those that are close to a bound of their range."""
+    near_bounds: Counter[tuple[str, str, float]] = Counter()
+    for state in searches.values():
+        finalists = state.select_finalists()
+        for label in (label for label in state.searches if label in finalists):
+            point = state.select_winner(label).point
+            if not sweep.has_matrix:
+                settings = ", ".join(f"{key}: {format_values([value])}" for key, value in point.items())
+                verb = "tuned" if len(state.searches[label].points) > 1 else "only one configuration of"
+                log.info("%s %s: {%s}", verb, label, settings)
+            if label not in state.experiment.controls:
+                near_bounds.update((label, *item) for item in state.searches[label].iter_near_bounds(point))
+    items = []
+    for (label, key, bound), count in near_bounds.items():
+        scope = f", in {count} of {len(sweep.configs)} configurations" if sweep.has_matrix else ""
+        items.append(f"{label} {key} ({bound:g}{scope})")
+    if items:
+        log.warning("the best trial is close to a bound of its range; consider widening it: %s", ", ".join(items))

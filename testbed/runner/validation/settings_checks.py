@@ -1,0 +1,230 @@
+"""The checks that precede a run. To warn about a setting in every output, add a check to `SETTINGS_CHECKS`."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+from typing import TypeAlias
+
+from testbed.analysis.checks.summaries import merge_similar
+from testbed.analysis.guard import ErrorGuard
+from testbed.analysis.preview import PlannedComparison
+from testbed.analysis.text.formatting import join_names
+from testbed.confinement.execution import confine_user_code
+from testbed.errors import skip_if_read_only
+from testbed.node.algorithm_loader import build_catalogue
+from testbed.node.lifecycle import check_restarts
+from testbed.record.caveat import Caveat, select_caveats, sort_caveats, write_caveats
+from testbed.runner.validation.workload_preview import inspect_workloads
+from testbed.spec.loader import ineffective_settings
+from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.sweep import Sweep, SweepConfig
+from testbed.spec.run import RunSpec
+from testbed.spec.sections.algorithm_options import find_option_caveats
+from testbed.spec.sections.fair import has_default_graph
+from testbed.workload.checks import find_workload_caveats
+
+log = logging.getLogger(__name__)
+Findings: TypeAlias = dict[str, list[Caveat]]
+"""The caveats of each configuration, by the name of its experiment."""
+
+
+def check_reading(sweep: Sweep) -> Iterator[Caveat]:
+    """Report how `seeds` and the files of measurements were read."""
+    if sweep.seeds_hint:
+        yield Caveat("input", "note", sweep.seeds_hint)
+    for config in sweep.configs:
+        topology = config.experiment.network
+        texts = list(config.experiment.failures.imports)
+        if not topology.network.script:  # a script's findings are part of the runs
+            texts += topology.format_imports()
+        for text in texts:
+            yield Caveat("input", "note", text)
+
+
+def check_network_source(sweep: Sweep) -> Iterator[Caveat]:
+    """Repeat the warnings in a network's `source`, such as a failed check against the real network."""
+    for config in sweep.configs:
+        _, *warnings = config.experiment.network.source.split("Warning: ")
+        for text in warnings:
+            yield Caveat("source", "warning", f"network.source: {text.strip().removesuffix('.')}")
+
+
+def check_lr_override(sweep: Sweep) -> Iterator[Caveat]:
+    """Find algorithms to which `--set workload.lr` does not apply."""
+    settings = [value for option, value in pairwise(sweep.arguments) if option == "--set"]
+    if not any(setting.partition("=")[0].strip() == "workload.lr" for setting in settings):
+        return
+    experiment = sweep.first
+    labels = tuple(entry.label for entry in experiment.algorithms if entry.lr is not None)
+    if labels:
+        text = f"--set workload.lr does not affect algorithms with their own lr ({', '.join(labels)})"
+        action = f"use e.g. --set algorithms.{labels[0]}.lr={experiment.workload.lr:g}"
+        yield Caveat("overridden", "warning", text, labels, action)
+    elif experiment.tune is not None and experiment.tune.trials is None:
+        text = "--set workload.lr has no effect, because tune.lr chooses the rates"
+        yield Caveat("overridden", "warning", text, action="add --set tune=null")
+
+
+def check_engine(sweep: Sweep) -> Iterator[Caveat]:
+    """Find settings that the engine ignores or reproduces inaccurately."""
+    yield from ineffective_settings.check_network_settings(sweep.runs)
+    for config in sweep.configs:
+        yield from ineffective_settings.check_containers(config.experiment)
+        yield from ineffective_settings.check_nat(config.experiment)
+        yield from ineffective_settings.check_engine_sections(config.experiment)
+
+
+def check_plan_cost(sweep: Sweep) -> Iterator[Caveat]:
+    """Find large plans whose network needs the packet model, which costs CPU time for each byte."""
+    for run in sweep.runs:
+        is_large_plan = run.workload.parameters and run.has_large_payload
+        if is_large_plan and run.engine == "sim" and run.sim.model == "auto" and run.simulates_packets:
+            keys = ", ".join(run.list_packet_settings())
+            text = f"Every packet is simulated because of {keys}, which can take minutes per billion parameters"
+            yield Caveat("input", "note", text, action="to save time, remove that setting or set workload.scale")
+
+
+def check_outages(sweep: Sweep) -> Iterator[Caveat]:
+    """Find outages that do not occur, are detected wrongly, or cannot be recovered from."""
+    yield from ineffective_settings.check_failures(sweep.runs)
+    yield from check_restarts(sweep.runs)
+
+
+def check_training(sweep: Sweep) -> Iterator[Caveat]:
+    """Find adjustments to the data or the model, and hyperparameters that conflict or have no effect."""
+    first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
+    for run in first_runs.values():
+        yield from find_workload_caveats(run)
+    yield from find_option_caveats(sweep.runs, build_catalogue())
+
+
+SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (
+    check_reading,
+    check_network_source,
+    check_lr_override,
+    check_training,
+    check_engine,
+    check_plan_cost,
+    check_outages,
+    ineffective_settings.check_keys,
+)
+
+
+@confine_user_code
+def find_settings_caveats(sweep: Sweep) -> Findings:
+    """Run `SETTINGS_CHECKS` on a sweep that is not yet tuned.
+
+    The whole file is checked regardless of `--only`, because a key is effective if any of its runs uses it. A caveat
+    belongs to the configurations that cause it on their own. If none does, it concerns the matrix and belongs to all.
+    """
+    whole = sweep.whole or sweep
+    parts = {_identify(config): replace(whole, configs=(config,)) for config in whole.configs}
+    found: dict[tuple[str, ...], list[Caveat]] = {key: [] for key in parts}
+    for check in SETTINGS_CHECKS:
+        caveats = dict.fromkeys(check(whole))
+        own = {}
+        if caveats and len(parts) > 1:
+            own = {key: set(check(part)) for key, part in parts.items()}
+        for caveat in caveats:
+            causes = [key for key in own if caveat in own[key]]
+            for key in causes or parts:
+                found[key].append(caveat)
+    return {config.experiment.name: found[_identify(config)] for config in sweep.configs}
+
+
+def _identify(config: SweepConfig) -> tuple[str, ...]:
+    """Return a configuration's axis values. Its name depends on how the stored directories spell the axes."""
+    return tuple(config.values.values())
+
+
+def preview_caveats(sweep: Sweep, *, compares: bool = True, may_use_torch: bool = False) -> Findings:
+    """Return the errors and warnings of the results that already follow from the settings.
+
+    Args:
+        sweep: The experiment, before tuning.
+        compares: Whether its algorithms will be compared with each other.
+        may_use_torch: Whether to evaluate an untrained PyTorch model, which takes seconds.
+    """
+    runs: dict[str, list[RunSpec]] = {config.experiment.name: [] for config in sweep.configs}
+    for run in sweep.runs:
+        runs[run.experiment].append(run)
+    workloads = inspect_workloads(list(runs.values()), may_use_torch=may_use_torch)
+
+    guard = ErrorGuard()
+    findings = {}
+    for config, workload in zip(sweep.configs, workloads, strict=True):
+        experiment = config.experiment
+        planned = PlannedComparison(runs[experiment.name], workload)
+        caveats: list[Caveat] = []
+        with guard.attempt("the warnings before training"):
+            caveats += planned.check_inputs()
+            if compares:
+                caveats += planned.check_comparison(searched=_list_searched(experiment))
+        unjudged = [caveat for caveat in caveats if caveat.kind == "traits"]  # silence would suggest a fair comparison
+        findings[experiment.name] = select_caveats(caveats) + unjudged
+    return findings
+
+
+def _suggest_fair(experiment: Experiment, caveats: list[Caveat]) -> list[Caveat]:
+    """Replace the warnings about defaults that `fair: true` would change with one that names this key."""
+    if experiment.fair:
+        return caveats
+    aspects = {}
+    if experiment.workload.weighting is None:
+        aspects["weighting"] = "the weighting of workers"
+    can_average = any(entry.traits.supplies_average for entry in experiment.algorithms)
+    if can_average and "score" not in experiment.horizon.model_fields_set:
+        aspects["score"] = "the model that is scored"
+    if any(map(has_default_graph, experiment.algorithms)):
+        aspects["graph"] = "the gossip graph"
+    replaced = [caveat for caveat in select_caveats(caveats) if caveat.kind in aspects]
+    if not replaced:
+        return caveats
+    text = f"The algorithms' defaults differ in {join_names([aspects[caveat.kind] for caveat in replaced])}"
+    merged = Caveat("fair", "warning", text, action='add "fair: true" to compare them on equal terms')
+    return [merged, *(caveat for caveat in caveats if caveat not in replaced)]
+
+
+def _list_searched(experiment: Experiment) -> list[str]:
+    """Return the labels of the entries for which `tune` chooses a setting."""
+    if experiment.tune is None:
+        return []
+    if experiment.tune.trials is None:  # a grid replaces the learning rate of every entry
+        return [entry.label for entry in experiment.algorithms]
+    return [label for label, search in experiment.searches.items() if search.points[0]]
+
+
+def log_caveats(sweep: Sweep, *findings: Findings) -> None:
+    """Log each caveat of a sweep once, in order of consequence."""
+    configs = []
+    for config in sweep.configs:
+        caveats = []
+        for found in findings:
+            caveats += found[config.experiment.name]
+        configs.append((config.values, _suggest_fair(config.experiment, caveats)))
+    for caveat in sort_caveats(merge_similar(configs)):
+        log.warning("%s", caveat)
+
+
+def store_caveats(findings: Findings, results: Path) -> None:
+    """Replace the stored caveats of each configuration. They affect only the analysis."""
+    for name, caveats in findings.items():
+        # Whether epsilon can be computed depends on the machine that writes the report.
+        lasting = [caveat for caveat in caveats if caveat.kind != "privacy"]
+        with skip_if_read_only():
+            write_caveats(results / name, lasting)
+
+
+def update_caveats(sweep: Sweep, results: Path) -> None:
+    """Check a sweep that is not yet tuned, and store the caveats of the configurations that have results."""
+    findings = find_settings_caveats(sweep)
+    store_caveats({name: caveats for name, caveats in findings.items() if (results / name).is_dir()}, results)
+
+
+def warn_about_ignored_settings(sweep: Sweep) -> None:
+    """Log the caveats of the settings, for a command that neither compares algorithms nor stores their results."""
+    log_caveats(sweep, find_settings_caveats(sweep), preview_caveats(sweep, compares=False))

@@ -1,0 +1,570 @@
+"""Schema and loader of experiment files.
+
+    experiment = load_experiment(Path("experiments/quickstart.yaml"), catalogue, [Path("topologies")])
+
+Each field corresponds to a YAML key. Quantities are converted to bit/s, seconds, bytes and fractions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any, Literal, Self, TypeAlias, get_args
+
+from pydantic import (
+    Field,
+    PlainValidator,
+    PrivateAttr,
+    TypeAdapter,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
+
+from testbed.spec.builtin_algorithms import resolve_label
+from testbed.spec.catalogue import Catalogue, Context
+from testbed.spec.horizon import AVERAGE
+from testbed.spec.loader import without_dataset
+from testbed.spec.loader.experiment_name import derive_name, validate_name
+from testbed.spec.loader.matrix import KEY as MATRIX
+from testbed.spec.metric import METRICS, STEP_TIME
+from testbed.spec.network.host_names import rename_hosts
+from testbed.spec.network.presets import LINK_EXAMPLE
+from testbed.spec.network.topology import Topology, parse_topology
+from testbed.spec.parsing.diagnostics import (
+    Issue,
+    field_error,
+    find_closest,
+    find_intended_key,
+    format_unknown,
+    prefix_errors,
+    quote,
+    raise_issues,
+)
+from testbed.spec.parsing.encoding import file_error
+from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.units import Duration
+from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
+from testbed.spec.pricing import Prices, Pricing
+from testbed.spec.run import FAILURE_TIMEOUT, AlgorithmConfig
+from testbed.spec.sections.algorithm_options import check_options
+from testbed.spec.sections.algorithms import parse_algorithms
+from testbed.spec.sections.compute import MEASURED, ComputeSection
+from testbed.spec.sections.energy import Energy, parse_energy
+from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, WorkersSection
+from testbed.spec.sections.failures import EXAMPLE as FAILURES_EXAMPLE
+from testbed.spec.sections.failures import FailureInput, Failures, parse_failures
+from testbed.spec.sections.fair import align_graphs, choose_weighting
+from testbed.spec.sections.horizon import HorizonSection
+from testbed.spec.sections.power import Power
+from testbed.spec.sections.prices import PricesSection, parse_total_steps
+from testbed.spec.sections.profiles import Profile
+from testbed.spec.sections.programs import Programs, mentions_timing_only
+from testbed.spec.sections.relax import Relaxation, parse_relaxations
+from testbed.spec.sections.seeds import AutoSeeds, StoppingRule, parse_experiment_seeds
+from testbed.spec.sections.tuning import Search, TuneSection, plan_searches
+from testbed.spec.sections.workload import WorkloadSection
+
+
+def _parse_network(value: Any, info: ValidationInfo) -> Topology:
+    context = Context.get(info)
+    return parse_topology(value, context.network_dirs, context.base_dir)
+
+
+def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
+    topology = info.data.get("network")
+    return parse_algorithms(value, Context.get(info), topology and topology.network)
+
+
+@accepts(dict[str, FailureInput | list[FailureInput]])
+def _parse_failures(value: Any, info: ValidationInfo) -> Failures:
+    topology, horizon = info.data.get("network"), info.data.get("horizon")
+    return parse_failures(value, Context.get(info).base_dir, topology and topology.network, horizon and horizon.time)
+
+
+Engine: TypeAlias = Literal["virtual", "sim", "live"]
+ENGINES: tuple[str, ...] = get_args(Engine)
+
+
+class Experiment(Section):
+    """A comparison of algorithms on one network and one workload."""
+
+    consumed_keys = (MATRIX,)
+
+    @classmethod
+    def format_unknown_key(cls, key: str) -> str:
+        """Return the error message for an unknown key, pointing to the right section if it is misplaced."""
+        for name, section in (("workload", WorkloadSection), ("compute", ComputeSection), ("horizon", HorizonSection)):
+            if key in section._map_keys():
+                return f'belongs in "{name}"; move it there (in a matrix, use "{name}.{key}").'
+        if key in ("sweep", "sweeps", "grid", "parameters"):
+            return f'{quote(key)} is not a known key; did you mean "{MATRIX}"?'
+        if find_intended_key(key, ["workers"]):  # the top-level key of that name configures containers
+            return f'{quote(key)} is not a known key; use "network.workers" for their number, or "workers.container".'
+        if key in ("steps", "cost", "costs"):
+            return f'{quote(key)} is not a known key; did you mean "{"total_steps" if key == "steps" else "prices"}"?'
+        if key == "nat":
+            return 'belongs in "network"; move it there (in a matrix, use "network.nat").'
+        if key in ("timeout", "quorum"):
+            example = "timeout: 2 s" if key == "timeout" else "quorum: 2"
+            other = ' To detect silent hosts sooner, set "failure_timeout".' if key == "timeout" else ""
+            return f'belongs to an algorithm; use e.g. "algorithms: [{{fedavg: {{{example}}}}}]".{other}'
+        return super().format_unknown_key(key)
+
+    name: Annotated[str, Field(examples=["quickstart"])]
+    network: Annotated[
+        Topology,
+        PlainValidator(_parse_network),
+        Field(examples=[f"{{preset: star, workers: 8, links: {LINK_EXAMPLE}}}"]),
+    ]
+    workload: Annotated[WorkloadSection, Field(examples=["{data: digits, model: mlp, batch_size: 32, lr: 0.1}"])]
+    compute: Annotated[ComputeSection | None, Field(examples=["{step: 40 ms}"])]
+    """None if the experiment has only programs and no `compute` section; steps then take no virtual time."""
+    relax: Annotated[tuple[Relaxation, ...], PlainValidator(parse_relaxations), Field(examples=["{bandwidth: 2}"])] = ()
+    """Improvements, which the loader applies to `network`, `compute` and `failures`."""
+    energy: Annotated[
+        Energy | None, PlainValidator(parse_energy), Field(examples=["{computing: 10 W, waiting: 3 W}"])
+    ] = None
+    prices: Annotated[PricesSection | None, Field(examples=["{device_hour: 2.5, gb_between_sites: 0.02}"])] = None
+    total_steps: Annotated[int | None, PlainValidator(parse_total_steps), Field(examples=["100k"])] = None
+    """Steps of each worker in the whole job, to which a measured step time is extrapolated."""
+    algorithms: Annotated[
+        tuple[AlgorithmConfig, ...], PlainValidator(_parse_algorithms), Field(examples=["[ssgd, fedavg]"])
+    ]
+    """Algorithms to compare. The loader appends the entries of `programs`."""
+    fair: Annotated[bool, Field(examples=["true"])] = False
+    """Whether all algorithms get the same score, weighting and gossip graph, unless the file sets these."""
+    seeds: Annotated[tuple[int, ...], PlainValidator(parse_experiment_seeds), Field(examples=["[1, 2, 3]"])] = (1,)
+    tune: Annotated[TuneSection | None, Field(examples=["{lr: [0.05, 0.1, 0.2]}"])] = None
+    horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80%}"])]
+    failures: Annotated[Failures, PlainValidator(_parse_failures), Field(examples=[FAILURES_EXAMPLE])] = Failures()
+    failure_timeout: Annotated[Duration, Field(gt=0, examples=["10 s"])] = FAILURE_TIMEOUT
+    programs: Programs = ()
+    engine: Annotated[Engine, Field(examples=["virtual"])] = "virtual"
+    sim: Annotated[SimSection, Field(examples=["{slow_start: false}"])] = SimSection()
+    fidelity: Annotated[FidelitySection, Field(examples=["{goodput: 2%}"])] = FidelitySection()
+    torch: Annotated[TorchSection, Field(examples=["{device: cuda}"])] = TorchSection()
+    workers: Annotated[WorkersSection | None, Field(examples=["{container: {image: wan-testbed, cpus: 0.5}}"])] = None
+    _searches: dict[str, Search] = PrivateAttr(default_factory=dict)
+
+    @field_validator("tune")
+    @classmethod
+    def _check_tuning_seeds(cls, tune: TuneSection | None, info: ValidationInfo) -> TuneSection | None:
+        seeds = info.data.get("seeds", ())
+        if isinstance(seeds, AutoSeeds):  # they skip the tuning seeds
+            return tune
+        if tune is not None and (common := set(tune.seeds) & set(seeds)):
+            problem = f"seed {min(common)} is also used for reported runs, which would bias the results"
+            raise field_error(f"{problem}; use separate tuning seeds, e.g. 1001.", "seeds")
+        return tune
+
+    @field_validator("tune")
+    @classmethod
+    def _resolve_tuned_labels(cls, tune: TuneSection | None, info: ValidationInfo) -> TuneSection | None:
+        if tune is None:
+            return None
+        labels = [entry.label for entry in info.data.get("algorithms", ())]
+        space = {resolve_label(name, labels): values for name, values in tune.space.items()}
+        if len(space) < len(tune.space):
+            raise field_error("an algorithm is listed under two spellings; remove one.", "space")
+        keep = tuple(resolve_label(name, labels) for name in tune.keep)
+        return tune.model_copy(update={"space": space, "keep": keep})
+
+    # Cross-section checks are attached to the later field, so errors in unrelated sections do not suppress them.
+
+    @field_validator("compute", "algorithms", "programs", mode="before")
+    @classmethod
+    def _accept_script_names(cls, section: Any, info: ValidationInfo) -> Any:
+        if "network" not in info.data or info.data["network"].network.script is None:
+            return section
+        return rename_hosts(section, info.data["network"].network.resolve_name)
+
+    @field_validator("name")
+    @classmethod
+    def _check_name(cls, name: str) -> str:
+        return validate_name(name)
+
+    @field_validator("workload", mode="wrap")
+    @classmethod
+    def _pass_worker_count(cls, workload: Any, _: Any, info: ValidationInfo) -> WorkloadSection:
+        context = Context.get(info)
+        if "network" in info.data:
+            context = replace(context, num_workers=len(info.data["network"].network.workers))
+        return WorkloadSection.model_validate(workload, context=context)
+
+    @field_validator("workload")
+    @classmethod
+    def _check_partition(cls, workload: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
+        if "network" in info.data:
+            num_parts, group_size = workload.count_partitions(info.data["network"].network)
+            catalogue, partition = Context.get(info).catalogue, workload.partition
+            locations = info.data["network"].network.worker_locations
+            if (problem := catalogue.check_placement(workload.to_workload(), locations)) is None:
+                problem = catalogue.check_partition(workload.data, partition, num_parts, group_size)
+            if problem:
+                raise field_error(problem, "partition", *(partition if isinstance(partition, dict) else ()))
+        return workload
+
+    @field_validator("workload")
+    @classmethod
+    def _check_flipped_workers(cls, workload: WorkloadSection, info: ValidationInfo) -> WorkloadSection:
+        if "network" in info.data and workload.flip_labels > (size := len(info.data["network"].network.workers)):
+            raise field_error(f"expected at most {size}, the number of workers.", "flip_labels")
+        return workload
+
+    @field_validator("compute")
+    @classmethod
+    def _check_compute(cls, compute: ComputeSection | None, info: ValidationInfo) -> ComputeSection | None:
+        if compute and "network" in info.data:
+            raise_issues(compute.check_workers(info.data["network"].network.workers))
+        return compute
+
+    @field_validator("prices")
+    @classmethod
+    def _check_prices(cls, prices: PricesSection | None, info: ValidationInfo) -> PricesSection | None:
+        if prices and "network" in info.data:
+            prices.check_sites(info.data["network"].network)
+        return prices
+
+    @field_validator("energy")
+    @classmethod
+    def _check_energy(cls, energy: Energy | None, info: ValidationInfo) -> Energy | None:
+        if energy and "network" in info.data:
+            energy.check(info.data["network"].network)
+        return energy
+
+    @field_validator("algorithms")
+    @classmethod
+    def _check_server(cls, entries: tuple[AlgorithmConfig, ...], info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
+        if "network" not in info.data or info.data["network"].network.server is not None:
+            return entries
+        raise_issues(
+            ((index,), f'"{entry.name}" requires a parameter server; add one to the network, e.g. "server: s1".')
+            for index, entry in enumerate(entries)
+            if "server" in Context.get(info).catalogue.lookup(entry).roles
+        )
+        return entries
+
+    @field_validator("algorithms")
+    @classmethod
+    def _check_options(cls, entries: tuple[AlgorithmConfig, ...], info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
+        if {"network", "workload"} <= info.data.keys():
+            workload, workers = info.data["workload"].to_workload(), info.data["network"].network.workers
+            raise_issues(check_options(entries, Context.get(info).catalogue, workload, len(workers), workers))
+        return entries
+
+    @field_validator("horizon", mode="before")
+    @classmethod
+    def _resolve_custom_target(cls, horizon: Any, info: ValidationInfo) -> Any:
+        if not isinstance(horizon, dict) or not isinstance(target := horizon.get("target"), dict):
+            return horizon
+        if "workload" in info.data:
+            keys = {metric.name: metric.key for metric in info.data["workload"].metrics}
+        else:  # the workload is invalid, so any name may be one of its metrics
+            keys = {name: f"{name}:max" for name in target if name not in METRICS and not find_closest(name, METRICS)}
+        return {**horizon, "target": {keys.get(name, name): value for name, value in target.items()}}
+
+    @field_validator("horizon")
+    @classmethod
+    def _check_metric(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+        metric, workload = horizon.target[0], info.data.get("workload")
+        if workload is None or metric in (config.key for config in workload.metrics):
+            return horizon
+        if METRICS[metric].custom:
+            raise field_error(f"{quote(METRICS[metric].name)} is not listed in workload.metrics; add it.", "target")
+        if problem := Context.get(info).catalogue.find_metric_error(workload.to_workload(), metric):
+            raise field_error(problem, "target")
+        return horizon
+
+    @field_validator("horizon")
+    @classmethod
+    def _check_duration(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+        if {"network", "workload"} <= info.data.keys() and info.data.get("compute"):
+            workers, batch_size = info.data["network"].network.workers, info.data["workload"].batch
+            info.data["compute"].check_horizon(workers, batch_size, horizon.time, info.data.get("algorithms", ()))
+        return horizon
+
+    @field_validator("programs")
+    @classmethod
+    def _check_programs(cls, programs: Programs, info: ValidationInfo) -> Programs:
+        topology, labels = info.data.get("network"), {entry.label for entry in info.data.get("algorithms", ())}
+        hosts = topology.network.hosts if topology else ()
+        for entry in programs:
+            if entry.label in labels:
+                raise field_error(f'label "{entry.label}" is already used by an algorithm; rename the program.')
+            for name in (name for program in entry.programs for name in program.on if topology):
+                if name not in hosts:
+                    raise field_error(format_unknown(name, "a host of this network", hosts))
+        return programs
+
+    @model_validator(mode="after")
+    def _check_roles(self, info: ValidationInfo) -> Self:
+        """Reject likely typos in role names. Other unknown roles may be intended for other experiments."""
+        catalogue = Context.get(info).catalogue
+        roles = {role for entry in self.algorithms for role in catalogue.lookup(entry).roles}
+        unused = [placement.role for placement in self.network.network.roles if placement.role not in roles]
+        if unused:  # avoid importing every algorithm in the common case
+            for name in catalogue.algorithms:
+                with suppress(ValueError):  # skip algorithms that fail to load
+                    roles |= set(catalogue.algorithms[name].roles)
+            unused = [role for role in unused if role not in roles and find_closest(role, roles)]
+        raise_issues((("network", "roles", role), format_unknown(role, "an algorithm role", roles)) for role in unused)
+        return self
+
+    @model_validator(mode="after")
+    def _check_device(self) -> Self:
+        if self.torch.device != "cpu" and self.compute is not None and self.compute.step == MEASURED:
+            problem = "measured steps are CPU times, which omit the work of a GPU"
+            raise field_error(f"{problem}; give a duration or a device profile.", "compute", "step")
+        return self
+
+    @model_validator(mode="after")
+    def _check_tuning(self) -> Self:
+        if self.tune is None:
+            return self
+        labels = [entry.label for entry in self.algorithms]
+        for index, label in enumerate(self.tune.keep):
+            if label not in labels:
+                raise field_error(format_unknown(label, "the label of an algorithm", labels), "tune", "keep", index)
+        if self.tune.target and self.tune.target[0] != (metric := self.horizon.target[0]):
+            raise field_error(f"must use the metric of horizon.target, which is {metric}.", "tune", "target")
+        return self
+
+    @model_validator(mode="after")
+    def _align_defaults(self, info: ValidationInfo) -> Self:
+        """Apply `fair`. This precedes the searches, whose trials must have the same settings."""
+        if not self.fair:
+            return self
+        spaces = self.tune.space if self.tune else {}
+        searched = [label for label, space in spaces.items() if "graph" in space]
+        catalogue = Context.get(info).catalogue
+        entries = align_graphs(self.algorithms, catalogue, self.network.network, self.workload.to_workload(), searched)
+        changes: dict[str, Any] = {"algorithms": entries}
+        if not self.workload.parameters:  # timed runs have no objective or score
+            if self.workload.weighting is None:
+                changes["workload"] = self.workload.model_copy(update={"weighting": choose_weighting(entries)})
+            if "score" not in self.horizon.model_fields_set:
+                changes["horizon"] = self.horizon.model_copy(update={"score": AVERAGE})
+        return self.model_copy(update=changes)
+
+    @model_validator(mode="after")
+    def _plan_searches(self, info: ValidationInfo) -> Self:
+        for index, entry in enumerate(self.algorithms):
+            if entry.sgd_momentum is not None and self.workload.optimiser not in ("sgd", "nesterov"):
+                problem = f"sgd_momentum does not apply to {self.workload.optimiser}; remove it."
+                raise field_error(problem, "algorithms", index)
+        if self.tune is not None and self.tune.trials is not None:
+            algorithms = [(entry, Context.get(info).catalogue.lookup(entry)) for entry in self.algorithms]
+            try:
+                self._searches = plan_searches(self.tune, algorithms, self.workload.to_workload(), self.network.network)
+            except ValidationError as error:
+                raise prefix_errors(error, "tune") from None
+        return self
+
+    @property
+    def stopping_rule(self) -> StoppingRule | None:
+        """The rule of `seeds: auto`; None if the seeds are fixed."""
+        return self.seeds.rule if isinstance(self.seeds, AutoSeeds) else None
+
+    def get_seeds(self, entry: AlgorithmConfig) -> tuple[int, ...]:
+        """Return the seeds of an algorithm, which are the first of the experiment's."""
+        seeds = self.seeds[: entry.max_seeds]
+        if isinstance(self.seeds, AutoSeeds):
+            return seeds[: self.seeds.counts.get(entry.label)]
+        return seeds
+
+    def list_runs(self) -> list[tuple[AlgorithmConfig, int]]:
+        """Return the algorithm and the seed of each run, ordered by seed."""
+        counts = [(entry, len(self.get_seeds(entry))) for entry in self.algorithms]
+        return [(entry, seed) for index, seed in enumerate(self.seeds) for entry, count in counts if index < count]
+
+    def apply_relaxation(self, change: Relaxation) -> Self:
+        """Return a copy with a change applied to `network`, `compute` and `failures`."""
+        update = {
+            "network": change.apply_to_topology(self.network),
+            "compute": change.apply_to_compute(self.compute, self.network.network),
+            "failures": change.apply_to_failures(self.failures),
+        }
+        return self.model_copy(update=update)
+
+    def select_algorithms(self, labels: Collection[str]) -> Self:
+        """Return a copy with only these algorithms and their searches."""
+        entries = tuple(entry for entry in self.algorithms if entry.label in labels)
+        selected = self.model_copy(update={"algorithms": entries})
+        selected._searches = {label: search for label, search in self._searches.items() if label in labels}
+        return selected
+
+    @property
+    def searches(self) -> dict[str, Search]:
+        """Hyperparameter search of each algorithm by label; empty unless `tune.trials` is set."""
+        return self._searches
+
+    @property
+    def controls(self) -> list[str]:
+        """Labels of the no-communication baselines, which are excluded from rankings."""
+        return [entry.label for entry in self.algorithms if entry.is_control]
+
+    @property
+    def always_advancing(self) -> list[str]:
+        """Labels of the algorithms that tuning never eliminates: those in `tune.keep`, and the controls."""
+        return list(dict.fromkeys([*(self.tune.keep if self.tune else ()), *self.controls]))
+
+    @property
+    def pricing(self) -> Pricing:
+        """The prices and the total steps."""
+        prices = Prices(**dict(self.prices)) if self.prices else None
+        return Pricing(prices, self.total_steps)
+
+    @property
+    def power(self) -> dict[str, Power]:
+        """Power model by host, from `energy` or else the `compute.step` profile; empty if neither defines one."""
+        step, energy = self.compute and self.compute.step, self.energy
+        if energy is None and isinstance(step, Profile) and step.energy is not None:
+            energy = Energy(step.energy.power)
+        return energy.assign_to_hosts(self.network.network) if energy else {}
+
+
+def load_experiment(path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
+    """Load an experiment file, searching the `networks` directories in order for named networks.
+
+    Raises:
+        SpecError: With all errors found in the file.
+    """
+    return parse_experiment(read_yaml(path), path, catalogue, networks)
+
+
+def parse_experiment(document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
+    """Validate the parsed content of the file at `path`; see `load_experiment`."""
+    content = _require_mapping(document)
+    lacks_dataset = without_dataset.has_parameter_count(content)
+    if lacks_dataset:
+        _report_issues(document, without_dataset.iter_conflicts(content))
+        content = without_dataset.add_defaults(content)
+    programs_only = "programs" in content and "algorithms" not in content
+    if programs_only:
+        _report_issues(document, _iter_program_target_issues(content))
+        if content.get("fair") is True:
+            _report_issues(document, [(("fair",), "aligns only algorithms, not programs; remove it.")])
+        content = _add_placeholders(content)
+    context = Context(catalogue, tuple(networks), path.parent)
+    name = {} if "name" in content else {"name": derive_name(path)}
+    experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
+    _report_issues(document, without_dataset.iter_token_issues(experiment.compute, lacks_dataset))
+    if not programs_only and not lacks_dataset:
+        validate_document(document, lambda: _PROGRAM_SETTINGS.validate_python(experiment))
+    for relaxation in experiment.relax:
+        experiment = experiment.apply_relaxation(relaxation)
+    _report_issues(document, _iter_pricing_issues(experiment))
+    if lacks_dataset:
+        return _convert_to_timing(experiment, document)
+    changes: dict[str, Any] = {"algorithms": (() if programs_only else experiment.algorithms) + experiment.programs}
+    if programs_only and "compute" not in _require_mapping(document):
+        changes["compute"] = None
+    if any(entry.is_timing_only for entry in experiment.programs):
+        validate_timing_only(document, changes["algorithms"])
+        changes["horizon"] = experiment.horizon.model_copy(update={"target": (STEP_TIME.name, 0.0)})
+    return experiment.model_copy(update=changes) if experiment.programs else experiment
+
+
+def _report_issues(document: Document, issues: Iterable[Issue]) -> None:
+    """Raise `SpecError` with the lines of `issues`, if there are any."""
+    if found := list(issues):
+        validate_document(document, partial(raise_issues, found))
+
+
+def _iter_pricing_issues(experiment: Experiment) -> Iterator[Issue]:
+    is_timed = experiment.workload.parameters or any(entry.is_timing_only for entry in experiment.programs)
+    if experiment.total_steps and not is_timed:
+        scope = 'applies only to "workload.parameters" and timing-only programs'
+        yield ("total_steps",), f"{scope}, as other runs are priced up to their target; remove it."
+    if experiment.prices and is_timed and not experiment.total_steps:
+        yield ("prices",), 'the length of the job is unknown; add e.g. "total_steps: 100k".'
+
+
+def _convert_to_timing(experiment: Experiment, document: Document) -> Experiment:
+    """Check an experiment without a dataset, and make the step time its metric."""
+    content = _require_mapping(document)
+    issues = list(without_dataset.iter_algorithm_issues(experiment.algorithms, content))
+    assert experiment.compute is not None
+    workers = experiment.network.network.workers
+    section = experiment.compute.derive_step(experiment.workload.parameters or 0, workers)
+    compute = section.to_compute(workers, experiment.workload.batch)
+    if compute.measured:
+        issues.append((("compute", "step"), 'there is no model to measure; give a duration such as "2 s".'))
+    elif not isinstance(experiment.compute.step, float) and not without_dataset.has_batch_size(content):
+        issues.append((("compute", "step"), 'depends on the batch; add e.g. "batch_size: 32" to the workload.'))
+    varies = content.get("failures") or experiment.network.events or compute.changes or compute.stragglers
+    if varies and "time" not in content.get("horizon", {}):
+        problem = "a few rounds would miss the failures, link events or speed changes"
+        issues.append((("horizon",), f'{problem}; give the period to average over, e.g. "horizon: {{time: 1 h}}".'))
+    _report_issues(document, issues)
+    horizon = experiment.horizon.model_copy(update={"target": (STEP_TIME.name, 0.0)})
+    return experiment.model_copy(update={"horizon": horizon, "compute": section})
+
+
+def validate_timing_only(document: Document, entries: Sequence[AlgorithmConfig]) -> None:
+    """Raise SpecError if a file asks for an accuracy or a loss, although `entries` are to be timed only."""
+    check = partial(_check_timing_only, entries, _require_mapping(document).get("horizon", {}))
+    validate_document(document, lambda: TypeAdapter(Annotated[Any, PlainValidator(check)]).validate_python(None))
+
+
+def _check_timing_only(entries: Sequence[AlgorithmConfig], horizon: dict[str, Any], _: None) -> None:
+    """Reject a target, metrics, and entries that need a target, next to timing-only programs."""
+    cause = "timing-only programs compute no accuracy or loss"
+    if other := next((entry.label for entry in entries if not entry.is_timing_only), None):
+        raise_issues([(("programs",), f"{cause}, so {quote(other)} cannot be compared with them; use separate files.")])
+    if reader := next((entry.label for entry in entries if any(item.metrics for item in entry.programs)), None):
+        raise_issues([(("programs",), f'{cause}; remove "metrics" from {quote(reader)}.')])
+    keys = [key for key in ("target", "until_target", "sustain") if key in horizon]
+    raise_issues([(("horizon", key), f"{cause}; remove this key.") for key in keys])
+
+
+def _reject_program_settings(experiment: Experiment) -> None:
+    """Reject settings that algorithms do not support, and that would therefore make a comparison unequal."""
+    issues: list[Issue] = []
+    for key in ("flops", "device"):
+        if getattr(experiment.compute, key, None):
+            issues.append((("compute", key), 'applies only to programs; for algorithms, use e.g. "step: 40 ms".'))
+    raise_issues(issues)
+
+
+_PROGRAM_SETTINGS: TypeAdapter[None] = TypeAdapter(Annotated[Any, PlainValidator(_reject_program_settings)])
+
+
+def _iter_program_target_issues(content: dict[str, Any]) -> Iterator[Issue]:
+    """Reject a target in a metric that programs cannot report."""
+    horizon = content.get("horizon")
+    target = horizon.get("target") if isinstance(horizon, dict) else None
+    if not isinstance(target, dict) or "workload" in content:
+        return
+    for name in target:
+        if name not in ("accuracy", "worst", "loss", "perplexity"):
+            problem = f"programs cannot report {quote(name)}"
+            yield ("horizon", "target"), f'{problem}; print it as "loss" or "accuracy", and use that name here.'
+
+
+def _add_placeholders(content: dict[str, Any]) -> dict[str, Any]:
+    """Fill in placeholders for the sections that a programs-only experiment may omit."""
+    horizon = content.get("horizon")
+    if mentions_timing_only(content["programs"]) and isinstance(horizon, dict | None):
+        horizon = {"time": "24 h", "target": "80%", **(horizon or {})}
+    if isinstance(horizon, dict) and "time" in horizon:
+        horizon = {"evaluate_every": horizon["time"], **horizon}
+    return {
+        "workload": {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.1}, "compute": {"step": "1 us"},
+        "algorithms": [{"allreduce": {"label": "unused-placeholder"}}],  # its label must not be that of a program
+        **content, **({"horizon": horizon} if horizon else {}),
+    }  # fmt: skip
+
+
+def _require_mapping(document: Document) -> dict[str, Any]:
+    """Return the top-level mapping, raising `SpecError` if the document is not a mapping."""
+    if isinstance(document.value, dict):
+        return document.value
+    keys = ", ".join(name for name, field in Experiment.model_fields.items() if field.is_required() and name != "name")
+    message = f"expected a mapping with the keys {keys}, got {quote(document.value)}."
+    raise file_error(document.file, document.line(()), message)

@@ -1,0 +1,215 @@
+"""Custom datasets, returned by a user-defined loader and then cached.
+
+    def load():
+        return {"train_inputs": ..., "train_labels": ..., "test_inputs": ..., "test_labels": ...}
+
+The loader may also return `train_groups` and `test_groups`, with the group of each sample. See
+`testbed.workload.datasets.user.validation` for the accepted arrays.
+
+It may instead return PyTorch datasets; see `testbed.workload.datasets.user.lazy`.
+
+Tables need no loader (`testbed.workload.datasets.user.table`), and neither does a text file:
+`./corpus.txt:characters` is read by `testbed.workload.datasets.char_lm`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import shlex
+from dataclasses import fields
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from testbed.confinement.context import keep_new_files
+from testbed.confinement.execution import call_confined, call_outside, confine_user_code
+from testbed.spec.serialisation import deserialise, serialise
+from testbed.spec.table_reference import TableReference, is_table
+from testbed.usercode.errors import UserCodeError
+from testbed.usercode.file_references import read_sources
+from testbed.usercode.loader import call_user_function
+from testbed.usercode.reference import Reference
+from testbed.workload.datasets import cache
+from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
+from testbed.workload.datasets.char_lm import read_characters
+from testbed.workload.datasets.user.dependencies import has_untracked_modules, is_stale, stamp_paths, track_dependencies
+from testbed.workload.datasets.user.lazy import LazyReader, is_lazy
+from testbed.workload.datasets.user.lazy_inspection import inspect_lazy
+from testbed.workload.datasets.user.validation import Metadata, check_arrays
+
+# Keys fixed by the cache format.
+_METADATA, _SOURCE_HASH, _CONTENT_HASH = "facts", "text", "content"
+_CACHE_KEYS = {
+    "num_classes": "classes", "num_samples": "samples", "min_class_size": "rarest", "num_groups": "groups",
+    "std": "deviation",
+}  # fmt: skip
+"""On-disk keys that differ from the names of their `Metadata` fields."""
+_FORMAT = 6
+"""Version of the cache format. Entries in other formats are rebuilt."""
+_TABLE_FORMAT = 5
+"""The same for tables, whose entries also depend on how the header is found."""
+
+
+def get_custom_info(name: str) -> DatasetInfo:
+    """Return the metadata of the dataset `file.py:function` or `module:function`.
+
+    The loader runs only if the dataset is not cached or its source has changed.
+
+    Raises:
+        UserCodeError: If the loader fails or returns an invalid dataset.
+    """
+    key = _make_cache_key(name)
+    if (record := _load_record(name)) is None:
+        with cache.lock_dataset(key):
+            record = _load_record(name) or _build(name)  # another process may have built it in the meantime
+    return _make_info(name, key, record)
+
+
+def get_labelled_info(name: str) -> DatasetInfo:
+    """Return `get_custom_info` with the class of every sample, which may take one pass over a lazy dataset."""
+    info = get_custom_info(name)
+    if info.has_labels or not info.has_sample_classes:
+        return info
+    key, base = f"{_make_cache_key(name)}-labelled", _load_record(name)
+    if (record := cache.load_metadata(key)) is None or record["base"] != base:
+        with cache.lock_dataset(key):
+            if (record := cache.load_metadata(key)) is None or record["base"] != base:
+                arrays, metadata, _ = call_confined(inspect_lazy, name, scan_labels=True)
+                record = {_METADATA: _store_metadata(metadata), "base": base}
+                cache.save_arrays(key, arrays, record)
+    return _make_info(name, key, record)
+
+
+def _store_metadata(metadata: Metadata) -> dict[str, Any]:
+    return {_CACHE_KEYS.get(field, field): value for field, value in serialise(metadata).items()}
+
+
+def _make_info(name: str, key: str, record: dict[str, Any]) -> DatasetInfo:
+    keys = {field.name: _CACHE_KEYS.get(field.name, field.name) for field in fields(Metadata)}
+    stored = {field: record[_METADATA][key] for field, key in keys.items() if key in record[_METADATA]}
+    meta: Metadata = deserialise(Metadata, stored)
+    hint = f"get it with: testbed data get {shlex.quote(name)}"
+    common = {field.name: getattr(meta, field.name) for field in fields(DatasetInfo) if field.name in stored}
+    return DatasetInfo(
+        **{**common, "kind": Modality(meta.kind), "encoding": Encoding(meta.encoding)},
+        classes=meta.num_classes, lazy=bool(meta.lazy_size),
+        load=partial(_read, name, key, hint, meta), check=partial(cache.check_cache, key, hint), description="custom",
+    )  # fmt: skip
+
+
+def refresh_custom(name: str) -> None:
+    """Rebuild the cached dataset if its loader or input files have changed."""
+
+    def is_current() -> bool:
+        stamps = (_load_record(name) or {}).get("dependencies")
+        return stamps is not None and not call_outside(is_stale, stamps) and not has_untracked_modules(name, stamps)
+
+    if not is_current():
+        with cache.lock_dataset(_make_cache_key(name)):
+            if not is_current():
+                _build(name)
+
+
+def rebuild_custom(name: str) -> None:
+    """Rebuild the cached dataset unconditionally. As the user asked for this, the loader may change existing files."""
+    with cache.lock_dataset(_make_cache_key(name)):
+        _load_into_cache(name)
+
+
+def get_custom_digest(name: str) -> str:
+    """Return the digest of the cached arrays, or an empty string if there are none."""
+    return str((cache.load_metadata(_make_cache_key(name)) or {}).get(_CONTENT_HASH, ""))
+
+
+def _read(name: str, key: str, hint: str, metadata: Metadata) -> Dataset:
+    arrays: dict[str, Any] = cache.load_arrays(key, hint)
+    if metadata.lazy_size:
+        reader = LazyReader(name, metadata.lazy_size, metadata.label_indices)
+        return Dataset(**arrays, read=reader, read_validation=partial(reader, validation=True))
+    scale = 255 if metadata.kind == Modality.IMAGE and arrays["train_inputs"].dtype.kind == "u" else 1
+    return Dataset(**arrays, scale=scale, mean=metadata.mean, std=metadata.std)
+
+
+def _make_cache_key(name: str) -> str:
+    return f"{'table' if is_table(name) else name.rpartition(':')[2]}-{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+
+
+def _get_format(name: str) -> int:
+    return _TABLE_FORMAT if is_table(name) else _FORMAT
+
+
+def _load_record(name: str) -> dict[str, Any] | None:
+    """Return the cached metadata, or None if it is missing or the loader has changed."""
+    metadata = cache.load_metadata(_make_cache_key(name))
+    is_valid = metadata and metadata.get("format") == _get_format(name) and metadata[_SOURCE_HASH] == _hash_source(name)
+    return metadata if is_valid else None
+
+
+def _hash_source(name: str) -> str:
+    """Hash the loader's source file and its enclosing package."""
+    return hashlib.sha256(read_sources(Reference.parse(name).list_package_files())).hexdigest()
+
+
+def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
+    if tokeniser != "characters":
+        raise UserCodeError(f"{path}:{tokeniser}: unsupported tokenisation; use {path}:characters")
+    try:
+        return read_characters(Path(path))
+    except ValueError as error:
+        raise UserCodeError(f"{path}: {error}; use another text file") from None
+
+
+def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
+    """Return a dataset's arrays and metadata, and a digest of the content that is not in the arrays."""
+    path, _, function = name.rpartition(":")
+    if is_table(name):
+        from testbed.workload.datasets.user.table import read_table  # imports pandas
+
+        return *read_table(TableReference.parse(name)), ""
+    result = _read_text(path, function) if path.endswith(".txt") else call_user_function(name, f"calling {function}")
+    try:
+        if not is_lazy(result):
+            return *check_arrays(result), ""
+        del result
+        return inspect_lazy(name)
+    except UserCodeError:
+        raise
+    except ValueError as error:
+        raise UserCodeError(f"{name}: {error}") from None
+
+
+def _build(name: str) -> dict[str, Any]:
+    """Cache a dataset, and return its record."""
+    record = call_outside(_load_confined, name)
+    # The loader's downloads have only now reached their real paths.
+    record["dependencies"] = call_outside(stamp_paths, list(record["dependencies"]))
+    cache.update_metadata(_make_cache_key(name), record)
+    return record
+
+
+@confine_user_code
+def _load_confined(name: str) -> dict[str, Any]:
+    return _load_into_cache(name)
+
+
+def _load_into_cache(name: str) -> dict[str, Any]:
+    with keep_new_files(), track_dependencies(name) as dependencies:
+        source_hash = _hash_source(name)
+        arrays, metadata, extra = _load_source(name)
+    shared = {key: array for key, array in arrays.items() if not key.startswith("validation")}  # only trials use those
+    content_hash = cache.hash_arrays(shared)
+    extra += metadata.encoding  # it determines the scores
+    if extra := extra + "".join(f"/{group}" for group in metadata.group_names if not group.isdigit()):
+        content_hash = hashlib.sha256(f"{content_hash}{extra}".encode()).hexdigest()  # names determine the placement
+    record = {
+        _METADATA: _store_metadata(metadata), _SOURCE_HASH: source_hash, _CONTENT_HASH: content_hash,
+        "dependencies": dependencies, "format": _get_format(name),
+    }  # fmt: skip
+    cache.save_arrays(_make_cache_key(name), arrays, record)
+    return record
+
+
+def list_read_files(name: str) -> list[Path]:
+    """Return the files that a dataset's loader read when it was cached."""
+    paths = map(Path, (_load_record(name) or {}).get("dependencies", ()))
+    return [path for path in paths if path.is_absolute() and path.is_file()]

@@ -1,0 +1,256 @@
+"""A hyperparameter search from start to finish, with an algorithm whose time to target is its hyperparameter."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+
+import pandas as pd
+import pytest
+
+from testbed.analysis.text.tuning import describe_tuning
+from testbed.record import load_results
+from testbed.record.run_dir import RunDir
+from testbed.runner.events import Listener
+from testbed.runner.executor import LocalExecutor
+from testbed.runner.loading import read_experiment
+from testbed.runner.planning import ExperimentPlan
+from testbed.runner.tuner.search import count_trials
+from testbed.runner.tuner.tuning_trials import build_trial, run_trials
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.workload.partition.iid_sampling import make_node_rng
+from tests.support.cli import run_without_report
+
+pytestmark = pytest.mark.exhaustive
+
+ALGORITHM = """
+from dataclasses import dataclass
+from testbed.api import Algorithm, Range
+
+@dataclass(frozen=True)
+class Hyper:
+    delay: float = 30.0
+
+class Delayed(Algorithm[Hyper]):
+    Hyper = Hyper
+    search_space = {"delay": Range(1.0, 17.0, log=False)}
+
+    async def worker(self, node):
+        model = await node.train(node.initial_model(), 100)
+        await node.sleep(self.hyper.delay - node.now() - 0.01)
+        node.snapshot(model, 1)
+"""
+EXPERIMENT = """
+network: {preset: star, workers: 1, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
+compute: {step: 1 ms}
+algorithms: [./delayed.py]
+horizon: {time: 40 s, evaluate_every: 1 s, target: 60%}
+tune: {trials: 6, lr: [0.2], momentum: [0.5]}
+engine: sim
+"""
+
+
+def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(tmp_path):
+    def run(text):
+        (tmp_path / "x.yaml").write_text(text)
+        result = run_without_report(tmp_path, "x.yaml")
+        assert result.returncode == 0, result.stderr
+        (spec,) = load_results(tmp_path / "results", "x").specs.values()
+        return result, spec, pd.read_csv(tmp_path / "results" / "x" / "trials.csv")
+
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    result, spec, trials = run(EXPERIMENT)
+    assert [json.loads(text)["delay"] for text in trials["settings"]] == [30, 9, 5, 13, 7, 15]  # the default first
+    assert trials["time_limit"].tolist() == [40, 40, 40, 40, 15, 15]  # the third best time and two evaluations
+    assert trials["time"].tolist() == [30, 9, 5, 13, 7, 15]
+    assert trials["repeat_time"].fillna(0).tolist() == [0, 9, 5, 0, 7, 0]
+    assert trials["selected"].tolist() == [False, False, True, False, False, False]
+    assert (spec.algorithm.hyper, spec.workload.lr, spec.workload.momentum) == ({"delay": 5.0}, 0.2, 0.5)
+    assert (spec.workload.validation, spec.seed, spec.horizon.time) == (0, 1, 40)
+    assert "tuned delayed: {lr: 0.2, delay: 5.0, sgd_momentum: 0.5}" in result.stdout and "bound" not in result.stderr
+
+    finished = {path: path.stat().st_mtime_ns for path in (tmp_path / "results" / "x" / "trials").rglob("DONE")}
+    result, spec, trials = run(EXPERIMENT.replace("trials: 6", "trials: 15"))
+    assert len(finished) == 6 + 3 and all(path.stat().st_mtime_ns == time for path, time in finished.items())
+    assert len(trials) == 15 and spec.algorithm.hyper == {"delay": 2.0}
+    delays = trials["settings"].map(lambda text: json.loads(text)["delay"])
+    assert trials["time"].isna().tolist() == (delays > trials["time_limit"]).tolist() and trials["time"].hasnans
+    assert "close to a bound of its range" in result.stderr and "delayed delay (1)" in result.stderr
+
+
+LUCKY = ALGORITHM.replace(
+    "await node.sleep(self.hyper.delay",
+    f"""is_unlucky = self.hyper.delay == 5 and node.rng.random() != {make_node_rng(1001, 0).random()}
+        await node.sleep((20 if is_unlucky else self.hyper.delay)""",
+)
+"""A delay of 5 is the fastest with the tuning seed only."""
+
+
+def test_second_seed_overrules_a_lucky_trial_after_an_interruption(tmp_path):
+    (tmp_path / "delayed.py").write_text(LUCKY)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 3"))
+    results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
+    for _ in range(2):  # all batches but the repeats
+        run_trials(ExperimentPlan(sweep, results).trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+    assert [run.seed for run, _ in ExperimentPlan(sweep, results).trials] == [1_001_001] * 3 and count_trials(
+        sweep
+    ) == 3 + 3
+    assert run_without_report(tmp_path, "x.yaml").returncode == 0
+    trials, records = pd.read_csv(results / "x/trials.csv"), load_results(results, "x")
+    assert (trials["time"].tolist(), trials["repeat_time"].tolist()) == ([30, 9, 5], [30, 9, 20])
+    assert trials["selected"].tolist() == [False, True, False] and len(list(results.glob("x/trials/*"))) == 6
+    assert records.specs["delayed", 1].algorithm.hyper == {"delay": 9}
+    assert describe_tuning(records).endswith("with the best 3 repeated on another seed")
+
+
+def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
+    (tmp_path / "delayed.py").write_text(LUCKY)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
+    results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
+    while trials := ExperimentPlan(sweep, results).trials:
+        run_trials(trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+        for path in results.rglob("env.json"):  # as earlier versions wrote it
+            path.write_text(path.read_text().replace(' "selection": 2,\n', ""))
+    for options in ((), ("--rerun-stale",)):
+        result = run_without_report(tmp_path, "x.yaml", *options)
+        assert result.returncode == 0 and len(list(results.glob("x/trials/*"))) == 4
+        assert load_results(results, "x").specs["delayed", 1].algorithm.hyper == {"delay": 5}
+    assert "already done" in result.stdout
+    assert pd.read_csv(results / "x/trials.csv")["time_limit"].tolist() == [40, 40, 11, 11]  # from the best time
+
+
+def test_default_settings_win_if_the_space_has_nothing_better(tmp_path):
+    (tmp_path / "delayed.py").write_text(ALGORITHM.replace("= 30.0", "= 2.0"))
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
+    assert "tuned delayed: {lr: 0.2, delay: 2.0, sgd_momentum: 0.5}" in run_without_report(tmp_path, "x.yaml").stdout
+
+
+def test_search_of_revision_1_resumes_until_it_is_rerun(tmp_path):
+    def run(num_trials, *options):
+        (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", f"trials: {num_trials}"))
+        result = run_without_report(tmp_path, "x.yaml", *options)
+        assert result.returncode == 0, result.stderr
+        (spec,) = load_results(results, "x").specs.values()
+        delays = [json.loads(text)["delay"] for text in pd.read_csv(results / "x/trials.csv")["settings"]]
+        return delays, spec.algorithm.hyper["delay"], "keeping a search by an earlier version" in result.stderr
+
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
+    experiment, results, work = read_experiment(tmp_path / "x.yaml").first, tmp_path / "results", []
+    for delay in (9.0, 5.0):  # the first batch, under the names that version 0.2.893 gave it
+        digest = hashlib.sha256(f"([('delay', {delay})], 0.2, 0.5, 40.0)".encode()).hexdigest()[:10]
+        point = {"lr": 0.2, "delay": delay, "sgd_momentum": 0.5}
+        (spec,) = build_trial(experiment, f"x/trials/trial={digest}", experiment.algorithms[0], point, 40.0).runs
+        work.append((spec, RunDir.for_run(results, spec)))
+    run_trials(work, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+    stored = {path: path.stat().st_mtime_ns for path in results.rglob("DONE")}
+    assert run(2) == ([9, 5], 5, True) and len(list(results.glob("x/trials/*"))) == 2
+    assert run(4) == ([9, 5, 13, 7], 5, True)
+    assert run(2, "--rerun-stale") == run(2) == ([30, 9], 9, False)
+    assert all(path.stat().st_mtime_ns == time for path, time in stored.items())
+
+
+def test_stored_trial_results_are_checked_against_their_runs(tmp_path):
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
+
+    def run():
+        assert run_without_report(tmp_path, "x.yaml").returncode == 0
+        return pd.read_csv(tmp_path / "results/x/trials.csv")
+
+    slow, fast = (tmp_path / "results" / name / "result.json" for name in run()["directory"])
+    slow.write_text(slow.read_text().replace('"time": 30', '"time": 28'))
+    fast.write_text("{")
+    assert run()["time"].tolist() == [28, 9]
+    (slow.parent / "seed=1001/metrics.parquet").touch()
+    assert run()["time"].tolist() == [30, 9]
+
+
+def test_kept_algorithms_are_tuned_first_and_limit_the_others(tmp_path):
+    algorithms = (
+        "[{use: ./delayed.py, label: fast}, {use: ./delayed.py, label: slow}, {use: ./delayed.py, label: kept}]"
+    )
+    tune = """tune:
+  trials: 2
+  effective_lr: [0.4]
+  momentum: [0.5]
+  target: 50%
+  finalists: 1
+  keep: [kept]
+  space: {fast: {delay: [3]}, slow: {delay: [15]}, kept: {delay: [9], lr: [0.3]}}
+"""
+    text = EXPERIMENT.replace("[./delayed.py]", algorithms).replace(
+        "tune: {trials: 6, lr: [0.2], momentum: [0.5]}", tune
+    )
+    (tmp_path / "x.yaml").write_text(text)
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    result = run_without_report(tmp_path, "x.yaml")
+    assert result.returncode == 0, result.stderr
+    trials = pd.read_csv(tmp_path / "results" / "x" / "trials.csv")
+    assert trials["time_limit"].tolist() == [11, 11, 11, 11, 40, 40]  # the kept algorithm's 9 s and two evaluations
+    assert set(trials.dropna(subset="repeat_seed")["algorithm"]) == {"fast", "kept"}
+    specs = load_results(tmp_path / "results", "x").specs
+    assert {label: spec.workload.lr for (label, _), spec in specs.items()} == {"fast": 0.2, "kept": 0.3}
+    trial, *_ = load_results(tmp_path / "results", trials["directory"][0].rpartition("/")[0]).specs.values()
+    assert (trial.horizon.target, specs["fast", 1].horizon.target) == (0.5, 0.6)
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ("keep: [delayed]", "tune.keep: has no effect without a limit"),
+        ("keep: [delayd], finalists: 1", 'did you mean "delayed"'),
+        ("target: {loss: 0.5}", "tune.target: must use the metric of horizon.target, which is accuracy"),
+        ("effective_lr: [0.1]", 'tune.effective_lr: cannot be combined with "lr"'),
+        ("space: {delayed: {lr: [fast]}}", "tune.space.delayed.lr: expected learning rates above 0"),
+    ],
+)
+def test_rejects_invalid_search(settings, message, tmp_path):
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", f"trials: 6, {settings}"))
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    with pytest.raises(SpecError, match=message):
+        read_experiment(tmp_path / "x.yaml")
+
+
+def test_search_keeps_its_trials_when_a_hyperparameter_becomes_an_extension(tmp_path):
+    def run(*options, tune="trials: 2"):
+        (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", tune))
+        result = run_without_report(tmp_path, "x.yaml", *options)
+        assert result.returncode == 0, result.stderr
+        (spec,) = load_results(tmp_path / "results", "x").specs.values()
+        return spec.algorithm.hyper, "keeping a search that includes the extensions of delayed" in result.stderr
+
+    (tmp_path / "delayed.py").write_text(ALGORITHM.replace("search_space", "published = ()\n    extension_space"))
+    assert run(tune="trials: 2, extensions: true") == ({"delay": 9}, False)  # the trials of an earlier version
+    stored = {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")}
+    assert run() == ({"delay": 9}, True)
+    assert {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")} == stored
+    assert run("--rerun-stale") == run() == ({}, False)
+
+
+def test_a_search_keeps_or_repeats_all_trials_of_an_earlier_version(tmp_path):
+    (tmp_path / "delayed.py").write_text(ALGORITHM)
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
+    results = tmp_path / "results"
+    sweep = read_experiment(tmp_path / "x.yaml")
+
+    def execute(trials):
+        run_trials(trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+
+    def read_environments():
+        return {path: json.loads(path.read_text()) for path in results.glob("x/trials/*/*/seed=*/env.json")}
+
+    def make_earlier():
+        for path, environment in read_environments().items():
+            environment["code"]["numpy"] = "0.1"
+            path.write_text(json.dumps(environment))
+
+    execute(ExperimentPlan(sweep, results).trials)
+    execute(ExperimentPlan(sweep, results).trials[:1])  # interrupted in the second batch
+    make_earlier()
+    for _ in range(3):  # two batches and the repeats
+        execute(ExperimentPlan(sweep, results).trials)
+    assert [item["code"]["numpy"] == "0.1" for item in read_environments().values()] == [False] * (4 + 3)
+    make_earlier()
+    assert not ExperimentPlan(sweep, results).trials
