@@ -11,10 +11,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from testbed.errors import UserError
-from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
-from testbed.record.provenance.invocation import FILE as INVOCATION_FILE
+from testbed.record.annotations.files import SHARED_FILES
 
-SWEEP_FILES = (INVOCATION_FILE, "sweep.csv", "link_speed.md", RATES_FILE, TRIALS_FILE, TUNING_FILE)
+SWEEP_FILES = (*SHARED_FILES, "sweep.csv", "link_speed.md")
 """Files in the directory of a sweep that are read together with its configurations."""
 WANDB_LOG = "wandb/*run-*/logs/debug-core.log"
 """Pattern of the link that each W&B export makes to W&B's cache. The testbed never opens it."""

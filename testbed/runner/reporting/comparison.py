@@ -19,8 +19,7 @@ from testbed.runner.reporting.finished_runs import (
     add_stale_warnings,
     apply_declarations,
     list_provenance_warnings,
-    update_display_names,
-    update_power_and_prices,
+    update_annotations,
     update_source,
     update_targets,
 )
@@ -323,8 +322,7 @@ def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
 
     update_scale_errors(sweep, results)
     update_targets(sweep, results)
-    update_power_and_prices(sweep, results)
-    update_display_names(sweep, results)
+    update_annotations(sweep, results)
     comparison = load_comparison(sweep, results)
     if comparison is None:
         return None

@@ -40,8 +40,8 @@ def update_targets(sweep: Sweep, results: Path) -> None:
                 run_dir.spec.update_script(run)
 
 
-def update_power_and_prices(sweep: Sweep, results: Path) -> None:
-    """Store the current power parameters and prices with the results. They only affect the analysis."""
+def update_annotations(sweep: Sweep, results: Path) -> None:
+    """Store the current settings that repeat no run: power parameters, prices, display names and `tuned`."""
     from testbed.record.annotations.energy import write_power
     from testbed.record.annotations.pricing import write_pricing
 
@@ -51,14 +51,6 @@ def update_power_and_prices(sweep: Sweep, results: Path) -> None:
             with skip_if_read_only():
                 write_power(root, config.experiment.power)
                 write_pricing(root, config.experiment.pricing)
-
-
-def update_display_names(sweep: Sweep, results: Path) -> None:
-    """Store the current display names and `tuned` keys with the results. They only affect the outputs."""
-    for config in sweep.configs:
-        root = results / config.experiment.name
-        if root.is_dir():
-            with skip_if_read_only():
                 write_display_names(root, config.experiment.algorithms)
                 write_tuned_entries(root, config.experiment.algorithms)
 

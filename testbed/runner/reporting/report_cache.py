@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING
 from testbed.atomic_write import write_atomically
 from testbed.errors import IncompleteError, UserError
 from testbed.paths import PACKAGE, get_cache_dir
+from testbed.record.annotations.files import FILES as ANNOTATIONS
+from testbed.record.annotations.files import hash_annotations
 from testbed.record.provenance.environment import hash_package
 from testbed.record.run_dir import LOCK_FILE
 from testbed.runner.reporting.comparison import REPORT_FILE, DirectoryComparison, ExperimentComparison
@@ -77,12 +79,10 @@ def _hash_state(comparison: DirectoryComparison, sections: Sequence[SectionBuild
 
 def _describe_files(root: Path) -> Iterator[object]:
     for directory, _, names in sorted(os.walk(root)):
+        if any(name in ANNOTATIONS for name in names):
+            yield directory, hash_annotations(Path(directory))
         for name in sorted(names):
             path = Path(directory, name)
-            if name == LOCK_FILE or path.suffix == ".pyc":
-                continue
-            if path.suffix in (".json", ".yaml") and not path.parent.name.startswith("seed="):
-                yield path, path.read_bytes()  # every command writes these again
-            else:
+            if name not in (LOCK_FILE, *ANNOTATIONS) and path.suffix != ".pyc":
                 status = path.stat()
                 yield path, status.st_size, status.st_mtime_ns

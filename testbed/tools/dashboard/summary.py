@@ -25,12 +25,7 @@ from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.tuning import list_outdated_settings
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir
-from testbed.record.annotations.calibration import FILE as CALIBRATION
-from testbed.record.annotations.energy import FILE as POWER
-from testbed.record.annotations.learning_rates import TRIALS_FILE
-from testbed.record.annotations.pricing import FILE as PRICES
-from testbed.record.annotations.seed_plan import FILE as SEED_PLAN
-from testbed.record.caveat import FILE as CAVEATS
+from testbed.record.annotations.files import hash_annotations
 from testbed.record.caveat import select_caveats
 from testbed.record.results import load_results
 from testbed.spec.metric import METRICS
@@ -41,7 +36,7 @@ from testbed.version import version
 
 log = logging.getLogger(__name__)
 CacheKey: TypeAlias = tuple[tuple[str, int], ...]
-"""Cache key: the path and modification time of each run directory and of the files that all runs share."""
+"""Cache key: the path and modification time of each run directory, and the digest of the annotations."""
 MAX_CACHE_BYTES = 200_000_000
 """Size to which the disk cache is trimmed at startup."""
 MAX_POINTS = 120
@@ -200,17 +195,10 @@ def _list_curves(comparison: Comparison, x: str = "time") -> Iterator[Curve]:
         yield Curve(curve.label, (curve.x / unit).tolist(), scores, band, name, stalls.get(curve.label, ()), downtime)
 
 
-def _stat(file: Path) -> tuple[str, int]:
-    """Return a file's path and modification time. The time is 0 if the file is missing."""
-    return str(file), file.stat().st_mtime_ns if file.exists() else 0
-
-
 def _get_state(path: Path, runs: Sequence[Run]) -> CacheKey:
     if runs and runs[0].refusal:  # loading fails with this message
         return ((runs[0].refusal, 0),)
-    shared = [_stat(path / name) for name in (CALIBRATION, CAVEATS, POWER, PRICES, SEED_PLAN, TRIALS_FILE)]
-    shared.append(_stat(path.parent / TRIALS_FILE))  # of a sweep
-    return (*((str(run.path), run.mtime_ns) for run in runs), *shared)
+    return (*((str(run.path), run.mtime_ns) for run in runs), (hash_annotations(path), 0))
 
 
 class _Request(NamedTuple):
