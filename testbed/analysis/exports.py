@@ -15,11 +15,12 @@ from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
-from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_count, format_text_table
+from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
 from testbed.analysis.text.latex import format_latex_table
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.atomic_write import write_atomically
+from testbed.listing import format_count
 from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats
 from testbed.record.results import Results
 from testbed.spec.horizon import AVERAGE, CONSENSUS

@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.analysis.text.formatting import format_count
 from testbed.commands.options import EngineOption, File, Name, ResultsDir, Settings
 from testbed.errors import UserError
+from testbed.listing import format_count
 from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo
 

@@ -11,9 +11,9 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
-from testbed.analysis.text.formatting import format_count, join_names
 from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
+from testbed.listing import format_count, join_names
 from testbed.spec.engines import ENGINES
 
 DEFAULT_ENGINE = next(iter(ENGINES))

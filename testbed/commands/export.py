@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from testbed.analysis.text.formatting import format_count
 from testbed.commands.options import EngineOption, ResultsDir, check_path, reject_engine_option
 from testbed.errors import UserError
+from testbed.listing import format_count
 from testbed.terminal.console import echo_unwrapped
 
 if TYPE_CHECKING:

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from testbed.analysis.text.formatting import format_count
 from testbed.commands.options import (
     EXPERIMENT,
     Cluster,
@@ -24,6 +23,7 @@ from testbed.commands.options import (
     Timeout,
     Verbose,
 )
+from testbed.listing import format_count
 from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.terminal.console import echo, echo_unwrapped
 

@@ -31,6 +31,7 @@ from testbed.api import (
 from testbed.api.datatypes import Average
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
+from testbed.listing import join_truncated
 from testbed.node.learning_rate import LearningRate
 from testbed.node.messaging.collectives import ALL_TO_ALL_TAG
 from testbed.node.messaging.failure_detector import PING, PONG
@@ -508,7 +509,7 @@ class NodeImpl(StagesMixin):
             with self._record_span("send", peers[0] if len(peers) == 1 else "", len(peers) * size):
                 # Send concurrently so that backpressure from one peer does not block the others.
                 send = self._send_frame(blocked[0], frame) if len(blocked) == 1 else self._send_to_all(blocked, frame)
-                await self.wait_for(send, f"{tag!r} to be sent to {_format_peers(peers)}", timeout)
+                await self.wait_for(send, f"{tag!r} to be sent to {join_truncated(peers)}", timeout)
 
     def _loop_back(self, frame: Frame) -> None:
         """Deliver a frame to this node. It crosses no link and is not recorded."""
@@ -713,7 +714,3 @@ class _Span:
         if (end := self._node.now()) > self._start:
             name, (phase, peer, size) = self._node.name, self._fields
             self._node._add_span((name, phase, peer, self._start, end, size))
-
-
-def _format_peers(peers: Sequence[str]) -> str:
-    return ", ".join(peers[:4]) + (f" and {len(peers) - 4} more" if len(peers) > 4 else "")

@@ -11,8 +11,8 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.analysis.text.formatting import format_count
 from testbed.errors import UserError
+from testbed.listing import format_count
 from testbed.network.capture import SUMMARY_FILE, Capture
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network

@@ -22,7 +22,7 @@ from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.network.presets import PRESETS
-from testbed.spec.network.topology import SCHEMAS
+from testbed.spec.network.topology import SECTIONS, import_section
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import QUANTITIES, RATE, SIZE, Quantity
 from testbed.spec.parsing.yaml_loader import parse_yaml
@@ -157,16 +157,16 @@ class _Builder:
         """Return the schema of a network, whose form is selected by a key such as `preset`."""
         forms: list[tuple[Schema, type[Section]]] = [
             *(({"required": ["preset"], "properties": {"preset": {"const": key}}}, PRESETS[key]) for key in PRESETS),
-            *(({"required": [key]}, section) for key, section in SCHEMAS.items() if key != "preset"),
+            *(({"required": [key]}, import_section(key)) for key in SECTIONS if key != "preset"),
         ]
         overrides: dict[str, list[Schema]] = {}
         for _, section in forms:
             for key, schema in self.describe_section(section)["properties"].items():
                 overrides.setdefault(key, []).append(schema)
-        properties = {key: _unite(schemas) for key, schemas in overrides.items() if key not in SCHEMAS}
+        properties = {key: _unite(schemas) for key, schemas in overrides.items() if key not in SECTIONS}
         reference = {"properties": {"use": {"type": "string"}, **properties}, "additionalProperties": False}
         cases = [({"required": ["use"]}, reference), *((test, self.convert(section)) for test, section in forms)]
-        keys: Schema = {key: {} for key in ("use", *SCHEMAS)} | {"preset": _describe_choices(PRESETS)}
+        keys: Schema = {key: {} for key in ("use", *SECTIONS)} | {"preset": _describe_choices(PRESETS)}
         return {
             "description": "The name of a network (see `testbed network list`), a path, or a definition.",
             "type": ["string", "object"], "properties": keys,

@@ -13,11 +13,12 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
-from testbed.analysis.text.formatting import capitalise, format_count
+from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import list_job_rows
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.listing import format_count
 from testbed.record.caveat import Caveat, limit_problems, select_caveats
 from testbed.record.caveat_kinds import get_kind
 from testbed.spec.horizon import AVERAGE

@@ -13,10 +13,10 @@ from rich.text import Text
 
 from testbed.analysis.text.environment import choose_rate_unit, format_range
 from testbed.analysis.text.network import describe_channel, describe_topology, format_hosts, format_rate
+from testbed.listing import format_names
 from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
 from testbed.network.subnet import number_network
-from testbed.spec.importers.tabular.columns import format_names
 from testbed.spec.network.topology import Topology
 
 MAX_ROWS = 30

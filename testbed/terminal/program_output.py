@@ -14,8 +14,8 @@ from testbed.analysis.measures.program_usage import describe_timing_model, forma
 from testbed.analysis.measures.validity.stock_buffers import estimate_from_totals
 from testbed.analysis.quantities import format_amount, format_volume
 from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job
-from testbed.analysis.text.formatting import format_count
 from testbed.analysis.text.step_timing import describe_timing
+from testbed.listing import format_count
 from testbed.record.host_usage import DEPENDENCE_ACTION, DEPENDENCE_WARNING, NO_STEP, StepTiming
 from testbed.spec.pricing import Pricing
 

@@ -14,7 +14,7 @@ from testbed.spec.network.metadata import NetworkMetadata
 from testbed.spec.network.presets import PRESETS
 from testbed.spec.network.sites import SiteSection, SitesSection
 from testbed.spec.network.tcp import TcpSection
-from testbed.spec.network.topology import SCHEMAS
+from testbed.spec.network.topology import SECTIONS, import_section
 from testbed.spec.network.traffic import TrafficSection
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.yaml_loader import read_yaml
@@ -150,6 +150,7 @@ horizon: {{time: 3 s, evaluate_every: 500 ms, target: 50%}}
 matrix:
   network: {{{", ".join(f"{name}: ./{name}.yaml" for name in NETWORKS)}}}
 """
+SCHEMAS = {key: import_section(key) for key in SECTIONS}
 SECTIONS = (
     *PRESETS.values(), *SCHEMAS.values(), SitesSection, SiteSection, LanSection, UpDownLink, SiteLink, ChannelSection,
     TcpSection, TrafficSection, TimedEvent, *KINDS.values(),

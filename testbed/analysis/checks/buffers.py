@@ -16,7 +16,7 @@ from testbed.analysis.measures.validity.stock_buffers import (
     estimate_from_totals,
     has_limited_path,
 )
-from testbed.analysis.text.formatting import list_names
+from testbed.listing import list_names
 from testbed.network.model import Tcp
 from testbed.network.sysctl import compute_buffer_size
 from testbed.record.caveat import Caveat

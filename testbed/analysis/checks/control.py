@@ -11,7 +11,7 @@ import pandas as pd
 from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.quantities import format_time
-from testbed.analysis.text.formatting import join_truncated
+from testbed.listing import join_truncated
 from testbed.record.caveat import Caveat
 from testbed.spec.horizon import WORKERS
 from testbed.spec.metric import METRICS

@@ -23,8 +23,8 @@ from testbed.analysis.measures.validity.weighting import (
     compute_sample_fractions,
 )
 from testbed.analysis.quantities import format_time
-from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.analysis.text.tuning import count_configurations, list_searched
+from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import Caveat
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 from testbed.spec.run import RunSpec

@@ -11,8 +11,9 @@ from testbed.analysis.checks.checked import Checked, Ranked, name_algorithms
 from testbed.analysis.measures.privacy import build_privacy_frame
 from testbed.analysis.measures.validity.delivery import find_undelivered
 from testbed.analysis.quantities import format_number
-from testbed.analysis.text.formatting import capitalise, format_count
+from testbed.analysis.text.formatting import capitalise
 from testbed.api.datatypes import Severity
+from testbed.listing import format_count
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.results import Results

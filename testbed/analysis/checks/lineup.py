@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from testbed.analysis.measures.validity.graphs import group_runs_by_graph
 from testbed.analysis.measures.validity.weighting import MIN_IMBALANCE, compute_imbalance, get_weighting
-from testbed.analysis.text.formatting import join_truncated, list_names
+from testbed.listing import join_truncated, list_names
 from testbed.record.caveat import Caveat
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 from testbed.spec.run import EQUAL, SAMPLES, RunSpec

@@ -13,8 +13,8 @@ from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.measures.validity.ordering import MAX_INSPECTED
 from testbed.analysis.measures.validity.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
 from testbed.analysis.measures.validity.slowed_links import carries_models, find_slowed_links
-from testbed.analysis.text.formatting import format_count, list_names
 from testbed.api.datatypes import Severity
+from testbed.listing import format_count, list_names
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
 from testbed.network.model import Network
 from testbed.network.routes import find_used_links, has_multiple_paths, iter_tied_routes, list_used_sites

@@ -17,7 +17,7 @@ from testbed.analysis.measures.validity.delivery import (
 )
 from testbed.analysis.quantities import format_duration
 from testbed.analysis.text.failures import describe_incidents
-from testbed.analysis.text.formatting import format_count, join_truncated
+from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterator
 
 from testbed.analysis.checks.checked import Checked
-from testbed.analysis.text.formatting import format_count
 from testbed.analysis.text.workload import describe_payload
+from testbed.listing import format_count
 from testbed.network.unused_features import iter_unused_features
 from testbed.record.caveat import Caveat
 from testbed.spec.run import RunSpec

@@ -10,7 +10,7 @@ from testbed.analysis.checks.control import CONTROL_ACTION, CONTROL_PROBLEM, des
 from testbed.analysis.checks.runs import describe_degraded
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.failures import describe_incidents
-from testbed.analysis.text.formatting import format_count
+from testbed.listing import format_count
 from testbed.record.annotations.scale_error import find_scale_caveats
 from testbed.record.caveat import Caveat, is_repeated, select_caveats, sort_caveats
 from testbed.record.caveat_kinds import Merge, get_kind

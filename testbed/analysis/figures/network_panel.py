@@ -14,7 +14,7 @@ from testbed.analysis.figures.drawing.fonts import elide, measure_text, sanitise
 from testbed.analysis.figures.drawing.point_labels import Points, place_labels
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, RED
 from testbed.analysis.text.environment import list_link_ranges
-from testbed.analysis.text.formatting import format_count
+from testbed.listing import format_count
 from testbed.network.model import Link, Network, Site
 
 FONT_SIZE = 9.0

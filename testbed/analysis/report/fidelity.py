@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.analysis.algorithm_names import get_display_names
-from testbed.analysis.text.formatting import format_count
+from testbed.listing import format_count
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES

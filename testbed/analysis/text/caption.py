@@ -26,15 +26,10 @@ from testbed.analysis.text.environment import (
 )
 from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
-from testbed.analysis.text.formatting import (
-    add_remarks,
-    capitalise,
-    format_count,
-    join_names,
-    join_truncated,
-)
+from testbed.analysis.text.formatting import add_remarks, capitalise
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_model_size, describe_partition, describe_training, strip_directory
+from testbed.listing import format_count, join_names, join_truncated
 from testbed.network.scaling import scale_event, scale_network
 from testbed.record.caveat import Caveat, is_repeated, select_caption_notes, select_caveats
 from testbed.record.json_file import read_json

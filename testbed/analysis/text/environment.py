@@ -7,10 +7,8 @@ from itertools import combinations
 
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS
-from testbed.analysis.text.formatting import (
-    add_remarks,
-    format_count,
-)
+from testbed.analysis.text.formatting import add_remarks
+from testbed.listing import format_count
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import compute_rtt
 from testbed.paths import NETWORKS

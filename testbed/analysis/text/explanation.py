@@ -13,8 +13,8 @@ from testbed.analysis.measures.failures.outages import has_failures
 from testbed.analysis.measures.peer_selection import compute_long_pull_fraction
 from testbed.analysis.measures.waiting.stragglers import StragglerStats
 from testbed.analysis.quantities import format_factor, format_number
-from testbed.analysis.text.formatting import list_names
 from testbed.analysis.text.network import format_rate
+from testbed.listing import list_names
 from testbed.record.results import Results
 
 MIN_COMPUTE_GAP = 0.05

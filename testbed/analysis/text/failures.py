@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from testbed.analysis.measures.failures.outages import get_host
 from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
 from testbed.analysis.measures.failures.stalls import Stall
-from testbed.analysis.text.formatting import format_count, join_names, join_truncated
 from testbed.api.datatypes import Severity
+from testbed.listing import format_count, join_names, join_truncated
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 

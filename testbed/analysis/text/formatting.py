@@ -21,29 +21,9 @@ def format_label(label: str) -> str:
     return ", ".join(_DISPLAY_LABELS.get(name, name) for name in label.split(", "))
 
 
-def format_count(count: int, noun: str) -> str:
-    """Format a count with its noun, such as "1 run" or "3 runs"."""
-    return f"{count:,} {noun}" + ("" if count == 1 else "s")
-
-
 def format_signed_percent(error: float) -> str:
     """Format a fraction as a signed percentage, such as "+0.4%"."""
     return f"{error:+.1%}"
-
-
-def join_names(names: Sequence[str]) -> str:
-    """Join a non-empty sequence as "a, b and c"."""
-    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
-
-
-def join_truncated(names: Sequence[str], limit: int = 4) -> str:
-    """Join the first `limit` names and count the rest, as in "a, b and 3 more"."""
-    return ", ".join(names[:limit]) + (f" and {len(names) - limit} more" if len(names) > limit else "")
-
-
-def list_names(names: Sequence[str], limit: int = 4) -> str:
-    """Join a non-empty sequence as "a, b and c", or count the names beyond `limit`."""
-    return join_names(names) if len(names) <= limit else join_truncated(names, limit)
 
 
 def capitalise(text: str) -> str:

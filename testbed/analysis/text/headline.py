@@ -15,7 +15,7 @@ from testbed.analysis.quantities import (
 )
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
-from testbed.analysis.text.formatting import join_names, join_truncated, list_names
+from testbed.listing import join_names, join_truncated, list_names
 from testbed.record.caveat import select_caveats
 
 MAX_NAMED = 3

@@ -11,7 +11,7 @@ from testbed.analysis.measures.cost.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_amount, format_job_duration, format_time, format_volume
 from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job, format_money
-from testbed.analysis.text.formatting import list_names
+from testbed.listing import list_names
 from testbed.network.nccl import DEFAULT_BUCKET, DEFAULT_BUFFER
 from testbed.record.host_usage import DdpEstimate
 

@@ -12,7 +12,8 @@ from testbed.analysis.quantities import (
     format_speedup_interval,
     format_time,
 )
-from testbed.analysis.text.formatting import add_remarks, join_truncated
+from testbed.analysis.text.formatting import add_remarks
+from testbed.listing import join_truncated
 from testbed.spec.metric import Metric
 
 

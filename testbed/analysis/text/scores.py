@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.text.formatting import list_names
 from testbed.analysis.text.outcomes import format_time_or_failure
+from testbed.listing import list_names
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 
 NAMES = {CONSENSUS: "averaged model", WORKERS: "held model"}

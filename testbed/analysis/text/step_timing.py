@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from testbed.analysis.quantities import format_number, format_time
-from testbed.analysis.text.formatting import format_count
 from testbed.analysis.text.network import format_rate
+from testbed.listing import format_count
 from testbed.record.host_usage import StepTiming
 
 

@@ -11,11 +11,11 @@ from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval, format_time
 from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
-from testbed.analysis.text.formatting import format_count, join_truncated
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.analysis.text.outcomes import format_outcome, format_verdict
+from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import select_quoted_caveats
 
 MAX_NAMED = 3

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from testbed.emulation.namespaces import bind, bind_read_only, change_root, isolate_process, mount
 from testbed.engines.programs.checkpoints import INDEX_FILE, STEP_DIR, holds_placeholders
+from testbed.listing import join_truncated
 
 STATE_DIR = Path("/run/overlay")
 UPPER_DIR = STATE_DIR / "upper"
@@ -155,7 +156,5 @@ def _shorten(path: Path) -> Path:
 
 
 def _format_names(paths: Sequence[Path]) -> str:
-    text = ", ".join(os.fsencode(_shorten(path)).decode(errors="replace") for path in paths[:MAX_NAMES])
-    if len(paths) > MAX_NAMES:
-        text += f" and {len(paths) - MAX_NAMES} more"
-    return text
+    names = [os.fsencode(_shorten(path)).decode(errors="replace") for path in paths]
+    return join_truncated(names, MAX_NAMES)

@@ -17,7 +17,6 @@ from testbed.analysis.figures.comparison import plot_plain_curves, save_comparis
 from testbed.analysis.figures.energy import save_energy_figure
 from testbed.analysis.figures.job_cost import list_plotted_jobs, plot_job_cost
 from testbed.analysis.figures.mechanisms import save_mechanism_figures
-from testbed.analysis.figures.paper.render import render_figures, write_figures
 from testbed.analysis.figures.sweeps.sweep import plot_sweep, plot_sweep_screen
 from testbed.analysis.figures.sweeps.sweep_curves import compares_controllers, plot_sweep_curves
 from testbed.analysis.report.build import write_report, write_sweep_report
@@ -84,12 +83,16 @@ def write_sweep_files(sweep: SweepSummary, configs: Configurations, page: Path) 
 
 def write_experiment_paper(comparison: Comparison, out_dir: Path) -> list[Path]:
     """Write an experiment's publication tables and figures, and return their paths."""
+    from testbed.analysis.figures.paper.render import render_figures
+
     tables = export(comparison, out_dir)
     return tables + render_figures(comparison, out_dir)
 
 
 def write_sweep_paper(sweep: SweepSummary, results: Sequence[Results], out_dir: Path) -> list[Path]:
     """Write a sweep's publication tables and figure, and return their paths."""
+    from testbed.analysis.figures.paper.render import write_figures
+
     tables = export_sweep(sweep, out_dir)
     return tables + write_figures({"sweep": partial(plot_sweep, sweep, results)}, out_dir)
 

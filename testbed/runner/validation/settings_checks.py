@@ -12,9 +12,9 @@ from typing import TypeAlias
 from testbed.analysis.checks.summaries import merge_similar
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.preview import PlannedComparison
-from testbed.analysis.text.formatting import join_names
 from testbed.confinement.execution import confine_user_code
 from testbed.errors import skip_if_read_only
+from testbed.listing import join_names
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.node.lifecycle import check_restarts
 from testbed.record.caveat import Caveat, select_caveats, sort_caveats, write_caveats

@@ -27,10 +27,10 @@ from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_v
 from testbed.network import dynamics
 from testbed.network.model import Network
 from testbed.network.routes import find_site_paths
-from testbed.spec.importers.traces.bandwidth_trace import QUANTITIES, LinkTrace, load_trace
 from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.parsing.diagnostics import Issue, field_error, format_unknown, raise_issues, value_error
 from testbed.spec.parsing.section import Section, accepts
+from testbed.spec.parsing.traces import LINK_QUANTITIES, LinkTrace
 from testbed.spec.parsing.units import Duration, Percent, Rate
 
 EXAMPLE = "{at: 60 s, between: [paris, tokyo], slowdown: 20}"
@@ -162,6 +162,8 @@ class LossBursts(Event):
 
 def _load_trace(value: Any, info: ValidationInfo) -> LinkTrace:
     """Load a trace, relative to the network file."""
+    from testbed.spec.importers.traces.bandwidth_trace import load_trace
+
     return import_file(value, info, load_trace, "interval", "a trace")
 
 
@@ -179,7 +181,7 @@ class DiurnalCycle(Event):
 class Trace(Event, ImportKeys):
     """Looped trace of bandwidth, latency or loss; see `testbed.spec.importers.traces` for the formats."""
 
-    quantities = QUANTITIES
+    quantities = LINK_QUANTITIES
 
     interval: Annotated[Interval | None, Field(examples=["1 s"])] = None
     """Time between rows, for a file without times."""

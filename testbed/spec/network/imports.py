@@ -15,9 +15,6 @@ from typing import Annotated, Any, ClassVar, TypeVar
 
 from pydantic import Field, ValidationInfo, field_validator
 
-from testbed.spec.importers.tabular.columns import EXAMPLE_UNITS, convert
-from testbed.spec.importers.tabular.timestamps import is_date_format
-from testbed.spec.importers.traces.trace_times import TIME_UNITS
 from testbed.spec.parsing.diagnostics import (
     Issue,
     field_error,
@@ -60,6 +57,10 @@ class ImportKeys(Section):
     @field_validator("units")
     @classmethod
     def _check_units(cls, units: dict[str, str]) -> dict[str, str]:
+        from testbed.spec.importers.tabular.columns import EXAMPLE_UNITS, convert
+        from testbed.spec.importers.tabular.timestamps import is_date_format
+        from testbed.spec.importers.traces.trace_times import TIME_UNITS
+
         issues: list[Issue] = []
         choices = tuple(name for name in cls.quantities if name in EXAMPLE_UNITS)
         for name, unit in units.items():

@@ -1,11 +1,13 @@
-"""Network metadata with no effect on traffic: attribution and site coordinates."""
+"""Network metadata with no effect on traffic: attribution, site coordinates and notes on the import."""
 
 from __future__ import annotations
 
-from typing import Annotated, Any, TypeAlias
+from collections.abc import Sequence
+from typing import Annotated, Any, ClassVar, TypeAlias
 
 from pydantic import Field, PlainValidator
 
+from testbed.network.model import Network
 from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import raise_issues, value_error
 from testbed.spec.parsing.section import Section
@@ -34,9 +36,36 @@ Coordinates: TypeAlias = Annotated[
 
 
 class NetworkMetadata(Section):
-    """Metadata keys shared by all network sections."""
+    """Metadata keys shared by all network sections. Importers override the methods."""
+
+    allows_unshaped: ClassVar[bool] = False
+    """Whether a link without a bandwidth is unlimited rather than incomplete."""
 
     source: Annotated[str, Field(examples=["measured in May 2025"])] = ""
     """Data source and licence, displayed with the network."""
     places: Coordinates = Field(default_factory=dict)
     """Latitude and longitude of sites, for maps. The field name is a legacy YAML key; prefer `coordinates`."""
+
+    def format_source(self) -> str:
+        """Format the data source and any changes made on import."""
+        return self.source
+
+    def get_coordinates(self) -> dict[str, tuple[float, float]]:
+        """Return the latitude and longitude by site."""
+        return self.places
+
+    def list_known_sites(self, network: Network) -> Sequence[str]:
+        """Return the sites that may have coordinates, including any that `network` omits."""
+        return [site.name for site in network.sites]
+
+    def get_legacy_names(self) -> dict[str, str]:
+        """Return the current name of a site for each legacy name."""
+        return {}
+
+    def describe_import(self, network: Network) -> tuple[str, ...]:
+        """Return a summary of how a file was read to build `network`, followed by details."""
+        return ()
+
+    def describe_rates(self) -> str:
+        """Return how a file's bandwidths are interpreted, or an empty string if none are used."""
+        return ""

@@ -72,6 +72,10 @@ class SitesSection(NetworkLimits):
             return f'belongs in an entry of "links"; move it there (in a matrix, use "network.links[0].{key}").'
         return super().format_unknown_key(key)
 
+    def resolve_events(self) -> Events:
+        """Return the events. The sites of this section have no aliases."""
+        return self.events
+
     @field_validator("sites")
     @classmethod
     def _check_names(cls, sites: dict[str, SiteSection]) -> dict[str, SiteSection]:

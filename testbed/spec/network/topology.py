@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from pkgutil import resolve_name
 from typing import Any
 
 from pydantic import ValidationError
@@ -13,11 +14,6 @@ from testbed.network.dynamics import Event
 from testbed.network.model import Network, Tcp
 from testbed.network.traffic import Traffic
 from testbed.paths import NETWORKS
-from testbed.spec.importers.backbones.graph_file import SUFFIXES as GRAPHS
-from testbed.spec.importers.backbones.section import BackboneSection, GraphSection, MatrixSection, TopohubSection
-from testbed.spec.importers.backbones.topohub import looks_like_topohub
-from testbed.spec.importers.mininet.section import MininetSection
-from testbed.spec.importers.mininet.topo import is_topo_reference
 from testbed.spec.network.events import Trace
 from testbed.spec.network.forwarding import resolve_controller_paths, with_project
 from testbed.spec.network.presets import PRESETS, Preset, check_worker_count
@@ -36,6 +32,7 @@ from testbed.spec.parsing.diagnostics import (
     to_diagnostics,
     wrap_spec_error,
 )
+from testbed.spec.parsing.file_formats import GRAPH_SUFFIXES, is_topo_reference, looks_like_topohub
 from testbed.spec.parsing.key_aliases import merge_keys
 from testbed.spec.parsing.mapping import command_line_hints
 from testbed.spec.parsing.paths import is_file
@@ -88,15 +85,21 @@ class Topology:
         return ["\n  ".join(notes) for notes in self.imports]
 
 
-SCHEMAS: dict[str, type[Preset] | type[SitesSection]] = {
-    "preset": Preset,
-    "sites": SitesSection,
-    "matrix": MatrixSection,
-    "topohub": TopohubSection,
-    "graph": GraphSection,
-    "mininet": MininetSection,
+SECTIONS = {
+    "preset": "testbed.spec.network.presets:Preset",
+    "sites": "testbed.spec.network.sites:SitesSection",
+    "matrix": "testbed.spec.importers.backbones.section:MatrixSection",
+    "topohub": "testbed.spec.importers.backbones.section:TopohubSection",
+    "graph": "testbed.spec.importers.backbones.section:GraphSection",
+    "mininet": "testbed.spec.importers.mininet.section:MininetSection",
 }
 """Section class for each identifying key. The key `use` refers to a file instead."""
+
+
+def import_section(key: str) -> type[Preset] | type[SitesSection]:
+    """Import the section class for a key of `SECTIONS`. Importers are optional, so each is loaded only if needed."""
+    section: type[Preset] | type[SitesSection] = resolve_name(SECTIONS[key])
+    return section
 
 
 def parse_topology(value: Any, folders: Iterable[Path], here: Path = Path()) -> Topology:
@@ -126,14 +129,14 @@ def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Pa
     loc = () if isinstance(value, str) else ("use",)
     value = {"use": value} if isinstance(value, str) else value
     overrides = _resolve_traces({key: content for key, content in value.items() if key != "use"}, base_dir)
-    if conflicts := [key for key in SCHEMAS if key in overrides]:
+    if conflicts := [key for key in SECTIONS if key in overrides]:
         raise field_error('cannot be combined with "use"; remove one.', conflicts[0])
     if is_topo_reference(value["use"]):
         try:
             return _build({"mininet": value["use"], **overrides}, base_dir)
         except ValidationError as error:
             raise _relocate_errors(error, "mininet", loc) from None
-    if _has_suffix(value["use"], GRAPHS):
+    if _has_suffix(value["use"], GRAPH_SUFFIXES):
         return _build({"graph": value["use"], **overrides}, base_dir)
     if _has_suffix(value["use"], TABLES):
         matrix = f"{{matrix: {value['use'].removeprefix('./')}}}"
@@ -168,7 +171,7 @@ def load_topology(path: Path, overrides: Mapping[str, Any] | None = None) -> Top
     """
     if is_topo_reference(str(path)):
         return _load_mininet(str(path), dict(overrides or {}))
-    key = "matrix" if _has_suffix(path.name, TABLES) else "graph" if _has_suffix(path.name, GRAPHS) else ""
+    key = _find_importer_key(path.name)
     document = Document(str(path), {key: path.name}) if key and is_file(path) else read_yaml(path)
 
     def build() -> Topology:
@@ -198,12 +201,20 @@ def to_network_section(name: str) -> Any:
     """Convert a network argument from the command line to a `network` section."""
     if is_topo_reference(name):
         return name
-    return {"matrix": name} if _has_suffix(name, TABLES) else {"graph": name} if _has_suffix(name, GRAPHS) else name
+    key = _find_importer_key(name)
+    return {key: name} if key else name
+
+
+def _find_importer_key(name: str) -> str:
+    """Return the key that reads a table or a graph with this name, or an empty string for other files."""
+    if _has_suffix(name, TABLES):
+        return "matrix"
+    return "graph" if _has_suffix(name, GRAPH_SUFFIXES) else ""
 
 
 def is_network_file(name: str) -> bool:
     """Return whether `name` is a file path rather than a network name."""
-    return _has_suffix(name, YAML + TABLES + GRAPHS) or is_topo_reference(name)
+    return _has_suffix(name, YAML + TABLES + GRAPH_SUFFIXES) or is_topo_reference(name)
 
 
 def _has_suffix(name: Any, suffixes: tuple[str, ...]) -> bool:
@@ -255,26 +266,26 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
     section = _select_schema(value).model_validate(value, context=base_dir)
     network = section.to_network()
     check_worker_count(len(network.workers))
-    coords, network_events, source, legacy = section.places, section.events, section.source, {}
-    imports = [event.trace.notes for event in section.events if isinstance(event, Trace)]
-    if isinstance(section, BackboneSection):
-        if base_dir != NETWORKS and (notes := section.describe_import(network)):
-            imports.insert(0, notes)
-        coords, network_events, source = section.get_coordinates(), section.resolve_events(), section.format_source()
-        legacy = {alias: site for alias, site in section.get_backbone().aliases.items() if alias != site.casefold()}
-    elif isinstance(section, MininetSection):
-        imports.insert(0, section.describe_import())
-        network_events = section.resolve_events()
+    coordinates = section.get_coordinates()
     sites = [site.name for site in network.sites]
+    known = section.list_known_sites(network)
     key = "places" if "places" in value else "coordinates"
-    known = section.get_backbone().sites if isinstance(section, BackboneSection) else sites
-    raise_issues(((key, s), format_unknown(s, "a site of this network", known)) for s in coords if s not in known)
-    coords = {site: position for site, position in coords.items() if site in sites}
-    traffic = tuple(sender.to_traffic() for sender in section.traffic)
-    events = tuple(event.to_event(network) for event in network_events)
-    reports, is_mininet = tuple(dict.fromkeys(imports)), isinstance(section, MininetSection)
-    note = section.describe_rates() if isinstance(section, MatrixSection) else ""
-    return Topology(network, section.tcp.to_tcp(), events, traffic, source, coords, legacy, reports, is_mininet, note)
+    raise_issues(((key, s), format_unknown(s, "a site of this network", known)) for s in coordinates if s not in known)
+    imports = [event.trace.notes for event in section.events if isinstance(event, Trace)]
+    if base_dir != NETWORKS and (notes := section.describe_import(network)):
+        imports.insert(0, notes)
+    return Topology(
+        network,
+        section.tcp.to_tcp(),
+        events=tuple(event.to_event(network) for event in section.resolve_events()),
+        traffic=tuple(sender.to_traffic() for sender in section.traffic),
+        source=section.format_source(),
+        coordinates={site: position for site, position in coordinates.items() if site in sites},
+        legacy_names=section.get_legacy_names(),
+        imports=tuple(dict.fromkeys(imports)),
+        allows_unshaped=section.allows_unshaped,
+        rates_note=section.describe_rates(),
+    )
 
 
 def _select_schema(value: dict[str, Any]) -> type[Preset] | type[SitesSection]:
@@ -284,14 +295,14 @@ def _select_schema(value: dict[str, Any]) -> type[Preset] | type[SitesSection]:
         if not isinstance(preset, str) or preset not in PRESETS:
             raise field_error(format_unknown(str(preset), "a preset", PRESETS), "preset")
         return PRESETS[preset]
-    for key, schema in SCHEMAS.items():
+    for key in SECTIONS:
         if key in value:
-            return schema
+            return import_section(key)
     if "algorithms" in value:
         raise field_error('expected a network file, got an experiment; use "testbed check".', "algorithms")
     if "use" in value:
         raise field_error("only allowed in experiments; network files cannot include each other.", "use")
-    known = [*SCHEMAS, "use"]
+    known = [*SECTIONS, "use"]
     if typos := [key for key in value if find_intended_key(key, known)]:
         raise field_error(format_unknown(typos[0], "a known key", known), typos[0])
     raise field_error('missing "preset" or "sites"; add one of them or use a network name.')

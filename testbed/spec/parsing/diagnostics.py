@@ -16,6 +16,7 @@ from pydantic import ValidationError
 from pydantic_core import ErrorDetails, InitErrorDetails, PydanticCustomError
 
 from testbed.errors import UserError
+from testbed.listing import join_truncated
 
 KeyPath: TypeAlias = tuple[str | int, ...]
 """Path from the root of a document to a value, as mapping keys and list indices."""
@@ -187,8 +188,7 @@ def format_unknown(word: str, kind: str, choices: Iterable[str]) -> str:
     if closest and len(names) > MAX_CHOICES_WITH_HINT:
         return f'{quote(word)} is not {kind}; did you mean "{closest}"?'
     hint = f'; did you mean "{closest}"?' if closest else "."
-    remainder = f" and {len(names) - MAX_CHOICES} more" if len(names) > MAX_CHOICES else ""
-    return f"{quote(word)} is not {kind}{hint} Choices: {', '.join(names[:MAX_CHOICES]) or 'none'}{remainder}."
+    return f"{quote(word)} is not {kind}{hint} Choices: {join_truncated(names, MAX_CHOICES) or 'none'}."
 
 
 def format_expected(expected: str, value: Any) -> str:

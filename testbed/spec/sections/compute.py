@@ -35,7 +35,6 @@ from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, TypeAdapt
 
 from testbed.spec.catalogue import Context
 from testbed.spec.gpu import Gpu
-from testbed.spec.importers.traces.step_trace import read_step_trace
 from testbed.spec.parsing.counts import parse_count
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
 from testbed.spec.parsing.paths import read_relative
@@ -111,6 +110,8 @@ def _parse_tokens(value: Any) -> int:
 
 
 def _load_trace(value: Any, info: ValidationInfo) -> tuple[float, ...]:
+    from testbed.spec.importers.traces.step_trace import read_step_trace
+
     return read_relative(value, Context.get(info).base_dir, read_step_trace, "a step time trace")
 
 

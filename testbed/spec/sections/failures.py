@@ -20,10 +20,9 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo
 
+from testbed.listing import format_names
 from testbed.network.model import Network
 from testbed.spec.failure_schedule import MAX_OUTAGES, RESOLUTION, estimate_outages
-from testbed.spec.importers.tabular.columns import format_names
-from testbed.spec.importers.traces.availability_trace import QUANTITIES, AvailabilityTrace, Outages, load_availability
 from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.parsing.diagnostics import (
     Issue,
@@ -37,6 +36,7 @@ from testbed.spec.parsing.diagnostics import (
 )
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.spelling import is_keyword
+from testbed.spec.parsing.traces import AVAILABILITY_QUANTITIES, AvailabilityTrace, Outages
 from testbed.spec.parsing.units import DURATION, Duration, parse_quantity
 from testbed.spec.run import Churn, Failure, FailureModel
 
@@ -84,6 +84,8 @@ class ChurnSection(Section):
 
 
 def _load_trace(value: Any, info: ValidationInfo) -> AvailabilityTrace:
+    from testbed.spec.importers.traces.availability_trace import load_availability
+
     if not {"interval", "states"} <= info.data.keys():
         raise field_errors([])  # the invalid key has its own message
     load = partial(load_availability, interval=info.data["interval"], states=info.data["states"])
@@ -93,7 +95,7 @@ def _load_trace(value: Any, info: ValidationInfo) -> AvailabilityTrace:
 class TraceSection(ImportKeys):
     """Outages from a file; see `testbed.spec.importers.traces.availability_trace` for the layouts."""
 
-    quantities = QUANTITIES
+    quantities = AVAILABILITY_QUANTITIES
 
     kind: Kind = "crash"
     speedup: Annotated[float, Field(gt=0, examples=["60"])] = 1.0

@@ -14,10 +14,11 @@ from testbed.analysis.measures.cost.link_speed import join_measurements
 from testbed.analysis.report.curves import find_log_start
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.environment import describe_network
-from testbed.analysis.text.formatting import capitalise, format_count
+from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.link_speed import TABLE_FILE
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.analysis.text.workload import describe_model_size
+from testbed.listing import format_count
 from testbed.network.scaling import scale_network
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.symlinks import SWEEP_FILES, is_inside

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import permutations
 
+from testbed.listing import join_truncated
 from testbed.tools.measure import estimates
 from testbed.tools.measure.fit import FittedNetwork
 from testbed.tools.measure.records import FlowRecord, Measurements, Pair
@@ -60,7 +61,4 @@ def _check_tcp_settings(network: FittedNetwork) -> Iterator[str]:
 
 
 def _format_pairs(pairs: Sequence[Pair]) -> str:
-    text = ", ".join(f"from {source} to {target}" for source, target in pairs[:_MAX_LISTED])
-    if len(pairs) > _MAX_LISTED:
-        text += f" and {len(pairs) - _MAX_LISTED} more"
-    return text
+    return join_truncated([f"from {source} to {target}" for source, target in pairs], _MAX_LISTED)

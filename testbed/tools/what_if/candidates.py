@@ -13,7 +13,7 @@ import numpy as np
 import pandas as pd
 from ruamel.yaml import YAML
 
-from testbed.analysis.text.formatting import join_names, list_names
+from testbed.listing import join_names, list_names
 from testbed.network.model import Network
 from testbed.network.relaxation import explain_fixed_server
 from testbed.network.routes import compute_site_rtt, find_site_paths

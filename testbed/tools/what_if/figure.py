@@ -13,7 +13,8 @@ from matplotlib.patches import Patch
 from testbed.analysis.figures.drawing.fonts import elide, escape_text
 from testbed.analysis.figures.drawing.paper_layout import PaperFigure
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, assign_styles, style_axes
-from testbed.analysis.text.formatting import capitalise, format_count
+from testbed.analysis.text.formatting import capitalise
+from testbed.listing import format_count
 from testbed.tools.what_if.findings import AlgorithmGains, Findings, Gain
 from testbed.tools.what_if.text import HEADINGS, THROUGHPUT, describe_gains, format_confirmation, list_remarks
 

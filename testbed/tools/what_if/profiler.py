@@ -18,8 +18,8 @@ from pathlib import Path
 
 from testbed.analysis.algorithm_names import format_algorithm
 from testbed.analysis.checks.simulation import format_ignored_settings
-from testbed.analysis.text.formatting import format_count, join_names, list_names
 from testbed.errors import EmulationUnavailableError, IncompleteError, UserError
+from testbed.listing import format_count, join_names, list_names
 from testbed.network.dynamics import RANDOM_KINDS
 from testbed.record.results import Results
 from testbed.runner.events import Listener

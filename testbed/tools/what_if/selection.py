@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.analysis.text.formatting import join_names
+from testbed.listing import join_names
 from testbed.record.run_dir import RunDir
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.experiment import Experiment

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from testbed.analysis.algorithm_names import format_algorithm
-from testbed.analysis.text.formatting import format_count
+from testbed.listing import format_count
 from testbed.record.results import Results, load_results
 from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener

@@ -21,13 +21,6 @@ from testbed.workload.datasets.fashion_mnist import (
 from testbed.workload.datasets.least_squares import make_least_squares
 from testbed.workload.datasets.mnist import MNIST, load_mnist
 from testbed.workload.datasets.shakespeare import SHAKESPEARE, load_shakespeare
-from testbed.workload.datasets.user.loader import (
-    get_custom_digest,
-    get_custom_info,
-    get_labelled_info,
-    rebuild_custom,
-    refresh_custom,
-)
 
 DATASETS: dict[str, DatasetInfo] = {
     "fashion-mnist": DatasetInfo(
@@ -81,13 +74,21 @@ def get_dataset_info(name: str) -> DatasetInfo:
         KeyError: If the name is unknown.
         UserCodeError: If a custom loader does not return a valid dataset.
     """
-    return get_custom_info(name) if is_user_code(name) else DATASETS[name]
+    if not is_user_code(name):
+        return DATASETS[name]
+    from testbed.workload.datasets.user.loader import get_custom_info
+
+    return get_custom_info(name)
 
 
 def get_partition_info(name: str, partition: Partition) -> DatasetInfo:
     """Return `get_dataset_info`, with the labels of a lazy dataset if the partition depends on them."""
     by_label = isinstance(partition, dict) and "quantity" not in partition
-    return get_labelled_info(name) if by_label and is_user_code(name) else get_dataset_info(name)
+    if not (by_label and is_user_code(name)):
+        return get_dataset_info(name)
+    from testbed.workload.datasets.user.loader import get_labelled_info
+
+    return get_labelled_info(name)
 
 
 def check_custom_dataset(name: str) -> str:
@@ -95,6 +96,8 @@ def check_custom_dataset(name: str) -> str:
 
     The cache is refreshed first, so every experiment starts from the current data.
     """
+    from testbed.workload.datasets.user.loader import refresh_custom
+
     try:
         refresh_custom(name)
     except (UserCodeError, DatasetError) as error:
@@ -113,12 +116,18 @@ def load_dataset(name: str) -> Dataset:
 
 def get_dataset_digest(name: str) -> str:
     """Return the digest of a custom dataset's arrays, or an empty string for a built-in dataset."""
-    return get_custom_digest(name) if is_user_code(name) else ""
+    if not is_user_code(name):
+        return ""
+    from testbed.workload.datasets.user.loader import get_custom_digest
+
+    return get_custom_digest(name)
 
 
 def refresh_dataset(name: str) -> None:
     """Rebuild a custom dataset if any of its input files has changed."""
     if is_user_code(name):
+        from testbed.workload.datasets.user.loader import refresh_custom
+
         refresh_custom(name)
 
 
@@ -137,6 +146,8 @@ def install_dataset(name: str, path: Path | None = None) -> None:
         UserCodeError: If a custom loader does not return a valid dataset.
     """
     if is_user_code(name):
+        from testbed.workload.datasets.user.loader import rebuild_custom
+
         rebuild_custom(name)
     else:
         INSTALLERS[name].install(DATASETS[name].num_samples, path)

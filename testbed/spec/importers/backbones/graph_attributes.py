@@ -8,15 +8,9 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from testbed.listing import format_count, format_names
 from testbed.spec.importers.backbones.topohub import SECONDS_PER_KM
-from testbed.spec.importers.tabular.columns import (
-    ColumnReader,
-    Values,
-    format_column,
-    format_names,
-    guess_unit,
-    pluralise,
-)
+from testbed.spec.importers.tabular.columns import ColumnReader, Values, format_column, guess_unit
 from testbed.spec.importers.tabular.headings import DELAYS, LATENCY, Column
 from testbed.spec.importers.tabular.json_table import build_table
 from testbed.spec.parsing.mapping import COLUMN, ColumnMapping
@@ -77,10 +71,12 @@ def read_edges(
     if any(zoo_rates):
         values["bandwidth"] = zoo_rates
         reader.notes.append(
-            f'bandwidth: "LinkSpeedRaw" or "LinkLabel" of {pluralise(sum(map(bool, zoo_rates)), "edge")}'
+            f'bandwidth: "LinkSpeedRaw" or "LinkLabel" of {format_count(sum(map(bool, zoo_rates)), "edge")}'
         )
     if num_loops:
-        reader.notes.append(f"ignored {pluralise(num_loops, 'self-loop')}; set the delay within sites with the key lan")
+        reader.notes.append(
+            f"ignored {format_count(num_loops, 'self-loop')}; set the delay within sites with the key lan"
+        )
     rates, losses, jitters = (values.get(name, unspecified) for name in ("bandwidth", "loss", "jitter"))
     result = [
         (a, b, Edge(rate or None, delay, loss or 0.0, jitter or 0.0))

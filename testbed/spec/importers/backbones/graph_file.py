@@ -17,11 +17,11 @@ from xml.parsers.expat import ErrorString
 
 from topohub.graph import haversine
 
+from testbed.listing import format_count, join_truncated
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
 from testbed.spec.importers.backbones.graph_attributes import Edge, Position, read_edges, read_nodes
 from testbed.spec.importers.backbones.topohub import SECONDS_PER_KM
-from testbed.spec.importers.tabular.columns import pluralise
 from testbed.spec.parsing.diagnostics import SpecError, quote
 from testbed.spec.parsing.encoding import file_error, read_text
 from testbed.spec.parsing.mapping import TIME, ColumnMapping
@@ -30,7 +30,6 @@ from testbed.spec.parsing.site_names import build_aliases, check_site_name, clea
 if TYPE_CHECKING:
     import networkx as nx
 
-SUFFIXES = (".gml", ".graphml", ".xml")
 _GRAPHML_NAMESPACE = "http://graphml.graphdrawing.org/xmlns"
 _OTHER_FORMATS = {
     r"<[^>]*sndlib\.zib\.de": "SNDlib's XML format",
@@ -63,7 +62,9 @@ def load_graph(path: Path, mapping: ColumnMapping | None = None, default_delay: 
     mapping, graph = mapping or ColumnMapping(), _read(path)
     nodes = {key: {str(name).casefold(): value for name, value in data.items()} for key, data in graph.nodes(data=True)}
     if len(nodes) < 2 or not any(a != b for a, b in graph.edges()):
-        raise file_error(path, None, f"expected at least two nodes with an edge, got {pluralise(len(nodes), 'node')}.")
+        raise file_error(
+            path, None, f"expected at least two nodes with an edge, got {format_count(len(nodes), 'node')}."
+        )
     edge_list, notes, hint = read_edges(path, graph, mapping)
     coords, host_rates, node_notes = read_nodes(path, graph, mapping)
     edges = _collect_edges(edge_list, graph.is_directed())
@@ -92,7 +93,7 @@ def load_graph(path: Path, mapping: ColumnMapping | None = None, default_delay: 
     links = _build_links(edges, names, default_delay or 0.0)
     if estimated:
         notes.append(
-            f"estimated the delay of {pluralise(len(set(map(frozenset, estimated))), 'link')} from coordinates"
+            f"estimated the delay of {format_count(len(set(map(frozenset, estimated))), 'link')} from coordinates"
         )
     if missing:
         node_notes.append(f"skipped nodes with no coordinates: {_format_nodes(missing, nodes)}")
@@ -105,7 +106,7 @@ def load_graph(path: Path, mapping: ColumnMapping | None = None, default_delay: 
         note=f"{path.name}: {node_notes[-1]}" if missing else "",
         host_rates={names[key]: rates for key, rates in host_rates.items() if key in names},
         notes=(
-            f"{path.name}: graph with {len(sites):,} sites and {pluralise(len(links), 'link')}",
+            f"{path.name}: graph with {len(sites):,} sites and {format_count(len(links), 'link')}",
             *notes,
             *node_notes,
         ),
@@ -258,5 +259,5 @@ def _build_id_aliases(names: Mapping[Hashable, str], nodes: Mapping[Hashable, No
 
 def _format_nodes(keys: list[Hashable], nodes: Mapping[Hashable, Node]) -> str:
     """Format an abbreviated node list, such as `"GEANT" (node 5), "VIX" (node 9) and 3 more`."""
-    names = [f"{quote(_get_name(key, nodes[key]))} (node {key})" for key in keys[:_MAX_LISTED]]
-    return ", ".join(names) + (f" and {len(keys) - _MAX_LISTED} more" if len(keys) > _MAX_LISTED else "")
+    names = [f"{quote(_get_name(key, nodes[key]))} (node {key})" for key in keys]
+    return join_truncated(names, _MAX_LISTED)

@@ -21,17 +21,10 @@ from pathlib import Path
 from statistics import fmean, median
 from typing import TypeAlias
 
+from testbed.listing import format_count, format_names
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
-from testbed.spec.importers.tabular.columns import (
-    ColumnReader,
-    Selection,
-    Values,
-    format_names,
-    has_header,
-    is_summary,
-    pluralise,
-)
+from testbed.spec.importers.tabular.columns import ColumnReader, Selection, Values, has_header, is_summary
 from testbed.spec.importers.tabular.csv_table import Row, Table
 from testbed.spec.importers.tabular.formats import read_measurement_table
 from testbed.spec.importers.tabular.headings import DELAYS, LATENCY, RATES, Column
@@ -84,10 +77,12 @@ def load_measurements(path: Path, mapping: ColumnMapping | None = None, default_
         raise file_error(path, header_line, "no pair of sites has a latency; empty cells and 0 count as not measured.")
     num_pairs = math.comb(len(sites), 2)
     summary = (
-        f"{path.name}: {len(sites):,} sites, with measurements for {len(links):,} of {pluralise(num_pairs, 'pair')}"
+        f"{path.name}: {len(sites):,} sites, with measurements for {len(links):,} of {format_count(num_pairs, 'pair')}"
     )
     if repeated := [count for fields in directions.values() if (count := max(map(len, fields.values()))) > 1]:
-        notes.append(f"combined {sum(repeated):,} rows for {pluralise(len(repeated), 'repeated pair')} by their median")
+        notes.append(
+            f"combined {sum(repeated):,} rows for {format_count(len(repeated), 'repeated pair')} by their median"
+        )
     if len(links) < num_pairs:
         notes.append("pairs with an empty cell, 0 or no row have no direct link")
     # Measurements describe direct paths, so use them even if a detour has lower latency.
@@ -251,5 +246,5 @@ def _collect(
                 fields.setdefault(field, []).append(value / 2 if quantity == "rtt" else value)
     reader.raise_errors()
     if num_local:
-        reader.notes.append(f"ignored {pluralise(num_local, 'row')} from a site to itself")
+        reader.notes.append(f"ignored {format_count(num_local, 'row')} from a site to itself")
     return tuple(names.values()), directions

@@ -16,18 +16,19 @@ from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator, ValidationInfo
 
+from testbed.listing import format_count, format_names
 from testbed.network.backbone import Backbone, assign_round_robin, place_hosts, sort_by_rank
 from testbed.network.model import Network
 from testbed.network.routes import find_site_paths, list_hops
 from testbed.spec.importers.backbones import graph_attributes, measurements
-from testbed.spec.importers.backbones.graph_file import SUFFIXES, load_graph
+from testbed.spec.importers.backbones.graph_file import load_graph
 from testbed.spec.importers.backbones.topohub import load_topohub
-from testbed.spec.importers.tabular.columns import format_names, pluralise
 from testbed.spec.network.events import Events
 from testbed.spec.network.imports import ImportKeys, import_file
 from testbed.spec.network.links import check_connection_rate
 from testbed.spec.network.presets import MAX_WORKERS, Preset
 from testbed.spec.parsing.diagnostics import field_error, format_expected, format_unknown, quote, raise_issues
+from testbed.spec.parsing.file_formats import GRAPH_SUFFIXES
 from testbed.spec.parsing.section import accepts
 from testbed.spec.parsing.site_names import clean_name
 from testbed.spec.parsing.units import RATE, Duration, Rate, format_quantity
@@ -80,7 +81,6 @@ class BackboneSection(Preset):
         return tuple(event.rename_sites(self.resolve_site) for event in self.events)
 
     def format_source(self) -> str:
-        """Format the data source and any changes made on import."""
         return "; ".join(filter(None, [self.source, self.get_backbone().note]))
 
     def get_coordinates(self) -> dict[str, tuple[float, float]]:
@@ -88,8 +88,13 @@ class BackboneSection(Preset):
         overrides = {self.resolve_site(site): position for site, position in self.places.items()}
         return {**self.get_backbone().coordinates, **overrides}
 
+    def list_known_sites(self, network: Network) -> tuple[str, ...]:
+        return self.get_backbone().sites
+
+    def get_legacy_names(self) -> dict[str, str]:
+        return {alias: site for alias, site in self.get_backbone().aliases.items() if alias != site.casefold()}
+
     def describe_import(self, network: Network) -> tuple[str, ...]:
-        """Return a summary of how the source file was read to build `network`, followed by details."""
         return self.get_backbone().notes
 
     def get_default_rate(self, workers: Mapping[str, int], server: str) -> float | None:
@@ -152,7 +157,7 @@ class ImportedSection(BackboneSection, ImportKeys):
 
 def _load_matrix(value: Any, info: ValidationInfo) -> Backbone:
     """Load a measurement table, relative to the network file."""
-    if isinstance(value, str) and value.lower().endswith(SUFFIXES):
+    if isinstance(value, str) and value.lower().endswith(GRAPH_SUFFIXES):
         raise field_error(f'{quote(value)} is a graph, not a table; use "graph: {value}".')
     return import_file(value, info, measurements.load_measurements, "default_delay", "a CSV file")
 
@@ -225,7 +230,7 @@ class MatrixSection(ImportedSection):
         linked = {frozenset((link.a, link.b)) for link in network.links}
         pairs = combinations((site.name for site in network.sites if site.hosts), 2)
         if indirect := [f"{a} to {b}" for a, b in pairs if frozenset((a, b)) not in linked]:
-            notes.append(f"routed {pluralise(len(indirect), 'pair')} through other sites: {format_names(indirect)}")
+            notes.append(f"routed {format_count(len(indirect), 'pair')} through other sites: {format_names(indirect)}")
         return tuple(notes)
 
     def describe_rates(self) -> str:

@@ -30,13 +30,6 @@ def list_topohub_names() -> tuple[str, ...]:
     return tuple(sorted(names))
 
 
-def looks_like_topohub(name: object) -> bool:
-    """Return whether `name` starts with a topohub collection such as "topozoo/", even if the rest is misspelt."""
-    if not isinstance(name, str) or "/" not in name:
-        return False
-    return name.partition("/")[0] in {known.partition("/")[0] for known in list_topohub_names()}
-
-
 def load_topohub(name: str) -> Backbone:
     """Load a topohub network. Its links have delays but no bandwidths.
 

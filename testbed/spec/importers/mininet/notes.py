@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
+from testbed.listing import format_names
 from testbed.network.script import ImportCaveat
-from testbed.spec.importers.tabular.columns import format_names
 
 DEPENDENT_SHAPING = ImportCaveat(
     "shaping may depend on the output or status of a command, but commands are not run",

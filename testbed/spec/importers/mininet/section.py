@@ -22,13 +22,13 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import Field, PlainValidator, ValidationInfo, model_validator
 
+from testbed.listing import format_count, format_names
 from testbed.network.model import TX_QUEUE_SIZE, Channel, Link, Network, Site
 from testbed.network.script import ImportCaveat, Script
 from testbed.spec.importers.mininet.exports import MAX_EXPORT_SIZE, pack_exports
 from testbed.spec.importers.mininet.notes import Notes
 from testbed.spec.importers.mininet.queues import Egress
-from testbed.spec.importers.mininet.topo import Topo, is_topo_reference, load_topo, split_reference
-from testbed.spec.importers.tabular.columns import format_names, pluralise
+from testbed.spec.importers.mininet.topo import Topo, load_topo, split_reference
 from testbed.spec.network.events import DiurnalCycle, Event, Events, RandomSlowdown, TimedEvent
 from testbed.spec.network.importer_version import LATEST_VERSION, get_default_version
 from testbed.spec.network.presets import MAX_WORKERS, Preset, check_worker_count
@@ -43,6 +43,7 @@ from testbed.spec.parsing.diagnostics import (
     value_error,
 )
 from testbed.spec.parsing.encoding import file_error
+from testbed.spec.parsing.file_formats import is_topo_reference
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.site_names import MAX_SITE_NAME, clean_name
 from testbed.spec.parsing.units import RATE, Duration, Rate, format_quantity
@@ -191,14 +192,11 @@ class MininetSection(Preset):
         links = (link if access else next(remaining) for link, access in zip(network.links, is_access, strict=True))
         return replace(limited, links=tuple(links))
 
-    def describe_import(self) -> tuple[str, ...]:
-        """Return a summary of how the topology was read, followed by details."""
+    def describe_import(self, network: Network | None = None) -> tuple[str, ...]:
         topo = self.mininet
         num_switches = sum(node.is_switch for node in topo.nodes)
         switches = f"{num_switches:,} switch{'' if num_switches == 1 else 'es'}"
-        counts = (
-            f"{pluralise(len(topo.nodes) - num_switches, 'host')}, {switches} and {pluralise(len(topo.links), 'link')}"
-        )
+        counts = f"{format_count(len(topo.nodes) - num_switches, 'host')}, {switches} and {format_count(len(topo.links), 'link')}"
         return f"{topo.path.name}: Mininet topology {topo.name} with {counts}", *self._layout.notes
 
     def _rename(self, name: str) -> str:

@@ -25,6 +25,7 @@ from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.shell import is_option
 from testbed.spec.network.importer_version import LATEST_VERSION
 from testbed.spec.parsing.encoding import file_error
+from testbed.spec.parsing.file_formats import TOPO_REFERENCE
 from testbed.usercode.file_references import get_file_stamp
 
 TIMEOUT = 60.0
@@ -32,7 +33,6 @@ TIMEOUT = 60.0
 MAX_WRITTEN_BYTES = 64 * 2**20
 """Total size of the written files that are read back."""
 
-_REFERENCE = re.compile(r"(?P<file>.+?\.py)(?::(?P<name>[^,]*))?(?:,(?P<arguments>.*))?", re.IGNORECASE)
 _ROUTER_CLASS = re.compile(r"(?i:rout|gateway|forward)|NAT")
 _ROUTER_NAME = re.compile(r"r[\W_]?\d*|r[\W_].*|(rt|rtr|gw|nat)[\W_]?\d*|.*(router|gateway).*", re.IGNORECASE)
 _SKIPPED = {
@@ -132,14 +132,9 @@ class Topo:
     """The arguments that it was given, as text."""
 
 
-def is_topo_reference(value: Any) -> bool:
-    """Return whether `value` refers to a Python file, optionally with a topology and its arguments."""
-    return isinstance(value, str) and _REFERENCE.fullmatch(value) is not None
-
-
 def split_reference(reference: str) -> tuple[str, str, list[Any], dict[str, Any]]:
     """Return the file, the topology's name, and its positional and keyword arguments in the syntax of `mn --topo`."""
-    match = _REFERENCE.fullmatch(reference)
+    match = TOPO_REFERENCE.fullmatch(reference)
     assert match is not None
     items = [item.strip() for item in (match["arguments"] or "").split(",") if item.strip()]
     name, _, options = (match["name"] or "").strip().partition(" -")

@@ -15,6 +15,7 @@ from itertools import islice
 from statistics import median
 from typing import TypeAlias
 
+from testbed.listing import format_count, format_names
 from testbed.spec.importers.tabular.csv_header import parse_heading
 from testbed.spec.importers.tabular.csv_table import Row, Table, is_measurement
 from testbed.spec.importers.tabular.headings import DELAYS, LATENCY, RATES, Column
@@ -27,8 +28,6 @@ from testbed.spec.parsing.locale_numbers import is_number
 from testbed.spec.parsing.mapping import COLUMN, UNIT, ColumnMapping
 from testbed.spec.parsing.units import DURATION, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
 
-MAX_LISTED = 8
-"""Maximum number of names listed in a message."""
 MISSING = {
     "", "-", "--", "\N{EN DASH}", "\N{EM DASH}", "*", "?", "-1", "-1.0",
     "na", "n/a", "nan", "null", "none", "inf", "timeout",
@@ -96,17 +95,6 @@ def is_summary(label: str) -> bool:
     return label.casefold().rstrip(":") in ("total", "grand total", "sum", "average", "avg", "mean", "median")
 
 
-def format_names(names: Iterable[str]) -> str:
-    """Join names, abbreviating a long list."""
-    names = list(names)
-    return ", ".join(names[:MAX_LISTED]) + (f" and {len(names) - MAX_LISTED:,} more" if names[MAX_LISTED:] else "")
-
-
-def pluralise(count: int, noun: str) -> str:
-    """Format a count, such as "1 row" or "1,200 rows"."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
 def format_column(column: Column) -> str:
     """Format a column for a message, by heading or else by position."""
     return quote(column.heading) if column.heading else f"column {column.index + 1}"
@@ -132,7 +120,7 @@ class ColumnReader:
         self.columns = [Column(index, heading) for index, heading in enumerate(headings)]
         self.notes = list(table.notes)
         if table.titles:
-            self.notes.append(f"skipped {pluralise(len(table.titles), 'title row')}")
+            self.notes.append(f"skipped {format_count(len(table.titles), 'title row')}")
         self.units: dict[str, str] = {}
         """Unit of each selected quantity; empty if the cells have their own."""
         self._evidence: dict[str, str] = {}

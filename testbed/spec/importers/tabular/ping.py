@@ -10,7 +10,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
-from testbed.spec.importers.tabular.columns import format_names, pluralise
+from testbed.listing import format_count, format_names
 from testbed.spec.importers.tabular.csv_table import Table
 from testbed.spec.importers.tabular.json_table import build_table
 from testbed.spec.parsing.diagnostics import quote
@@ -193,13 +193,13 @@ def convert_ping(path: Path, text: str, interval: float | None = None) -> Table:
         raise file_error(path, None, "ping output without replies; record it again without -q.")
     step = interval or known_step or 1.0
     assumed = "" if known_step else ' (assumed; set "interval" to change it)'
-    notes = [f"ping output: {pluralise(len(rtts), 'probe')}, {step:g} s apart{assumed}"]
+    notes = [f"ping output: {format_count(len(rtts), 'probe')}, {step:g} s apart{assumed}"]
     if len(sessions) > 1:
         notes.append(f"joined {len(sessions)} runs of ping end to end")
     if num_in_flight:
-        notes.append(f"ignored {pluralise(num_in_flight, 'probe')} that may have been in flight when ping stopped")
+        notes.append(f"ignored {format_count(num_in_flight, 'probe')} that may have been in flight when ping stopped")
     if num_cut:
-        notes.append(f"ignored {pluralise(num_cut, 'probe')} that the summary counts, but whose lines are missing")
+        notes.append(f"ignored {format_count(num_cut, 'probe')} that the summary counts, but whose lines are missing")
     if sentences := dict.fromkeys(line for session in sessions for line in session.sentences.values()):
         readable = (re.sub("[\udc80-\udcff]", "?", line) for line in sentences)
         notes.append(f"counted these lines as lost probes: {format_names(map(quote, readable))}")

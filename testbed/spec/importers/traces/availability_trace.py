@@ -14,14 +14,14 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from decimal import Decimal
 from itertools import count, pairwise
 from operator import itemgetter
 from pathlib import Path
 from typing import TypeAlias
 
-from testbed.spec.importers.tabular.columns import MAX_LISTED, MISSING, ColumnReader, format_column, pluralise
+from testbed.listing import MAX_LISTED, format_count
+from testbed.spec.importers.tabular.columns import MISSING, ColumnReader, format_column
 from testbed.spec.importers.tabular.csv_table import Table
 from testbed.spec.importers.tabular.formats import read_measurement_table
 from testbed.spec.importers.tabular.headings import Column
@@ -29,10 +29,9 @@ from testbed.spec.importers.traces.trace_times import find_time_column, read_tim
 from testbed.spec.parsing.diagnostics import format_expected
 from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.mapping import COLUMN, STATE, ColumnMapping
+from testbed.spec.parsing.traces import AvailabilityTrace, Outages
 
 HEADER = '"time_s,host,state"'
-QUANTITIES = ("time", "end", "duration", "host", "state")
-"""Valid keys of a trace's column mapping."""
 _UP = "1 1.0 true yes up on online available alive active running add added join joined start started recovered"
 _DOWN = (
     "0 0.0 false no down off offline unavailable dead inactive stopped remove removed leave left stop fail failed "
@@ -62,22 +61,8 @@ _DOWN_FLAG = re.compile(r"(?:(?:is|was|has) )?(?:down|offline|unavailable|inacti
 _BOOLEANS = ("1", "1.0", "true", "yes", "0", "0.0", "false", "no")
 _OUTAGE_HEADING = re.compile(r"\b(?:down|downtime|outage|fail|failed|failure|offline)\b")
 
-Outages: TypeAlias = tuple[tuple[float, float], ...]
-"""Start and end in seconds of each period in which a machine is unavailable. The last may end at infinity."""
 _Events: TypeAlias = dict[str, list[tuple[Decimal, bool]]]
 """Times at which each machine was observed, and whether it was available."""
-
-
-@dataclass(frozen=True)
-class AvailabilityTrace:
-    """An imported availability trace."""
-
-    machines: dict[str, Outages]
-    """Outages by machine, in order of first appearance. The only name is empty if the file has no names."""
-    length: float
-    """Time of the last entry in seconds."""
-    notes: tuple[str, ...]
-    """Description of how the file was read: a summary, followed by details."""
 
 
 class _StateReader(ColumnReader):
@@ -146,7 +131,7 @@ def load_availability(
         raise file_error(path, reader.rows[times.index(min(times))].line or None, "times must not be negative.")
     machines = {name: _find_outages(observations, origin) for name, observations in events.items()}
     length = float(max(time for time in (*times, *(ends or ())) if time is not None) - origin)
-    counts = f"{pluralise(sum(map(len, machines.values())), 'outage')} of {pluralise(len(machines), 'machine')}"
+    counts = f"{format_count(sum(map(len, machines.values())), 'outage')} of {format_count(len(machines), 'machine')}"
     return AvailabilityTrace(machines, length, (f"{path.name}: {counts} in {length:,.6g} s", *reader.describe()))
 
 

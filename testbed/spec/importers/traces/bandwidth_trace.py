@@ -12,17 +12,17 @@ See `formats` and `mahimahi` for the other file formats.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import groupby, pairwise
 from operator import gt, itemgetter, lt
 from pathlib import Path
 from statistics import fmean, median
 
+from testbed.listing import format_count
 from testbed.network.dynamics import DIRECTIONS, Steps
-from testbed.spec.importers.tabular.columns import ColumnReader, Selection, Values, format_column, pluralise
+from testbed.spec.importers.tabular.columns import ColumnReader, Selection, Values, format_column
 from testbed.spec.importers.tabular.formats import read_measurement_table
-from testbed.spec.importers.tabular.headings import DELAYS, RATES, Column
+from testbed.spec.importers.tabular.headings import RATES, Column
 from testbed.spec.importers.traces.mahimahi import read_mahimahi
 from testbed.spec.importers.traces.trace_times import (
     accumulate_lengths,
@@ -35,24 +35,13 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.locale_numbers import is_number
 from testbed.spec.parsing.mapping import COLUMN, TIME, UNIT, ColumnMapping
+from testbed.spec.parsing.traces import LinkTrace
 
 MIN_DURATION = 1e-3
 """Minimum trace duration in seconds. Traces loop, so a shorter one would flood the run with link changes."""
 HEADER = '"time_s,mbit_per_s"'
-QUANTITIES = ("time", "duration", *RATES, "bytes", *DELAYS, "loss")
-"""Valid keys of a trace's column mapping."""
 _LONG_GAP = 20
 """Ratio of an interval to the median interval above which it is reported as a gap."""
-
-
-@dataclass(frozen=True)
-class LinkTrace:
-    """An imported trace; see `testbed.network.dynamics.Event` for `steps` and `series`."""
-
-    steps: Steps = ()
-    series: dict[str, Steps] = field(default_factory=dict)
-    notes: tuple[str, ...] = ()
-    """Description of how the file was read: a summary, followed by details."""
 
 
 def read_trace(path: Path) -> Steps:
@@ -113,7 +102,7 @@ def _read_table(reader: ColumnReader, interval: float | None) -> LinkTrace:
         values["bandwidth"] = [8 * size / span if size is not None and span else None for size, span in pairs]
     series = _build_series(reader, seconds, values, selection)
     _note_gaps(reader, seconds, series)
-    summary = f"{reader.table.path.name}: trace of {seconds[-1]:,.6g} s, from {pluralise(len(reader.rows), 'row')}"
+    summary = f"{reader.table.path.name}: trace of {seconds[-1]:,.6g} s, from {format_count(len(reader.rows), 'row')}"
     steps = series.pop("bandwidth", ())
     return LinkTrace(steps, {name: _merge_equal(item) for name, item in series.items()}, (summary, *reader.describe()))
 

@@ -11,9 +11,10 @@ from textwrap import fill
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_megabytes
-from testbed.analysis.text.formatting import capitalise, format_count, format_markdown_table
+from testbed.analysis.text.formatting import capitalise, format_markdown_table
 from testbed.analysis.text.outcomes import format_outcome, format_speedup, format_time_or_failure, format_time_to_target
 from testbed.analysis.text.sweep import describe_sweep
+from testbed.listing import format_count
 from testbed.paths import EXPERIMENTS, PROJECT
 from testbed.spec.horizon import WORKERS
 from testbed.tools.studies.claim_schema import Claim, read_claims

@@ -17,15 +17,14 @@ from testbed.analysis.text.formatting import (
     capitalise,
     escape_markdown,
     format_code,
-    format_count,
     format_image,
     format_label,
     format_text_table,
-    join_names,
 )
 from testbed.analysis.text.outcomes import format_time_to_target, format_verdict
 from testbed.analysis.text.sweep import MAX_TIED, format_time_ratio
 from testbed.analysis.text.workload import describe_task
+from testbed.listing import format_count, join_names
 from testbed.record.caveat import select_caveats
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.sweep import Sweep

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.importers.traces.bandwidth_trace import LinkTrace, load_trace
+from testbed.spec.importers.traces.bandwidth_trace import load_trace
 from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.traces import LinkTrace
 
 CLIENT3, SERVER3 = "Connecting to host lima, port 5201\n", "Accepted connection from 192.0.2.2, port 40000\n"
 CLIENT2, SERVER2 = "Client connecting to lima, TCP port 5001\n", "Server listening on TCP port 5001\n"

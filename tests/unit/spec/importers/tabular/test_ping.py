@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.spec.importers.traces.bandwidth_trace import LinkTrace, load_trace
+from testbed.spec.importers.traces.bandwidth_trace import load_trace
+from testbed.spec.parsing.traces import LinkTrace
 
 LINUX, BSD = "PING lima (192.0.2.1) 56(84) bytes of data.\n", "PING lima (192.0.2.1): 56 data bytes\n"
 

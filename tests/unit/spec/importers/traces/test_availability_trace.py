@@ -8,7 +8,7 @@ import pytest
 from pydantic import ValidationError
 from ruamel.yaml import YAML
 
-from testbed.spec.importers.traces.availability_trace import Outages
+from testbed.spec.parsing.traces import Outages
 from testbed.spec.sections.failures import TraceSection
 from tests.support.measurement_files import fill_hint
 
