@@ -37,8 +37,8 @@ from testbed.node.algorithm_loader import build_catalogue, make_algorithm
 from testbed.record.results import load_single_run
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import MEAN
+from testbed.spec.loader.document import parse_experiment
 from testbed.spec.loader.expand import expand
-from testbed.spec.loader.experiment import parse_experiment
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
 from testbed.workload.objective import Objective

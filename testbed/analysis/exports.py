@@ -13,8 +13,8 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.inference.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
 from testbed.analysis.text.latex import format_latex_table
 from testbed.analysis.text.scores import describe_scores, name_score

@@ -99,7 +99,7 @@ def _read_headline(sweep: Sweep, results: Path) -> str:
     """Return the headline of an experiment's finished runs, or an empty string if there are none."""
     from testbed.analysis.text.sweep import format_sweep_headline
     from testbed.runner.loading import contains_runs
-    from testbed.runner.reporting.comparison import load_comparison
+    from testbed.runner.reporting.stored_runs import load_comparison
     from testbed.runner.tuner.tuning import apply_tuning
 
     if not contains_runs(results / sweep.name):

@@ -52,7 +52,7 @@ def execute(
     from testbed.engines.programs.supervisor import run_programs
     from testbed.engines.virtual.capacity import require_memory
     from testbed.runner.programs import read_file_pricing, read_programs
-    from testbed.spec.loader.experiment import validate_timing_only
+    from testbed.spec.loader.document import validate_timing_only
     from testbed.spec.parsing.yaml_loader import read_yaml
     from testbed.spec.run import ProgramSpec
     from testbed.terminal.image_progress import unpack_image

@@ -44,7 +44,7 @@ def export(
     tracker = _get_tracker(to)
     tracker.require_packages()
     from testbed.runner.experiment import read_with_results
-    from testbed.runner.reporting.comparison import compare, compare_directory
+    from testbed.runner.reporting.stored_runs import compare, compare_directory
     from testbed.tools.trackers.tracked_run import build_tracked_runs
 
     if source.is_dir():

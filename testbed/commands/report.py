@@ -102,7 +102,7 @@ def _compare_experiment(
 ) -> DirectoryComparison:
     from testbed.runner.experiment import read_with_results
     from testbed.runner.loading import format_rerun_command
-    from testbed.runner.reporting.comparison import compare
+    from testbed.runner.reporting.stored_runs import compare
 
     sweep = read_with_results(file, engine, results, settings, name)
     if (comparison := compare(sweep, results)) is None:
@@ -112,7 +112,7 @@ def _compare_experiment(
 
 
 def _compare_directory(source: Path) -> DirectoryComparison:
-    from testbed.runner.reporting.comparison import compare_directory
+    from testbed.runner.reporting.stored_runs import compare_directory
 
     root = source.resolve()  # "." has no name
     if not any(root.glob("*/seed=*")) and not any(root.glob("*=*/*/seed=*")):

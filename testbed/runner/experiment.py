@@ -32,10 +32,11 @@ from testbed.runner.loading import (
 from testbed.runner.output import format_debug_hint, show_output
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
-from testbed.runner.reporting.comparison import DirectoryComparison, compare, retarget_comparison, write_report
+from testbed.runner.reporting.comparison import DirectoryComparison, retarget_comparison, write_report
 from testbed.runner.reporting.finished_runs import update_source
 from testbed.runner.reporting.report_cache import record_report, restore_report
 from testbed.runner.reporting.settle import is_seeds_setting
+from testbed.runner.reporting.stored_runs import compare
 from testbed.runner.seeds import log_added_seeds, record_seeds, restore_rule, restore_seeds
 from testbed.runner.staleness import ConflictError, find_current_kernel
 from testbed.runner.tuner.tuning import (

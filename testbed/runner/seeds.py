@@ -104,7 +104,7 @@ def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
 def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Experiment:
     from testbed.analysis.comparison import Comparison
     from testbed.analysis.measures.inference.contenders import choose_seed_counts
-    from testbed.runner.reporting.comparison import load_runs
+    from testbed.runner.reporting.stored_runs import load_runs
     from testbed.runner.staleness import find_missing_or_stale
     from testbed.spec.loader.expand import expand
 

@@ -28,7 +28,8 @@ from testbed.analysis.text.failures import format_stall
 from testbed.errors import UserError
 from testbed.record.results import Results as Records
 from testbed.record.saved_model import list_saved_models
-from testbed.runner.reporting.comparison import LoadedRuns, find_label, retarget_comparison, split_configurations
+from testbed.runner.reporting.comparison import find_label, retarget_comparison, split_configurations
+from testbed.runner.reporting.stored_runs import LoadedRuns
 from testbed.scripting.frames import build_lead_frame, build_time_frame
 from testbed.scripting.plots import Plots
 from testbed.scripting.what_if import WhatIf, what_if

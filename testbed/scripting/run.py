@@ -100,7 +100,7 @@ def load(folder: Path | str) -> Results:
     Raises:
         UserError: If the directory does not exist, contains no finished run, or its runs are not comparable.
     """
-    from testbed.runner.reporting.comparison import load_directory
+    from testbed.runner.reporting.stored_runs import load_directory
 
     path = Path(folder).resolve()
     if not path.is_dir():

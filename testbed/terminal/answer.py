@@ -10,8 +10,8 @@ from rich.text import Text
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.tables import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline

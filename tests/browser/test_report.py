@@ -9,7 +9,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from testbed.analysis.report.build import write_report, write_sweep_report
 from testbed.record import load_results
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from tests.browser.pages import LAPTOP, PHONE, MonitoredPage
 from tests.support.result_factory import FakeRun, write_demo_results
 

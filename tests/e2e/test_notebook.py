@@ -15,8 +15,8 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record import load
 from testbed.record.run_dir import RunDir
+from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
-from testbed.spec.loader.experiment import load_experiment
 from tests.support.cli import run_cli
 
 NOTEBOOK = Path(__file__).parents[2] / "results" / "analysis.ipynb"

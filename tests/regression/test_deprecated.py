@@ -12,7 +12,7 @@ from testbed.analysis.figures.drawing.styles import assign_styles
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.results import create_empty_results
 from testbed.runner.loading import read_experiment
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.runner.tuner.tuning import apply_tuning
 from tests.support.cli import run_without_report
 from tests.support.result_factory import make_run_spec

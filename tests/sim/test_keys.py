@@ -13,7 +13,7 @@ from testbed.analysis.report.build import write_report, write_sweep_report
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.runner.validation.settings_checks import update_caveats, warn_about_ignored_settings
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.network.tcp import TcpSection

@@ -11,7 +11,8 @@ from annotated_types import Ge, Gt, Le
 
 from testbed.cli import main
 from testbed.spec.catalogue import AlgorithmSchema, Catalogue
-from testbed.spec.loader.experiment import Experiment, load_experiment
+from testbed.spec.loader.document import load_experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.parsing.diagnostics import SpecError
 
 ROOT = Path(__file__).parents[2]

@@ -7,20 +7,17 @@ from collections.abc import Callable, Mapping, Sequence
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_joules, format_time, format_volume
+from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import (
     Cell,
     Column,
-    ResultLayout,
-    ResultRow,
     Table,
-    View,
     build_table,
     convert_rows,
     format_cell,
     format_span,
     format_traffic,
-    tabulate_results,
 )
 from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, list_bandwidth_notes

@@ -9,8 +9,9 @@ from functools import cached_property
 from pathlib import Path
 
 from testbed.spec.catalogue import Catalogue
+from testbed.spec.loader.document import parse_experiment
 from testbed.spec.loader.expand import expand, with_engine
-from testbed.spec.loader.experiment import Experiment, parse_experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.matrix import KEY as MATRIX
 from testbed.spec.loader.matrix import expand_matrix, format_cell_name, list_axis_spellings
 from testbed.spec.loader.source_file import SourceFile

@@ -18,7 +18,7 @@ from testbed.runner.loading import (
     read_experiment,
     select_configs,
 )
-from testbed.runner.reporting.comparison import compare
+from testbed.runner.reporting.stored_runs import compare
 from testbed.spec.catalogue import is_path
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.tools.studies.common import require_finished, shorten_path, write_markdown

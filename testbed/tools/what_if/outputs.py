@@ -10,7 +10,8 @@ from testbed.analysis.figures.comparison import save_figure
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import restore_ownership
-from testbed.runner.reporting.comparison import REPORT_FILE, WRITE_HINT, compare_experiment, write_report
+from testbed.runner.reporting.comparison import REPORT_FILE, WRITE_HINT, write_report
+from testbed.runner.reporting.stored_runs import compare_experiment
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.sweep import Sweep
 from testbed.tools.what_if.figure import plot_gains

@@ -5,7 +5,7 @@ import pytest
 import testbed as tb
 from testbed.analysis.checks import registry
 from testbed.runner.experiment import report_comparison
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.terminal.listener import TerminalListener
 from tests.support.result_factory import FakeRun
 

@@ -26,7 +26,8 @@ from testbed.record import load_results
 from testbed.record.caveat import PROBLEMS, SEVERITIES, encode_caveat
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
-from testbed.runner.reporting.comparison import compare_directory, retarget_comparison
+from testbed.runner.reporting.comparison import retarget_comparison
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.tools.dashboard.summary import load_summary
 from testbed.tools.studies.pages.claims import StudySummary, render_experiments
 from testbed.tools.trackers.tracked_run import build_tracked_runs

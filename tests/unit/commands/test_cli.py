@@ -17,8 +17,9 @@ from testbed.commands.options import Engine
 from testbed.node.algorithm_loader import build_catalogue, list_algorithm_names
 from testbed.record.run_dir import DirectoryLockedError, ResultsDirectoryError, RunDir, lock_experiment
 from testbed.spec.engines import ENGINES
+from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand, with_engine
-from testbed.spec.loader.experiment import Experiment, load_experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.run import RunSpec
 from tests.support.cli import UNTUNED, run_cli
 from tests.support.cli_cases import EXPERIMENT

@@ -15,8 +15,9 @@ import pytest
 from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue, find_algorithm, make_algorithm
 from testbed.record.provenance.environment import collect_environment, hash_algorithm
 from testbed.record.run_dir import RunDir
+from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
-from testbed.spec.loader.experiment import Experiment, load_experiment
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml

@@ -15,7 +15,7 @@ from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.errors import UserError
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.loading import read_experiment
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.runner.seeds import record_seeds, restore_seeds
 from testbed.runner.tuner.search import count_trials
 from testbed.spec.loader.sweep import Sweep

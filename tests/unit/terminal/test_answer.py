@@ -10,7 +10,7 @@ from testbed.analysis.exports import export_sweep
 from testbed.analysis.text.formatting import escape_markdown, format_code, format_image
 from testbed.record.caveat import encode_caveat
 from testbed.record.tables import write_rows
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import TerminalListener, format_result
 from tests.support.result_factory import FakeRun

@@ -16,7 +16,7 @@ from torch import nn
 from torch.nn import functional
 
 from testbed.deprecated.caveats import list_workload_warnings
-from testbed.runner.reporting.comparison import compare_directory
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.checks import describe_workload
 from testbed.workload.objective import Objective

@@ -20,7 +20,8 @@ from testbed.analysis.text.headline import format_headline
 from testbed.record import Results, load_results
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import write_rows
-from testbed.runner.reporting.comparison import compare_directory, compare_experiment, write_report
+from testbed.runner.reporting.comparison import write_report
+from testbed.runner.reporting.stored_runs import compare_directory, compare_experiment
 from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
 
 pytestmark = pytest.mark.exhaustive

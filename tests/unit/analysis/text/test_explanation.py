@@ -10,7 +10,7 @@ from testbed.analysis.measures.waiting.phases import compute_worker_breakdown
 from testbed.analysis.measures.waiting.stragglers import StragglerStats
 from testbed.analysis.text.explanation import explain_speedup, explain_utilisation
 from testbed.record import load_results
-from testbed.runner.reporting.comparison import compare_experiment
+from testbed.runner.reporting.stored_runs import compare_experiment
 from testbed.terminal.listener import TerminalListener
 from tests.support.result_factory import write_demo_results
 

@@ -10,7 +10,8 @@ import pytest
 
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
-from testbed.runner.reporting.comparison import compare_directory, compare_sweep, retarget_comparison, with_baseline
+from testbed.runner.reporting.comparison import retarget_comparison, with_baseline
+from testbed.runner.reporting.stored_runs import compare_directory, compare_sweep
 from tests.support.cli import run_without_report
 from tests.support.result_factory import FakeRun, write_demo_results
 

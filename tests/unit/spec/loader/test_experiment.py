@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from testbed.network.model import Channel, Link, Site
 from testbed.runner.loading import read_experiment
+from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
-from testbed.spec.loader.experiment import load_experiment
 from testbed.spec.loader.experiment_name import derive_name
 from testbed.spec.loader.sweep import parse_sweep
 from testbed.spec.network.links import build_channel

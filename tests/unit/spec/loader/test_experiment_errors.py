@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
-from testbed.spec.loader.experiment import load_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from tests.support.small_experiment import CATALOGUE, FILE, collect_diagnostics, load
 

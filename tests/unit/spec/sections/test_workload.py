@@ -8,8 +8,8 @@ import pytest
 import torch
 
 from testbed.node.algorithm_loader import build_catalogue
+from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
-from testbed.spec.loader.experiment import load_experiment
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 from tests.support.small_experiment import FILE, run_invalid_experiment

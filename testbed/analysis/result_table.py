@@ -1,0 +1,402 @@
+"""The columns of the result table.
+
+`RESULT_COLUMNS` defines each column once. An output chooses a `View`, and renders the `Table` of `tabulate_results`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import astuple, dataclass, field
+from enum import Enum, auto
+from functools import cached_property, partial
+
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate, describe_interval
+from testbed.analysis.measures.summary import Summary
+from testbed.analysis.quantities import (
+    MISSING,
+    choose_byte_unit,
+    format_factor,
+    format_joules,
+    format_number,
+    format_speedup_interval,
+    format_time,
+)
+from testbed.analysis.sweep import AxisValues
+from testbed.analysis.tables import (
+    FORMATS,
+    HEADINGS,
+    Cell,
+    Column,
+    Table,
+    build_table,
+    format_cell,
+    format_interval,
+    format_score_cell,
+    format_span,
+    format_traffic,
+)
+from testbed.analysis.text.failures import format_short_stalls
+from testbed.analysis.text.formatting import capitalise
+from testbed.analysis.text.outcomes import describe_failure, format_outcome
+from testbed.analysis.text.scores import HELD_NOTE, name_score
+from testbed.analysis.text.step_timing import format_timing_cells
+from testbed.spec.horizon import AVERAGE, WORKERS
+
+
+class View(Enum):
+    """The selection of columns and the precision that an output needs."""
+
+    BRIEF = auto()
+    """For the terminal: few columns, with short cells."""
+    FULL = auto()
+    """For the report and the dashboard: one value per cell, and a column for each interval."""
+    PAPER = auto()
+    """For Markdown and LaTeX: units in the headings, and each interval beside its value."""
+
+
+@dataclass(frozen=True)
+class ResultRow:
+    """One algorithm in one configuration."""
+
+    summary: Summary
+    result: AlgorithmSummary
+    axis_values: AxisValues = field(default_factory=dict)
+    costs: Mapping[str, Estimate] = field(default_factory=dict)
+    """The algorithm's entry of `Comparison.costs`, which only `View.PAPER` needs."""
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether the algorithm has rivals, and is the fastest or ties with it."""
+        return len(self.summary.ranked) > 1 and self.result in self.summary.winners
+
+
+@dataclass(frozen=True)
+class ResultLayout:
+    """What the cells and headings of one result table have in common."""
+
+    rows: Sequence[ResultRow]
+    view: View
+    goal: str
+    suffix: str = ""
+    """Text that tells the columns of several targets apart."""
+    is_narrow: bool = False
+    """Whether `View.PAPER` must fit one column of a page."""
+
+    @property
+    def separator(self) -> str:
+        """The text between a value and its interval."""
+        return "\n" if self.is_narrow else " "
+
+    @cached_property
+    def is_partly_reached(self) -> bool:
+        """Whether an algorithm reached the target in only some of its seeds."""
+        return any(0 < row.result.num_reached < row.result.num_seeds for row in self.rows)
+
+    @cached_property
+    def seed_counts(self) -> set[int]:
+        """The distinct numbers of seeds. The brief view ignores a control without a range."""
+        counts = {max(row.result.num_seeds for row in self.rows)}
+        for row in self.rows:
+            if self.view is not View.BRIEF or not row.result.is_control or _format_range(row, self):
+                counts.add(row.result.num_seeds)
+        return counts
+
+    @cached_property
+    def words(self) -> dict[str, str]:
+        """The values of the placeholders in headings."""
+        summary = self.rows[0].summary
+        metric = summary.metric
+        words = {
+            "goal": self.goal,
+            "suffix": self.suffix,
+            "baseline": summary.baseline or self.rows[0].result.algorithm,
+            "over_baseline": "",
+            "of_seeds": "",
+            "Speedup": "Speedup",
+            "metric": metric.name,
+            "Metric": capitalise(metric.name),
+        }
+        if all(row.summary.baseline == summary.baseline for row in self.rows):
+            words["over_baseline"] = f" over {summary.get_name(summary.baseline)}"
+        if len(self.seed_counts) == 1:
+            words["of_seeds"] = f" of {max(self.seed_counts)}"
+        if any(row.summary.is_untuned for row in self.rows):
+            words["Speedup"] = "Untuned speedup"
+        if any(row.summary.metric.name != metric.name for row in self.rows):
+            words["metric"] = "score"
+        if metric.name.upper() in metric.label:  # an acronym
+            words["Metric"] = metric.name.upper()
+        return words
+
+
+@dataclass(frozen=True)
+class ResultColumn:
+    """A column of the result table, with its heading in each view that shows it.
+
+    Headings may contain the placeholders of `ResultLayout.words`. A column is omitted if `read` returns no value.
+    """
+
+    read: Callable[[ResultRow, ResultLayout], Cell | str | None]
+    brief: str = ""
+    full: str = ""
+    paper: str = ""
+    narrow: str | None = None
+    """Replaces `paper` in a narrow layout."""
+
+    def bind(self, layout: ResultLayout) -> Column[ResultRow] | None:
+        """Return the column of one table, or None if its view does not show this column."""
+        heading = {View.BRIEF: self.brief, View.FULL: self.full, View.PAPER: self.paper}[layout.view]
+        if layout.is_narrow and self.narrow is not None:
+            heading = self.narrow
+        if not heading:
+            return None
+        return heading.format_map(layout.words), lambda row: self.read(row, layout)
+
+
+def _format_name(row: ResultRow, layout: ResultLayout) -> str:
+    if layout.is_narrow:
+        return row.summary.get_name(row.result.algorithm)
+    if layout.view is View.PAPER:
+        return row.result.algorithm
+    name = row.summary.get_name(row.result.algorithm)
+    if row.result.is_control:
+        name += " (control)"
+    return name
+
+
+def _format_time(row: ResultRow, layout: ResultLayout) -> Cell | str:
+    result = row.result
+    if layout.view is not View.PAPER:
+        return Cell(format_outcome(result), result.time.value)
+    limits = [f"> {format_number(end)}" for end in astuple(result.bounds)]
+    limits[0] = describe_failure(result) or limits[0]
+    return format_interval(astuple(result.time), format_number, limits, layout.separator)
+
+
+def _format_range(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    times = row.result.times.values()
+    if layout.view is View.FULL:
+        return format_span(times, format_time)
+    if len(times) == 1 or math.isinf(row.result.time.value):
+        return None
+    low = min(times)
+    high = max(times)
+    if math.isinf(high):
+        return f"from {format_time(low)}"
+    if low == high:
+        return format_time(low)
+    return f"{format_number(low)}\N{EN DASH}{format_time(high)}"
+
+
+def _format_time_interval(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    if describe_interval(row.result.num_seeds) == describe_interval(1):  # few seeds have only a range
+        return None
+    if all(_spans_all_seeds(other.result) for other in layout.rows):  # the column would repeat the range
+        return None
+    return format_span((row.result.time.low, row.result.time.high), format_time)
+
+
+def _spans_all_seeds(result: AlgorithmSummary) -> bool:
+    times = result.times.values()
+    return (result.time.low, result.time.high) == (min(times), max(times))
+
+
+def _format_seeds(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    if layout.is_partly_reached or len(layout.seed_counts) == 1:
+        return None
+    return format_cell(row.result.num_seeds, str)
+
+
+def _format_reached(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    if not layout.is_partly_reached:
+        return None
+    result = row.result
+    return Cell(f"{result.num_reached} of {result.num_seeds}", result.num_reached / result.num_seeds)
+
+
+def _format_speedup(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    speedup = row.result.speedup
+    if layout.view is View.PAPER:
+        if row.result.is_control:
+            return "control"
+        if speedup is None:
+            return MISSING
+        text = f"{speedup.bound} {speedup.rounded:.2f}".strip()
+        if speedup.interval and (interval := format_speedup_interval(*speedup.interval).strip()):
+            text += layout.separator + interval
+        return text
+
+    if row.result.algorithm == row.summary.baseline:
+        if any(other.speedup for other in row.summary.ranked if other is not row.result):
+            return Cell("baseline", 1.0)
+        return None
+    if speedup is None:
+        return None
+    return Cell(f"{speedup.bound} {format_factor(speedup.factor, speedup.bound)}".strip(), speedup.factor)
+
+
+def _format_speedup_interval(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    speedup = row.result.speedup
+    if row.result.algorithm == row.summary.baseline or not (speedup and speedup.interval):
+        return None
+    low, high = speedup.interval
+    if low > 0:
+        return format_span((low, high), _format_precise_factor)
+    if math.isfinite(high):
+        return Cell(f"up to {high:.2f}x", 0.0)
+    return Cell("unbounded", 0.0)
+
+
+def _format_precise_factor(factor: float) -> str:
+    if factor < 10:
+        return f"{factor:.2f}x"
+    return f"{factor:,.1f}x"
+
+
+def _format_traffic(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    size = row.result.bytes_to_target
+    if layout.view is View.PAPER:
+        return _format_cost("bytes", row, layout)
+    if layout.view is View.FULL:
+        return format_cell(size, format_traffic)
+    if not size:
+        return None
+    largest = max(other.result.bytes_to_target or 0 for other in layout.rows)
+    unit_size, unit = choose_byte_unit(largest)
+    return f"{format_number(size / unit_size)} {unit}"
+
+
+def _format_energy(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    if layout.view is View.PAPER:
+        return _format_cost("energy", row, layout)
+    if row.result.energy is None:
+        return None
+    return format_cell(row.result.energy.to_target.value, format_joules)
+
+
+def _format_cost(quantity: str, row: ResultRow, layout: ResultLayout) -> str | None:
+    if quantity not in row.costs:
+        return None
+    _, formatter = FORMATS[quantity]
+    if layout.is_narrow:
+        median = row.costs[quantity].value
+        return formatter(median) if math.isfinite(median) else None
+    return format_interval(astuple(row.costs[quantity]), formatter, MISSING)
+
+
+def _format_final_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    if row.result.final is None:
+        return None
+    if layout.view is View.BRIEF and all(math.isfinite(other.result.time.value) for other in layout.rows):
+        return None
+    return format_score_cell(row.summary.metric, row.result.final.value)
+
+
+def _format_held_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    """Format the final score of the model that is held, if the average is ranked."""
+    summary = row.summary
+    if summary.score != AVERAGE or not any(other.scores for other in summary.algorithms):
+        return None
+    if row.result.final and row.result.scores:
+        return format_score_cell(summary.metric, row.result.scores[WORKERS].final)
+    return _format_final_score(row, layout)
+
+
+def _format_incidents(row: ResultRow, layout: ResultLayout) -> str:
+    return format_short_stalls(row.result.incidents)
+
+
+def _format_timing(heading: str, row: ResultRow, layout: ResultLayout) -> Cell | None:
+    if row.result.timing is None:
+        return None
+    return Cell(*format_timing_cells(row.result.timing)[heading])
+
+
+_NAME = ResultColumn(_format_name, brief="Algorithm", full="Algorithm", paper="algorithm", narrow="Algorithm")
+RESULT_COLUMNS = [
+    _NAME,
+    ResultColumn(
+        _format_time, brief="Time to {goal}", full="Time to {goal}", paper="time to {goal} (s)", narrow="Time\n(s)"
+    ),
+    ResultColumn(_format_range, brief="Range{of_seeds}", full="Range over seeds"),
+    ResultColumn(_format_time_interval, full="95% CI of time"),
+    ResultColumn(_format_seeds, brief="Seeds", full="Seeds"),
+    ResultColumn(_format_reached, brief="Reached", full="Seeds that reach it"),
+    ResultColumn(
+        _format_speedup,
+        brief="{Speedup}",
+        full="{Speedup}{over_baseline}",
+        paper="speedup over {baseline}{suffix}",
+        narrow="Speedup",
+    ),
+    ResultColumn(_format_speedup_interval, full="95% CI of speedup"),
+    ResultColumn(
+        _format_traffic, brief="Traffic", full="Traffic", paper=HEADINGS["bytes"] + "{suffix}", narrow="Traffic\n(MB)"
+    ),
+    ResultColumn(partial(_format_cost, "rounds"), paper="rounds{suffix}", narrow=""),
+    ResultColumn(partial(_format_cost, "samples"), paper="samples{suffix}", narrow=""),
+    ResultColumn(partial(_format_cost, "epoch"), paper=HEADINGS["epoch"] + " (s)", narrow=""),
+    ResultColumn(_format_energy, brief="Energy", full="Energy", paper="energy{suffix} (kJ)", narrow="Energy\n(kJ)"),
+    ResultColumn(partial(_format_cost, "cost"), paper="cost{suffix}", narrow="Cost"),
+    ResultColumn(_format_final_score, brief="{Metric}", full="Final {metric}"),
+    ResultColumn(_format_held_score, brief="Held", full="Held model", paper="held model", narrow="Held\nmodel"),
+    ResultColumn(_format_incidents, full="Incidents"),
+]
+
+
+def tabulate_results(
+    layout: ResultLayout, title: str = "Comparison", before: Sequence[Column[ResultRow]] = (),
+    after: Sequence[Column[ResultRow]] = (),
+) -> Table:  # fmt: skip
+    """Build the result table of a view. `before` and `after` are further columns, such as the axes of a sweep."""
+    if not layout.rows:
+        return Table(title, [_NAME.full], [])
+    definitions = list(RESULT_COLUMNS)
+    timings = [row.result.timing for row in layout.rows if row.result.timing]
+    if timings:
+        if layout.view is View.BRIEF:  # these runs have no target
+            definitions = [_NAME, ResultColumn(_format_time, brief="Step")]
+        for heading in format_timing_cells(timings[0]):
+            definitions.append(ResultColumn(partial(_format_timing, heading), brief=heading, full=heading))
+
+    columns = list(before)
+    for definition in definitions:
+        if column := definition.bind(layout):
+            columns.append(column)
+    columns += after
+    return build_table(title, layout.rows, columns, _describe_columns(layout), lambda row: row.is_leader)
+
+
+def _describe_columns(layout: ResultLayout) -> str:
+    """Return the note below the full view. The other outputs have their own."""
+    if layout.view is not View.FULL:
+        return ""
+    rows = layout.rows
+    summary = rows[0].summary
+    fewest = min(layout.seed_counts)
+    most = max(layout.seed_counts)
+    if most == 1:
+        sentences = ["One seed."]
+    elif fewest == most:
+        sentences = [f"Medians of {most} seeds; the final score is a mean."]
+    else:
+        sentences = [f"Medians of {fewest} to {most} seeds; the final score is a mean."]
+
+    if summary.is_timing_only:
+        sentences.append("Values are per step. Exposed: communication that computation does not hide.")
+        for row in rows:
+            sentences += [f"{line}." for line in row.summary.program_usage]
+    else:
+        condition = "is first reached"
+        if summary.sustain > 1:
+            condition += f" and holds for {summary.sustain} consecutive evaluations"
+        sentences.append(f"Costs are counted until the target {condition}.")
+        sentences += [name_score(row.summary) for row in rows]
+    if any(_format_held_score(row, layout) for row in rows):
+        sentences.append(HELD_NOTE)
+    if most > 1:
+        sentences.append("A range spans all seeds; CI is a confidence interval.")
+    if any(row.is_leader for row in rows):
+        sentences.append("Bold: the fastest, and any that tie with it.")
+    return " ".join(filter(None, dict.fromkeys(sentences)))

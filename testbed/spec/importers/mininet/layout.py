@@ -1,0 +1,379 @@
+"""The sites, links and roles that represent a Mininet topology.
+
+Each switch or router becomes a site, and a host's link becomes the LAN of its site, so that the host feels backpressure
+from its own port. A site has only one kind of LAN, so a host whose link differs from its neighbours' gets its own site,
+which an unshaped link joins to the switch. If a LAN cannot represent a host's links, they are links between sites.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+
+from testbed.listing import format_names
+from testbed.network.model import TX_QUEUE_SIZE, Channel, Link, Network, Site
+from testbed.network.script import ImportCaveat, Script
+from testbed.spec.importers.mininet.exports import MAX_EXPORT_SIZE
+from testbed.spec.importers.mininet.keys import MininetKeys, list_neighbours
+from testbed.spec.importers.mininet.notes import Notes
+from testbed.spec.importers.mininet.queues import Egress
+from testbed.spec.network.events import DiurnalCycle, Event, RandomSlowdown, TimedEvent
+from testbed.spec.network.importer_version import LATEST_VERSION
+from testbed.spec.network.presets import check_worker_count
+from testbed.spec.parsing.diagnostics import (
+    Issue,
+    field_error,
+    format_unknown,
+    quote,
+    raise_issues,
+)
+from testbed.spec.parsing.units import RATE, format_quantity
+
+CHANGING_LINK_RATE = 10e9
+"""Bandwidth in bit/s of a link that has none but is changed by events, which the engines apply only to shaped links."""
+MAX_COMPARED_HOPS = 16
+"""Distance up to which the surroundings of two hosts are compared."""
+_SERVER_NAME = re.compile(r"(server|srv|ps)-?\d*")
+_SERVER_WORD = re.compile(
+    r"(?<!ob)server|aggregator|coordinator|master|(?<![a-z])(srv|serv|ps)(?![a-z])", re.IGNORECASE
+)
+_EARLIER_IMPORTERS = {
+    1: "with which goodput and loaded RTT can be lower than in Mininet",
+    2: "which takes the first host by name, and ignores static ARP and some tc commands",
+}
+_HOST = "a host of this topology"
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The network that represents a topology."""
+
+    network: Network
+    leaves: frozenset[str]
+    """Hosts whose only link leads to a switch or router."""
+    notes: tuple[str, ...]
+
+
+@dataclass
+class LayoutBuilder:
+    """Builder of the `Layout` that a section's keys describe."""
+
+    keys: MininetKeys
+
+    def build(self) -> Layout:
+        notes, names = Notes(), self.keys.node_names
+        all_hosts = [
+            names[n.name] for n in self.keys.mininet.nodes if not n.is_switch and n.name not in self.keys.routers
+        ]
+        edges = {(names[link.a], names[link.b]): (link.forward, link.backward) for link in self.keys.mininet.links}
+        neighbours = list_neighbours(edges)
+        self._check_hosts(all_hosts)
+        nodes = self._select_component(all_hosts, neighbours)
+        hosts = [host for host in all_hosts if host in nodes]
+        server, workers = self._place_roles(hosts, notes)
+        check_worker_count(len(workers))  # before the links are built, which takes seconds
+        summary = f"server: {format_names(map(self.keys.rename, self.keys.roles.get('server', [server])))}"
+        summary += f"; workers: {format_names(workers)}"
+        if not (self.keys.server or self.keys.workers or "server" in self.keys.roles):
+            summary += '; to choose others, set "server" and "workers" next to "use"'
+        self._note_ignored_settings(notes)
+        for old, name in names.items():
+            if name not in nodes:
+                notes.inform("omitted nodes that are not connected to the workers", old)
+            elif old != name:
+                notes.inform("renamed", f"{old} to {name}")
+            if name in nodes and old in self.keys.routers:
+                notes.inform('routers, which train only if "workers" lists them', name)
+        forwarders = nodes - set(hosts)
+        leaves = {h: neighbours[h][0] for h in hosts if len(neighbours[h]) == 1 and neighbours[h][0] in forwarders}
+        edges = {ends: directions for ends, directions in edges.items() if ends[0] in nodes}
+        lan_hosts = dict(leaves)
+        if not self.keys.backpressure:
+            delayed = {end for ends, pair in edges.items() for end in ends if any(e.channel.delay for e in pair)}
+            lan_hosts = {host: switch for host, switch in leaves.items() if host not in delayed}
+        host_set = set(hosts)
+        links = [self._build_link(ends, edges[ends], lan_hosts.keys(), host_set, neighbours, notes) for ends in edges]
+        self._check_slowdowns(links, notes)
+        unshaped = self._check_shaping(links)
+        links = [_limit_link(link, notes) if self._is_changed(link.a, link.b) else link for link in links]
+        if len(links) >= len(nodes) and not self.keys.controller:
+            text = "the topology has loops; no link is blocked as by STP, and routes follow the metric"
+            is_chosen = "routes" in self.keys.model_fields_set
+            notes.add(
+                ImportCaveat(text, 'choose the paths with "routes" or "controller"', not is_chosen), self.keys.routes
+            )
+        for host in hosts:
+            if len(neighbours[host]) > 1:
+                notes.inform("hosts with several links, which also forward packets", host)
+        order = [name for name in names.values() if name in nodes]
+        sites, links = _assign_sites(order, host_set, lan_hosts, links, self._is_changed, notes)
+        name = self.keys.name or self.keys.mininet.name
+        caveats = (*unshaped, *self.keys.mininet.caveats, *notes.list_caveats())
+        network = Network(
+            name,
+            sites,
+            tuple(links),
+            workers,
+            server,
+            routes=self.keys.routes,
+            script=self._describe_script(nodes, caveats),
+        )
+        warnings = [f"warning: {caveat}" for caveat in caveats if caveat.is_warning]
+        details = [str(caveat) for caveat in caveats if not caveat.is_warning]
+        return Layout(network, frozenset(leaves), (summary, *warnings, *details))
+
+    def _describe_script(self, kept: Collection[str], caveats: tuple[ImportCaveat, ...]) -> Script:
+        """Return the script's names, addresses and ports of the nodes that are part of the network."""
+        names = self.keys.node_names
+        nodes = [node.describe(names[node.name], node.name in self.keys.routers) for node in self.keys.mininet.nodes]
+        ports = [port for link in self.keys.mininet.links for port in link.ports if names[port.node] in kept]
+        return Script(
+            tuple(node for node in nodes if node.name in kept),
+            tuple(replace(port, node=names[port.node], peer=names[port.peer]) for port in ports),
+            self.keys.importer,
+            caveats,
+        )
+
+    def _note_ignored_settings(self, notes: Notes) -> None:
+        """Report the options and classes of nodes, the script's controllers, and an earlier importer."""
+        honoured = ("ip", "mac", "dpid", "protocols") if self.keys.controller else ()
+        for node in self.keys.mininet.nodes:
+            for option in node.options:
+                if option not in honoured:
+                    notes.ignore_node_option(option, node.name)
+            if node.cls:
+                notes.ignore_node_option(f"class {node.cls}", node.name)
+        if not self.keys.controller:
+            for controller in self.keys.mininet.controllers:
+                notes.inform('fixed routes replace the controller, unless "controller" names its file', controller)
+        elif self.keys.applies_static_arp:
+            notes.inform("hosts have static ARP entries for each other, as in the script")
+        elif self.keys.mininet.static_arp == "some" and not self.keys.controller.is_arp_explicit:
+            text = "ignored the static ARP entries, which do not cover all pairs of hosts"
+            notes.add(text, action='set "static_arp" in "controller"')
+        for path, content in self.keys.mininet.written.items():
+            if self.keys.controller and len(content) > MAX_EXPORT_SIZE:
+                text = f"the controller does not get exported files above {MAX_EXPORT_SIZE / 1e6:g} MB"
+                notes.add(text, Path(path).name, "put a copy next to the application")
+        if self.keys.importer < LATEST_VERSION:
+            text = f"read by version {self.keys.importer} of the importer, {_EARLIER_IMPORTERS[self.keys.importer]}"
+            notes.add(text, action=f'for new results, set "importer: {LATEST_VERSION}" next to "use"')
+
+    def _check_shaping(self, links: list[Link]) -> list[ImportCaveat]:
+        """Return a caveat if no link is shaped."""
+        if any(link.forward.rate or link.backward.rate for link in links):
+            return []
+        channels = [channel for link in links for channel in (link.forward, link.backward)]
+        if any(channel.delay or channel.loss for channel in channels):
+            return []  # another note lists the links without a bandwidth
+        action = 'set "default_bandwidth"'
+        if not self.keys.mininet.is_main:
+            action += f', or use "./{self.keys.mininet.path.name}:__main__" if a main block shapes them'
+        # The links of a Topo class may be shaped by the options of mn, which are unknown here.
+        is_warning = not self.keys.mininet.is_main
+        return [ImportCaveat("no link is shaped, so the size of messages hardly matters", action, is_warning)]
+
+    def _guess_server(self, hosts: list[str], notes: Notes) -> str:
+        """Return the host whose name suggests a server, or else the first."""
+        if self.keys.importer > 2:
+            positions = {self.keys.rename(name): position for position, name in enumerate(self.keys.mininet.order)}
+            hosts = sorted(hosts, key=positions.__getitem__)
+        matches = list(filter(_SERVER_NAME.fullmatch, hosts))
+        if len(matches) == 1 or len(hosts) == 1:
+            return (matches or hosts)[0]
+        if not matches and self.keys.importer > 1:
+            suggested = {name for original, name in self.keys.node_names.items() if _SERVER_WORD.search(original)}
+            matches = [host for host in hosts if host in suggested]
+        server = (matches or hosts)[0]
+        reason = "from its name" if matches else "as it is the first host"
+        text = f"guessed that {server} is the server, {reason}"
+        is_warning = not self._are_interchangeable(matches or hosts)
+        notes.add(ImportCaveat(text, 'set "server" next to "use"', is_warning))
+        return server
+
+    def _are_interchangeable(self, hosts: list[str]) -> bool:
+        """Return whether the network looks the same from each of the hosts, by colour refinement."""
+        ports: dict[str, list[tuple[int, str]]] = {name: [] for name in self.keys.node_names.values()}
+        kinds: dict[tuple[Egress, Egress], int] = {}
+        for link in self.keys.mininet.links:
+            a, b = self.keys.rename(link.a), self.keys.rename(link.b)
+            ports[a].append((kinds.setdefault((link.forward, link.backward), len(kinds)), b))
+            ports[b].append((kinds.setdefault((link.backward, link.forward), len(kinds)), a))
+        colours = dict.fromkeys(ports, 0) | dict.fromkeys(hosts, 1)
+        for _ in range(MAX_COMPARED_HOPS):
+            palette: dict[object, int] = {}
+            refined = {}
+            for name, own in ports.items():
+                surroundings = sorted((kind, colours[peer]) for kind, peer in own)
+                refined[name] = palette.setdefault((colours[name], *surroundings), len(palette))
+            if len(palette) == len(set(colours.values())):
+                break
+            colours = refined
+        return len({colours[host] for host in hosts}) == 1
+
+    def _check_hosts(self, hosts: Collection[str]) -> None:
+        workers = self.keys.workers if isinstance(self.keys.workers, tuple) else ()
+        named: list[Issue] = [(("workers", rank), host) for rank, host in enumerate(workers)]
+        named += [(("server",), self.keys.server)] if self.keys.server is not None else []
+        named += [(("roles", "server"), host) for host in self.keys.roles.get("server", ())]
+        raise_issues(
+            (loc, format_unknown(host, _HOST, hosts)) for loc, host in named if self.keys.rename(host) not in hosts
+        )
+        if len(set(map(self.keys.rename, workers))) < len(workers):
+            raise field_error("lists a host under both its old and its new name; remove one.", "workers")
+        if self.keys.server is not None and "server" in self.keys.roles:
+            raise field_error(f'cannot be combined with "server: {self.keys.server}"; remove one.', "roles", "server")
+
+    def _select_component(self, hosts: list[str], neighbours: Mapping[str, list[str]]) -> set[str]:
+        """Return the connected nodes that include the workers. Hosts without links are not workers by default."""
+        required = [name for name in map(self.keys.rename, self.keys.list_named_hosts()) if name in hosts]
+        if not isinstance(self.keys.workers, tuple):
+            required += [host for host in hosts if host in neighbours]
+        if not required or required[0] not in neighbours:
+            raise field_error(f"{quote((required or hosts)[0])} has no link; add one to the topology.", "mininet")
+        reached, stack = {required[0]}, required[:1]
+        while stack:
+            frontier = set(neighbours[stack.pop()]) - reached
+            reached |= frontier
+            stack += frontier
+        if unreachable := list(dict.fromkeys(host for host in required if host not in reached)):
+            problem = f"no path from {quote(required[0])} to {format_names(map(quote, unreachable))}"
+            raise field_error(f'{problem}; add a link to the topology, or list connected "workers".', "mininet")
+        return reached
+
+    def _place_roles(self, hosts: list[str], notes: Notes) -> tuple[str, tuple[str, ...]]:
+        """Return the server and the workers. A server that was not chosen also trains if there are only two hosts."""
+        listed = tuple(map(self.keys.rename, self.keys.workers)) if isinstance(self.keys.workers, tuple) else ()
+        chosen = [
+            self.keys.rename(host)
+            for host in self.keys.roles.get("server", [self.keys.server] if self.keys.server else [])
+        ]
+        free = [host for host in hosts if host not in listed] or list(listed)
+        servers = chosen or [self._guess_server(free, notes)]
+        if listed:
+            return servers[0], listed
+        others = [host for host in hosts if host not in servers]
+        count = (
+            self.keys.workers if isinstance(self.keys.workers, int) else len(others if chosen or others[1:] else hosts)
+        )
+        if count > len(hosts):
+            raise field_error(f"expected at most {len(hosts)}, the number of hosts, got {count}.", "workers")
+        if not count:
+            raise field_error('all hosts are servers; list those that also train in "workers".', "workers")
+        return servers[0], tuple((others if count <= len(others) else hosts)[:count])
+
+    def _build_link(
+        self, ends: tuple[str, str], directions: tuple[Egress, Egress], leaves: Collection[str], hosts: Collection[str],
+        neighbours: Mapping[str, list[str]], notes: Notes,
+    ) -> Link:  # fmt: skip
+        """Build a link of the topology, with this section's keys applied."""
+        label, is_access = " to ".join(ends), any(end in hosts and len(neighbours[end]) == 1 for end in ends)
+        lan = {key: getattr(self.keys.lan.to_channel(), key) for key in self.keys.lan.to_kwargs()} if is_access else {}
+        is_lan, channels = any(end in leaves for end in ends) and not self._is_changed(*ends), []
+        if self.keys.importer > 1 and not lan:
+            first, second = (replace(egress, channel=replace(egress.channel, rate=None)) for egress in directions)
+            is_lan = is_lan and first == second  # the directions of a LAN differ only in their bandwidth
+        for egress in directions:
+            rate = self.keys.rate or egress.channel.rate or self.keys.default_bandwidth
+            delay = egress.channel.delay if egress.has_delay else self.keys.default_delay or 0.0
+            base = replace(egress.channel, **{"rate": rate and rate / self.keys.slow, "delay": delay, **lan})
+            base = replace(base, mtu=self.keys.mtu)
+            if "queue" in lan:
+                channels.append(base)
+            elif self.keys.importer == 1:
+                channels.append(egress.size_queue(base, is_lan, notes, label))
+            else:
+                channels.append(egress.match_queue(base, is_lan, notes, label))
+                for difference in egress.list_differences(base, is_lan, self._max_delay):
+                    notes.add(difference, label)
+            if base.rate is None and not self._is_changed(*ends):
+                notes.inform('unlimited bandwidth, unless "default_bandwidth" is set', label)
+        return Link(*ends, *channels)
+
+    @cached_property
+    def _max_delay(self) -> float:
+        return max(egress.channel.delay for link in self.keys.mininet.links for egress in (link.forward, link.backward))
+
+    def _is_changed(self, a: str, b: str) -> bool:
+        """Return whether an event applies to a link of the topology."""
+        return any(_selects(event, a, b) for event in self.keys.resolve_events())
+
+    def _check_slowdowns(self, links: list[Link], notes: Notes) -> None:
+        """Reject slowdowns that apply only to links without a bandwidth, and report those that apply to some."""
+        problem = 'has no effect on links without a bandwidth; add e.g. "default_bandwidth: 100 Mbit/s" to the network.'
+        if self.keys.slow != 1 and not any(link.forward.rate or link.backward.rate for link in links):
+            raise field_error(problem, "slowdown")
+        for index, event in enumerate(self.keys.resolve_events()):
+            is_timed = isinstance(event, TimedEvent) and event.slow != 1 and event.rate is None
+            if is_timed or isinstance(event, RandomSlowdown | DiurnalCycle):
+                selected = [link for link in links if _selects(event, link.a, link.b)]
+                if selected and not any(link.forward.rate or link.backward.rate for link in selected):
+                    raise field_error(problem, "events", index, "slowdown")
+                for link in (link for link in selected if link.is_unshaped):
+                    notes.add(
+                        "slowdown events have little effect on links without a bandwidth",
+                        f"{link.a} to {link.b}",
+                        'set "default_bandwidth"',
+                    )
+
+
+def _selects(event: Event, a: str, b: str) -> bool:
+    return set(event.between) == {a, b} if event.between else event.site in (None, a, b)
+
+
+def _limit_link(link: Link, notes: Notes) -> Link:
+    """Give the directions of a link that have no bandwidth `CHANGING_LINK_RATE`."""
+    if not link.is_unshaped:
+        return link
+    rate = format_quantity(CHANGING_LINK_RATE, RATE)
+    notes.inform(f"links without a bandwidth that get {rate}, so that events can change them", f"{link.a} to {link.b}")
+    queue = max(TX_QUEUE_SIZE, round(CHANGING_LINK_RATE * link.rtt / 8))
+    forward, backward = (
+        channel if channel.rate else replace(channel, rate=CHANGING_LINK_RATE, queue=queue)
+        for channel in (link.forward, link.backward)
+    )
+    return replace(link, forward=forward, backward=backward)
+
+
+def _to_lan(host: str, link: Link) -> Site | None:
+    """Return a site whose LAN is a host's link, or None if its directions differ in more than their bandwidth."""
+    up, down = (link.forward, link.backward) if link.a == host else (link.backward, link.forward)
+    if up != down and (up.rate is None or replace(up, rate=down.rate) != down):
+        return None
+    return Site("", (), down, None if up == down else up.rate)
+
+
+def _assign_sites(
+    nodes: list[str], hosts: Collection[str], leaves: Mapping[str, str], links: list[Link],
+    is_changed: Callable[[str, str], bool], notes: Notes,
+) -> tuple[tuple[Site, ...], list[Link]]:  # fmt: skip
+    """Return the sites and the links between them. `leaves` has the switch of each host that has no other link."""
+    access = {end: link for link in links for end in (link.a, link.b) if end in leaves}
+    lans: dict[str, Site] = {}
+    groups: dict[str, dict[Site, list[str]]] = {}
+    for host, switch in leaves.items():
+        if is_changed(host, switch):
+            notes.inform("hosts whose link joins their own site to the switch, so that events can change it", host)
+        elif (lan := _to_lan(host, access[host])) is None:
+            notes.inform("hosts whose link joins their own site to the switch, because its directions differ", host)
+        else:
+            lans[host] = lan
+            groups.setdefault(switch, {}).setdefault(lan, []).append(host)
+    sites = {node: Site(node, (node,) if node in hosts else ()) for node in nodes}
+    for switch, by_lan in groups.items():
+        lan, members = max(by_lan.items(), key=lambda item: len(item[1]))
+        if len(members) > 1 or len(by_lan) == 1:
+            sites[switch] = replace(lan, name=switch, hosts=tuple(members))
+            for host in members:
+                del sites[host]
+    for host in (host for host in lans if host in sites):
+        sites[host] = replace(lans[host], name=host, hosts=(host,))
+        notes.inform("hosts with their own site, because their link differs from others on the switch", host)
+    joined = [link for link in links if link.a in sites and link.b in sites]
+    wire = Channel(mtu=links[0].forward.mtu)
+    return tuple(sites.values()), [
+        Link(link.a, link.b, wire, wire) if link.a in lans or link.b in lans else link for link in joined
+    ]
