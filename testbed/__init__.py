@@ -8,6 +8,8 @@
     tb.load("results/quickstart-sim")     # load stored results
 
 Use `tb.Experiment` to define an experiment in Python, with custom classes and functions.
+
+To read the source, start with `runner/experiment.py`, which drives an experiment. Each folder introduces itself.
 """
 
 from typing import TYPE_CHECKING, Any

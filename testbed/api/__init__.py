@@ -1,4 +1,4 @@
-"""Public interface for writing algorithms.
+"""Public interface for writing algorithms. Start with `algorithm.py` and `node.py`.
 
 An algorithm is a file with one subclass of `Algorithm`, which has a coroutine for each role. The engine handles
 startup, timing, recording, evaluation and shutdown, so the same file runs on every engine.

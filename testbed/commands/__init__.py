@@ -1,1 +1,4 @@
-"""Subcommands of `testbed`. These modules only parse arguments and print results."""
+"""Subcommands of `testbed`, one per module. Start with `run.py`.
+
+These modules only parse arguments and print results. `../cli.py` lists them.
+"""

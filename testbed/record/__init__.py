@@ -1,4 +1,7 @@
-"""Storage and loading of run results.
+"""Storage and loading of run results. Start with `run_dir.py` for writing, or with `results.py` for reading.
+
+annotations/  the files beside an experiment's runs
+provenance/   the code, files and command that produced a run
 
 Example:
     from testbed.record import load

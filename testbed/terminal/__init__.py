@@ -1,1 +1,1 @@
-"""Terminal output: progress displays, tables and logging."""
+"""Terminal output: progress displays, tables and logging. Start with `listener.py`; `answer.py` prints the result."""

@@ -1,1 +1,1 @@
-"""The owner of user code: how it is referenced and loaded, and which files belong to it."""
+"""How user code is referenced and loaded, and which files belong to it. Start with `loader.py`."""

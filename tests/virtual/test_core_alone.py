@@ -10,10 +10,10 @@ import pytest
 from testbed.paths import PROJECT
 from testbed.record.tables import TABLES
 from tests.support.cli import run_without_report
+from tests.support.core_size import OPTIONAL_PARTS
 
 pytestmark = pytest.mark.exhaustive
 
-OPTIONAL_PARTS = ("tools", "cluster", "templates", "deprecated", "engines/programs", "engines/live", "emulation/sdn")
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.2}

@@ -1,4 +1,11 @@
-"""Matplotlib figures, one per module. Plot functions return None if the required data was not recorded."""
+"""Matplotlib figures, one per module. Start with `comparison.py`, the main figure.
+
+drawing/  helpers that draw no figure of their own
+sweeps/   figures of a matrix of configurations
+paper/    figures that only `report --paper` and the Python interface draw (optional)
+
+Plot functions return None if the required data was not recorded.
+"""
 
 import logging
 

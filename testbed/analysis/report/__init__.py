@@ -1,1 +1,1 @@
-"""The self-contained HTML report. The entry point is `build.write_report`."""
+"""The self-contained HTML report. Start with `write_report` in `build.py`."""

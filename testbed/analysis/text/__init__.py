@@ -1,1 +1,1 @@
-"""Text descriptions of results, shared by the terminal, figures and reports."""
+"""Text descriptions of results, shared by the terminal, figures and reports. Start with `headline.py`."""

@@ -1,0 +1,1 @@
+"""Operations between nodes, on any transport. Start with `mailbox.py`, which matches messages to receives."""

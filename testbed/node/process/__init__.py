@@ -1,0 +1,1 @@
+"""The process of an emulated node. Start with `participant.py`."""

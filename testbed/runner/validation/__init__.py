@@ -1,0 +1,1 @@
+"""The checks that precede a run. Start with `settings_checks.py`."""

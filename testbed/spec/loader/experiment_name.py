@@ -6,10 +6,10 @@ import re
 import unicodedata
 from pathlib import Path
 
-from testbed.spec.directory_names import is_valid_name
 from testbed.spec.parsing.diagnostics import (
     quote,
 )
+from testbed.spec.parsing.directory_names import is_valid_name
 from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.yaml_loader import read_yaml
 

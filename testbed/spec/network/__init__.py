@@ -1,0 +1,1 @@
+"""The keys of the `network` section. Start with `topology.py`."""

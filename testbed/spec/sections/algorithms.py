@@ -20,7 +20,6 @@ from testbed.api.graphs import Edges
 from testbed.network.model import Network
 from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.catalogue import AlgorithmSchema, Context, is_path
-from testbed.spec.directory_names import is_valid_name
 from testbed.spec.parsing.counts import NUMBER_TYPES
 from testbed.spec.parsing.diagnostics import (
     KeyPath,
@@ -34,6 +33,7 @@ from testbed.spec.parsing.diagnostics import (
     quote,
     value_error,
 )
+from testbed.spec.parsing.directory_names import is_valid_name
 from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import DURATION, parse_quantity

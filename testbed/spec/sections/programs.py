@@ -12,9 +12,9 @@ from typing import Annotated, Any, TypeAlias
 from pydantic import BeforeValidator, Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator
 
 from testbed.spec.catalogue import Context
-from testbed.spec.directory_names import is_valid_name
 from testbed.spec.hidden_values import mask_assignments
 from testbed.spec.parsing.diagnostics import field_error, format_expected, quote, value_error
+from testbed.spec.parsing.directory_names import is_valid_name
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import Duration
 from testbed.spec.run import AlgorithmConfig, ProgramSpec

@@ -1,0 +1,4 @@
+"""The datasets. Start with `registry.py`.
+
+user/  users' loaders, PyTorch datasets and tables (optional)
+"""

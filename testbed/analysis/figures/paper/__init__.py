@@ -1,0 +1,1 @@
+"""Figures that a plain run does not draw, an optional part. Start with `render.py`, which lists them."""

@@ -1,0 +1,1 @@
+"""Figures of a matrix of configurations. Start with `sweep.py`."""

@@ -1,0 +1,1 @@
+"""Step times, energy and prices of a whole job. Start with `job_cost.py`."""

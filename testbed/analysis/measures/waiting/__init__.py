@@ -1,0 +1,1 @@
+"""The time that workers spend waiting, and for whom. Start with `phases.py`."""

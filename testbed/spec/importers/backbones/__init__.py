@@ -1,0 +1,1 @@
+"""Networks from matrices of measurements, graphs and topohub. Start with `section.py`."""

@@ -1,0 +1,1 @@
+"""Users' loaders, PyTorch datasets and tables, an optional part. Start with `loader.py`."""
