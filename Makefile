@@ -30,16 +30,14 @@ help:
 	@echo 'make run-experiment [EXPERIMENT=FILE]  set up, then run an experiment ($(EXPERIMENT))'
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
 	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (eight minutes)'
-	@echo 'make test-all                          also run the exhaustive, real-time, end-to-end and installation tests'
-	@echo 'make test-fast, -guests, -alone, -long run one whole suite: unit and sim, virtual, real-time or end-to-end'
-	@echo 'make test-containers                   build the image, then test `docker compose up`'
+	@echo 'make test-all [PYTEST=ARGUMENTS]       run every test, including those of real time, installation and Docker'
 	@echo 'make claims [QUICK=1]                  check published claims (two hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (an hour)'
 	@echo 'make studies                           rerun the published results that are out of date (all: four hours)'
 	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
 	@echo 'make docs                              build the documentation in site/; fails on broken links'
-	@echo 'make check                             check style, types and import layering'
+	@echo 'make check                             check style, types and import layering, and print the size of the core'
 	@echo 'make setup                             install system packages, .venv, the guest kernel and datasets'
 	@echo 'make kernel [SOURCE=FILE]              build the guest kernel, optionally from a Linux 6.1 tarball'
 	@echo 'make dist                              build the sdist, the wheels and the kernel source archive in dist/'
@@ -164,11 +162,10 @@ BY_TEST := -n auto --dist worksteal
 CORE_TESTS := tests/unit tests/sim tests/regression
 HOST_TESTS := $(CORE_TESTS) tests/browser
 LONG_TESTS := tests/distributions tests/e2e
-# With DOCKER_TESTS=1, test-parallel, -overlapped and -alone include the container tests. They need a Docker daemon.
+# With DOCKER_TESTS=1, test-parallel and test-alone include the container tests. They need a Docker daemon.
 CONTAINER_TESTS := $(if $(DOCKER_TESTS),tests/containers)
-REAL_TIME_TESTS := tests/virtual tests/live $(CONTAINER_TESTS)
-IDLE_PRIORITY = $(shell chrt --idle 0 true 2>/dev/null && echo chrt --idle 0 || echo nice -n 19)
-test test-exhaustive test-parallel test-overlapped test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
+REAL_TIME_TESTS := tests/e2e tests/virtual tests/live $(CONTAINER_TESTS)
+test test-exhaustive test-parallel test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
 
 # With PYTHONDONTWRITEBYTECODE set, each of the hundreds of test subprocesses would compile the project.
 bytecode: setup
@@ -185,22 +182,31 @@ test: bytecode
 		{ $(call pytest,$(BY_FILE) -m 'not exhaustive and not serial' $(CORE_TESTS) tests/virtual); }; status=$$?; \
 		wait $$check || status=1; cat "$$log"; exit $$status
 
-test-all: test test-parallel test-overlapped
+test-all: test test-parallel test-alone $(if $(DOCKER_TESTS),,test-containers)
 
-# The tests of test-exhaustive and test-long in one queue, so that no core waits for the end of a suite.
-# Background tests are left to test-overlapped.
+# The exhaustive tests in one queue, so that no core waits for the end of a suite.
 test-parallel: bytecode long-test-tools
-	@$(call pytest,$(BY_FILE) -m 'exhaustive and not serial and not background' \
-		$(LONG_TESTS) $(CONTAINER_TESTS) tests/virtual $(HOST_TESTS))
+	@$(call pytest,$(BY_FILE) -m 'exhaustive and not serial' $(LONG_TESTS) $(CONTAINER_TESTS) tests/virtual $(HOST_TESTS))
 
-# The tests of test-alone, with the background tests in the CPU time that they leave unused.
-test-overlapped: bytecode long-test-tools
-	@status=0; log=$$(mktemp) || exit 1; trap 'rm -f "$$log"' EXIT; \
-		$(call pytest,-m exclusive $(REAL_TIME_TESTS)) || status=1; \
-		{ $(IDLE_PRIORITY) $(call pytest,$(BY_FILE) -m 'exhaustive and background' $(LONG_TESTS) $(HOST_TESTS)); } \
-			>"$$log" 2>&1 & background=$$!; \
-		$(call pytest,-m 'serial and not exclusive' $(REAL_TIME_TESTS)) || status=1; \
-		wait $$background || status=1; cat "$$log"; exit $$status
+test-alone: setup
+	@$(call pytest,-m serial $(REAL_TIME_TESTS))
+
+# These tests are skipped if Docker is unavailable.
+test-containers: setup
+	@testbed/setup/packages.sh containers || true
+	@$(call pytest,tests/containers)
+
+long-test-tools: setup
+	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
+	@testbed/setup/programs.sh
+	@testbed/setup/packages.sh --optional browser bootstrap qemu capture measure latex
+
+# Builds the image ahead of the container tests. They reuse its layers only with the same variables, such as TORCH.
+test-image:
+	@$(BIN)/python -m tests.containers.image
+
+# Subsets of test-all that earlier versions documented.
+test-overlapped: test-alone
 
 test-exhaustive: bytecode
 	@$(call pytest,$(BY_FILE) -m 'exhaustive and not serial' tests/virtual $(HOST_TESTS))
@@ -211,25 +217,8 @@ test-fast: bytecode check
 test-guests: setup
 	@$(call pytest,$(BY_FILE) -m 'not serial' tests/virtual)
 
-test-alone: setup
-	@$(call pytest,-m serial $(REAL_TIME_TESTS))
-
 test-long: bytecode long-test-tools
 	@$(call pytest,$(BY_FILE) $(LONG_TESTS))
-
-long-test-tools: setup
-	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
-	@testbed/setup/programs.sh
-	@testbed/setup/packages.sh --optional bootstrap qemu capture measure latex
-
-# Builds the image ahead of the container tests. They reuse its layers only with the same variables, such as TORCH.
-test-image:
-	@$(BIN)/python -m tests.containers.image
-
-# These tests are skipped if Docker is unavailable.
-test-containers: setup
-	@testbed/setup/packages.sh containers || true
-	@$(call pytest,tests/containers)
 
 # Keep the results, and the cached kernel, which other checkouts may share.
 clean:

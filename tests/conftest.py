@@ -21,11 +21,11 @@ RELATED_ALGORITHMS = [f"tests/sim/algorithms/test_{name}.py" for name in BUILTIN
 PATH_MARKERS = {
     "exhaustive": ("tests/browser/", "tests/containers/", "tests/distributions/", "tests/e2e/", *RELATED_ALGORITHMS),
     "serial": ("tests/live/",),
-    "background": ("tests/sim/algorithms/", "tests/unit/analysis/"),
 }
 LONGEST_FILES = (
     "containers/test_compose.py",
     "e2e/test_example_programs.py",
+    "e2e/test_make.py",
     "e2e/test_scalability.py",
     "e2e/test_installed.py",
     "e2e/test_reruns.py",

@@ -1,5 +1,6 @@
-# Runs the README's test command. `make test` installs its system packages, PyTorch's CPU build and the datasets, and
-# builds the guest kernel unless it was restored. The runner's image provides the browser.
+# Runs the README's test command, and every week all tests. Those that need root or Debian are skipped.
+# `make test` installs its system packages, PyTorch's CPU build and the datasets, and builds the guest kernel unless it
+# was restored. The runner's image provides the browser.
 name: Test
 
 on:
@@ -7,12 +8,14 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
+  schedule:
+    - cron: "17 3 * * 1"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
@@ -22,7 +25,7 @@ env:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:
@@ -54,8 +57,14 @@ jobs:
 
       # The timeout is shorter than the job's, so that the kernel is also saved after a hang.
       - name: Run the tests
+        if: github.event_name != 'schedule'
         run: make test
         timeout-minutes: 35
+
+      - name: Run all tests
+        if: github.event_name == 'schedule'
+        run: make --keep-going test-all
+        timeout-minutes: 230
 
       - name: Save the guest kernel
         if: ${{ !cancelled() && steps.kernel.outcome == 'success' && steps.kernel.outputs.cache-hit != 'true' }}

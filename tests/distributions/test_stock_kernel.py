@@ -43,7 +43,6 @@ TCP_EFFICIENCY = 1448 / 1514  # the payload of a full Ethernet frame with TCP ti
 UNUSED_STDLIB = {"site-packages", "dist-packages", "test", "idlelib", "tkinter", "ensurepip", "lib2to3", "pydoc_data"}
 
 pytestmark = [
-    pytest.mark.background,
     pytest.mark.timeout(1800),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="the virtual machine runs this machine's x86-64 Python"),
     pytest.mark.skipif(bool(qemu.find_missing_tools()), reason="needs QEMU: testbed/setup/packages.sh qemu"),

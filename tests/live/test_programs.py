@@ -11,8 +11,6 @@ from testbed.record import load_results
 from testbed.record.tables import EXIT_CODE
 from tests.support.cli import VENV_PATH, run_cli
 
-pytestmark = pytest.mark.exclusive
-
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}
 compute: {step: 400 ms}

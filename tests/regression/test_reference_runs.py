@@ -14,8 +14,6 @@ from tests.regression.cases import CASES, UNGUARDED, build_run
 from tests.regression.update import update_references
 from tests.support.marks import mark_exhaustive
 
-pytestmark = pytest.mark.background
-
 SLOW_CASES = ("virtual.", "model.resnet", "model.mobilenet", "model.lstm", "dataset.shakespeare")
 QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(SLOW_CASES)}
 QUICK_CASES.add("virtual.fedavg")

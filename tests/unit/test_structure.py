@@ -11,6 +11,14 @@ import pytest
 from testbed.compat import load_renames
 from testbed.paths import PACKAGE, PROJECT
 
+ALLOWED_BACK_EDGES = [
+    ("analysis.measures", "analysis.bottleneck"),  # stalls are explained by the states of ports
+    ("engines.emulated", "engines.virtual"),  # for the size of a guest
+    ("engines.virtual", "engines.programs"),  # the guest selects its session
+    ("spec.network", "spec.importers"),  # a key imports its reader when it is used
+    ("workload.models", "workload.backends"),  # the MLP shares its shape with its NumPy implementation
+]
+
 
 @pytest.fixture(scope="module")
 def graph():
@@ -37,6 +45,7 @@ def test_no_cycles_among_sibling_folders(graph):
                 if source != target and {source, target} <= packages:
                     imports.add_edge(source, target)
                     break
+    imports.remove_edges_from((f"testbed.{source}", f"testbed.{target}") for source, target in ALLOWED_BACK_EDGES)
     assert imports.has_edge("testbed.node.process", "testbed.node.wire")
     assert [cycle for cycle in nx.strongly_connected_components(imports) if len(cycle) > 1] == []
 

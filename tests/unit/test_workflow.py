@@ -10,7 +10,8 @@ from ruamel.yaml import YAML
 from testbed.engines.virtual.kernel import build, recipe, sources
 
 ROOT = Path(__file__).parents[2]
-JOB = YAML(typ="safe").load(ROOT / ".github/workflows/test.yml")["jobs"]["test"]
+WORKFLOW = YAML(typ="safe").load(ROOT / ".github/workflows/test.yml")
+JOB = WORKFLOW["jobs"]["test"]
 
 
 def find_step(action: str) -> dict:
@@ -25,6 +26,15 @@ def test_runs_the_test_command_of_the_readme_and_then_saves_the_kernel() -> None
     assert JOB["steps"].index(restore) < JOB["steps"].index(tests) < JOB["steps"].index(save)
     assert "!cancelled()" in save["if"] and tests["timeout-minutes"] < JOB["timeout-minutes"]
     assert save["with"]["path"] == restore["with"]["path"]
+
+
+def test_runs_all_tests_every_week() -> None:
+    (schedule,) = WORKFLOW["on"]["schedule"]
+    _, _, day, month, weekday = schedule["cron"].split()
+    assert day == month == "*" and weekday.isdigit()
+    (step,) = (step for step in JOB["steps"] if step.get("run", "").endswith(" test-all"))
+    assert step["if"] == "github.event_name == 'schedule'"
+    assert step["timeout-minutes"] < JOB["timeout-minutes"]
 
 
 def test_cache_key_covers_the_recipe() -> None:

@@ -14,7 +14,7 @@ from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.guest import assert_equal_records
 from tests.support.orphans import list_children, read_cmdline, wait_until
 
-pytestmark = [pytest.mark.serial, pytest.mark.exclusive]
+pytestmark = pytest.mark.serial
 
 EXPERIMENT = """
 network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}

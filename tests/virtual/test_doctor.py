@@ -11,7 +11,7 @@ import pytest
 
 from testbed.engines.virtual import benchmark
 
-pytestmark = [pytest.mark.serial, pytest.mark.exclusive]
+pytestmark = pytest.mark.serial
 
 
 def test_reports_working_engine_and_throughput(kernel: Path) -> None:

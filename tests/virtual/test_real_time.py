@@ -13,7 +13,7 @@ from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_single
 from tests.support.small_runs import run_virtual
 
-pytestmark = [pytest.mark.serial, pytest.mark.exclusive]
+pytestmark = pytest.mark.serial
 
 MARGIN = 0.05
 """Relative tolerance of the real-time round duration."""

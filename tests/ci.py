@@ -1,0 +1,138 @@
+"""The tests of `.ci/run`: `make test`, each way to use the testbed, and each optional part with its real tools.
+
+Arguments select parts by name, as in `.ci/run compose notebook`. This module runs before the environment exists, and
+needs only the standard library.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from xml.etree import ElementTree
+
+from testbed.engines.virtual.kernel.recipe import compute_guest_digest
+from testbed.paths import get_cache_dir
+from tests.containers.daemon import DaemonError, ensure_daemon
+
+WAYS_IN = {
+    "run-experiment": ["e2e/test_make.py"],
+    "compose": [
+        "containers/test_compose.py::test_experiment_succeeds",
+        "containers/test_compose.py::test_results_are_owned_by_caller",
+        "containers/test_compose.py::test_services_are_unprivileged",
+        "containers/test_compose.py::test_index_links_to_report",
+        "containers/test_compose.py::test_jupyter_url_opens_notebook",
+    ],
+    "notebook": [
+        "e2e/test_notebook.py::test_notebook_prints_headline_and_plots",
+        "e2e/test_notebook.py::test_committed_notebook_is_the_template_and_uses_the_public_api",
+    ],
+    "wheel": [
+        "e2e/test_installed.py::test_wheel_is_self_contained",
+        "e2e/test_installed.py::test_custom_algorithm_and_network_run_on_both_engines",
+    ],
+    "browser": ["browser/test_report.py::test_opens_with_the_answer_and_has_navigation"],
+}
+OPTIONAL_PARTS = {
+    "analysis/figures/paper": ["unit/analysis/text/test_latex.py::test_sweep_table_and_captions_compile"],
+    "cluster": ["e2e/test_cluster.py::test_workers_receive_every_kind_of_dependency"],
+    "deprecated": ["regression/test_deprecated.py"],
+    "emulation/sdn": ["virtual/test_sdn.py::test_transfer_fails_over"],
+    "engines/live": [
+        "live/test_run.py::test_ssgd_matches_single_process_training",
+        "containers/test_workers.py::test_workers_train_in_isolated_containers",
+    ],
+    "engines/programs": ["e2e/test_example_programs.py::test_example_trains"],
+    "spec/importers": ["virtual/test_mininet_topology.py::test_tc_verbs_agree_with_the_kernel"],
+    "templates": ["e2e/test_fine_tuning.py::test_fine_tuned_model_reloads_with_its_score"],
+    "tools/calibrate": ["virtual/test_calibrate.py::test_runs_first_seed_on_both_engines"],
+    "tools/dashboard": ["browser/test_serve.py::test_navigates_from_overview_to_comparison"],
+    "tools/measure": ["virtual/test_network_measure.py::test_round_times_match_those_of_the_true_network"],
+    "tools/studies": ["virtual/test_advise.py::test_recommends_communication_efficient_algorithm"],
+    "tools/trace": ["unit/tools/trace/test_timeline.py::test_command_selects_run_or_reports_error"],
+    "tools/trackers": [
+        "unit/tools/trackers/test_export.py::test_wandb",
+        "unit/tools/trackers/test_export.py::test_mlflow",
+    ],
+    "tools/what_if": ["virtual/test_what_if_advice.py::test_emulated_advice_gives_its_time"],
+    "workload/datasets/user": ["virtual/test_custom_workload.py::test_saved_model_reproduces_score"],
+}
+PARTS = {**WAYS_IN, **OPTIONAL_PARTS, "core-alone": ["virtual/test_core_alone.py"]}
+"""The tests of each part, relative to this directory."""
+SERIAL_TESTS = ("live/", "containers/test_workers.py")
+"""The tests that run in real time, and therefore alone."""
+PYTEST_OPTIONS = ("--durations=30", "-o", "tmp_path_retention_count=10")
+"""By default, the fourth pytest session would spend a minute deleting the temporary files of the first."""
+
+
+class Job:
+    """The steps of one CI run. All of them run, even after a failure."""
+
+    def __init__(self) -> None:
+        self.environment = {**os.environ, "PYTEST": " ".join(PYTEST_OPTIONS), "TESTBED_REQUIRE_KERNEL": "1"}
+        self.outcomes: list[tuple[str, bool, float]] = []
+
+    def make(self, target: str, variables: Mapping[str, str] = {}) -> None:
+        start = time.monotonic()
+        status = subprocess.call(["make", target], env={**self.environment, **variables})
+        self.outcomes.append((f"make {target}", status == 0, time.monotonic() - start))
+
+    def run_tests(self, name: str, tests: Sequence[str], *options: str) -> None:
+        """Run tests, of which none may be skipped."""
+        if not tests:
+            return
+        start = time.monotonic()
+        with tempfile.TemporaryDirectory() as directory:
+            report = Path(directory, "junit.xml")
+            command = [".venv/bin/python", "-m", "pytest", *PYTEST_OPTIONS, *options, f"--junitxml={report}"]
+            status = subprocess.call([*command, *(f"tests/{test}" for test in tests)], env=self.environment)
+            is_complete = report.exists() and ElementTree.parse(report).find(".//skipped") is None
+        if not is_complete:
+            print("error: a test did not run; install what it names", flush=True)
+        self.outcomes.append((name, status == 0 and is_complete, time.monotonic() - start))
+
+    def start_docker(self, stack: ExitStack) -> None:
+        """Provide a Docker daemon until `stack` closes. Without one, its tests are skipped, which fails the job."""
+        data_root = get_cache_dir() / "ci" / f"docker-{compute_guest_digest()}"  # its base image contains the kernel
+        try:
+            daemon = stack.enter_context(ensure_daemon(data_root))
+        except DaemonError as error:
+            print(f"the container tests cannot run: {error}", flush=True)
+        else:
+            self.environment |= daemon.environment
+
+
+def main(names: Sequence[str]) -> int:
+    if unknown := [name for name in names if name not in PARTS]:
+        print(f"{unknown[0]} is not a part; choose from {', '.join(PARTS)}", file=sys.stderr)
+        return 2
+    tests = [test for name in names or PARTS for test in PARTS[name]]
+    os.environ.setdefault("MYPY_CACHE_DIR", str(get_cache_dir() / "ci" / "mypy"))
+    job = Job()
+    job.make("setup", {"TESTBED_EXTRAS": "test-core"})
+    if not names:
+        job.make("test")
+    with ExitStack() as docker:
+        with ExitStack() as image_build:
+            if any(test.startswith("containers/") for test in tests):
+                job.start_docker(docker)
+                # Installations leave the cores partly idle. The image's tests report any failure of this build.
+                image_build.enter_context(subprocess.Popen(["make", "test-image"], env=job.environment))
+            job.make("long-test-tools", {"TESTBED_EXTRAS": "test,huggingface"})
+        parallel = [test for test in tests if not test.startswith(SERIAL_TESTS)]
+        job.run_tests("end to end", parallel, "-n", "auto", "--dist", "loadfile", "--no-loadscope-reorder")
+        job.run_tests("in real time", [test for test in tests if test.startswith(SERIAL_TESTS)])
+    print()
+    for name, has_passed, duration in job.outcomes:
+        print(f"{name:21} {'passed' if has_passed else 'FAILED'} {duration:6.0f} s")
+    return int(not all(has_passed for _, has_passed, _ in job.outcomes))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
