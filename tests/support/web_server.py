@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
+import urllib.request
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -27,3 +28,17 @@ def serve_results(results: Path, hosts: Sequence[str] = LOOPBACK) -> Iterator[st
         yield f"http://127.0.0.1:{listener.getsockname()[1]}/"
         server.should_exit = True
         thread.join()
+
+
+def read(address: str) -> str:
+    with urllib.request.urlopen(address, timeout=60) as response:
+        text: str = response.read().decode()
+        return text
+
+
+def read_loaded(address: str) -> str:
+    """Poll a page until all its results have loaded."""
+    deadline = time.monotonic() + 120
+    while "still loading" in (page := read(address)):
+        assert time.monotonic() < deadline
+    return page

@@ -7,8 +7,6 @@ import os
 import re
 import shutil
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from dataclasses import replace
 from html import unescape
@@ -31,7 +29,7 @@ from testbed.spec.sections.power import Power
 from testbed.tools.dashboard import summary
 from tests.support.cli import run_cli
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
-from tests.support.web_server import serve_results
+from tests.support.web_server import read, read_loaded, serve_results
 
 
 @pytest.fixture(autouse=True)
@@ -58,20 +56,6 @@ def start_run(results: Path, progress: Progress, experiment: str = "demo") -> Ru
     directory.begin(spec, {})
     Reporter([(spec, directory)]).update(progress)
     return directory
-
-
-def read(address: str) -> str:
-    with urllib.request.urlopen(address, timeout=60) as response:
-        text: str = response.read().decode()
-        return text
-
-
-def read_loaded(address: str) -> str:
-    """Poll a page until all its results have loaded."""
-    deadline = time.monotonic() + 120
-    while "still loading" in (page := read(address)):
-        assert time.monotonic() < deadline
-    return page
 
 
 def read_text(address: str) -> str:
