@@ -82,6 +82,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.sim.flows.window", "the flow model honours tcp.buffer, and large plans use it with that key too"),
     ("engine.sim.flows.plans", "a plan's streams advance together, and its LANs and full links are shared fairly"),
     ("engine.programs.timing_only", "NCCL has two channels, each with its own sockets and two slices in flight"),
+    ("engine.programs.start", "programs start at an offset that the seed sets, however long the set-up takes"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -140,6 +141,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "engine.programs": lambda run: run.algorithm.programs,
     "engine.programs.failures": lambda run: run.algorithm.programs and run.failures,
     "engine.programs.flops": lambda run: run.algorithm.programs and run.compute.flops,
+    "engine.programs.start": lambda run: run.algorithm.programs and run.engine == "virtual",
     "engine.programs.timing_only": lambda run: run.algorithm.is_timing_only,
     "algorithm.guest_arithmetic": lambda run: run.engine == "virtual" and run.algorithm.name in _CPU_SENSITIVE,
     "engine.virtual.large_payload": lambda run: (

@@ -260,6 +260,12 @@ CASES: dict[str, Case] = {
         "programs": {"program": [{"run": "sh program.sh", "on": "w1"}]},
         "horizon": {"time": "5 s"},
     },
+    "virtual.programs.start": {
+        **VIRTUAL,
+        "algorithms": None,
+        "programs": {"program": [{"run": "sh start.sh", "on": "w1"}]},
+        "horizon": {"time": "5 s"},
+    },
     "virtual.programs.timing_only": {
         **VIRTUAL,
         "algorithms": None,

@@ -50,6 +50,7 @@ from testbed.engines.programs.launch_env import METRIC_PREFIX, Process, Program
 from testbed.engines.programs.launcher import start_processes
 from testbed.engines.programs.outages import Outages
 from testbed.engines.programs.overlay import protect_files
+from testbed.engines.virtual.reproducibility import align_clock_and_rng, draw_start_offset
 from testbed.network.model import Change
 from testbed.network.plan import Plan
 from testbed.node.process.journal import Journal
@@ -76,18 +77,21 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         if run.network.has_message_costs and not can_delay_messages():
             report_status("failed", reason=OUTDATED_KERNEL)
             return
+        _begin_phase()
         raise_network_limits()
         time.clock_settime(time.CLOCK_REALTIME, config["date"])
     net = build_network(plan)
     apply_shaping(net, plan)
     if config["record"]:
         report_status("probing")
+        _begin_phase()
         fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
         (run_dir / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
         if errors and not config["keep_going"]:
             report_status("failed", reason=f"the network is out of tolerance: {format_mismatches(errors)}")
             return
     if plan.controller is not None:
+        _begin_phase()
         start_user_controller(net, run, run_dir)
     if run.algorithm.is_timing_only:
         from testbed.engines.programs.timing_report import report_timing  # other programs need no NumPy
@@ -98,6 +102,8 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
     set_priority(PRIORITY + 1)
     fidelity_path = run_dir / "fidelity.json" if config["record"] else None
     with guard_resources(net, fidelity_path, in_guest=is_virtual_time(), keep_going=config["keep_going"]) as sample:
+        if run.traffic:
+            _begin_phase()
         traffic = TrafficProcess(run, net)
         connections = traffic.list_connections()
         enable_nat(net, plan, run.network, connections)
@@ -107,12 +113,13 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         outages = Outages(net, hosts, run.failures, connections)
         packets = PacketRecorder(net, config.get("captures", []))
         changes = run.changes  # this may import NumPy, which takes virtual time
+        journal = Journal(run_dir / "records", "network")
+        programs = deserialise(list[Program], config["programs"])
+        _begin_phase(draw_start_offset(run.seed))
         start = time.monotonic()
         set_up_charging(run, run.network.hosts, config["schedules"], start)
         traffic.start(start)
-        journal = Journal(run_dir / "records", "network")
         ports = PortRecorder(net, plan, journal, lambda: time.monotonic() - start)
-        programs = deserialise(list[Program], config["programs"])
         session = _Session(programs, outages, [spec.metrics for spec in run.algorithm.programs if spec.metrics])
         shared = {host for flow in run.traffic for host in (flow.source, flow.target)}
         counters = ByteCounters()
@@ -144,6 +151,12 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         report_timing(run, counters, ports, Path(config["diverted_dir"]))
     not_started = session.list_pending()
     report_status("done", time=end, running=running, not_started=not_started, sent_bytes=ports.sent_bytes, usage=usage)
+
+
+def _begin_phase(offset_ns: int = 0) -> None:
+    """In virtual time, make what follows independent of how long imports and set-up have taken."""
+    if is_virtual_time():
+        align_clock_and_rng(offset_ns)
 
 
 def _read_counters(counters: ByteCounters, hosts: Hosts, names: Sequence[str]) -> None:
