@@ -16,37 +16,28 @@ workers i and m are neighbours in `graph`:
 
 The total convergence time counts the iterations of both optimisation and consensus. `_netmax_policy.py` derives it:
 
-    cost = mean iteration time * (0.9 + 0.1 * spectral gap of uniform selection / spectral gap of the policy)
-
-Workers first try their neighbours in random order. The monitor plans as soon as every link is measured, and then at
-growing intervals of at most `period`. If it finds no policy, the previous one stays in effect, or else uniform
-selection, and the results carry a warning.
-
-`solver: grid` minimises only the time to consensus, first plans after a whole period, and gives all workers equal
-iteration rates. It finds no policy if a worker's step outlasts another's slowest pull. Its extension `unequal_rates`
-drops that constraint, and selects uniformly among the fast links. A worker then keeps computing during a pull, for
-n <= MAX_AHEAD steps. Mixing in the older x_m would undo part of them, so it mixes in x_m + n v_i, where v_i is a moving
-average of the change of x_i per step.
+    cost = mean iteration time * (1 - c + c * spectral gap of uniform selection / spectral gap of the policy)
 
 Other details:
 
-* Contention delays pulls on equal links too. A worker reports a link as slower than its fastest only if, for some
-  k <= WINDOW, each of the last k pulls took over 1 + NOISE / k times as long. `solver: grid` omits this test.
-* A link that the policy leaves out is measured with an extra pull after `probe` idle intervals. With `solver: grid`,
-  so is any idle link.
+* `_netmax_planner.py` decides when links are measured and when the monitor plans. `_netmax_grid.py` has the
+  alternatives `solver: grid` and `unequal_rates`.
+* If the monitor finds no policy, the previous one stays in effect, or else uniform selection, and the results carry a
+  warning.
+* Two extensions are controls. `period: 0` selects peers uniformly. With `pull_fraction`, it also pulls less often,
+  which separates the effect of favouring fast links from that of using the slow ones less.
 * A learning rate change triggers an early policy update; lr * rho is held constant until then.
 * Workers replace lost neighbours with theirs, policies cover the live workers, and a restarted worker begins with a
   peer's model.
 """
 
 import math
-from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import accumulate, count
-from typing import Annotated, Literal, Self
+from itertools import count
+from typing import Annotated, Literal
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
@@ -63,37 +54,20 @@ from testbed.api import (
     Range,
     RoundOptions,
     Rounds,
-    Task,
     Traits,
     Vector,
     find_live_neighbours,
 )
 
-from ._netmax_policy import (
-    MAX_WEIGHT,
-    MIXING_RATE,
-    Matrix,
-    Policy,
-    estimate_unmeasured,
-    explain_infeasibility,
-    fill_unmeasured,
-    find_best_policy,
-    uses_grid,
-)
+from ._netmax_grid import GridPlanner, GridSelection, train_at_own_rate, uses_grid
+from ._netmax_planner import Planner
+from ._netmax_policy import CONSENSUS_FRACTION, MAX_WEIGHT, Matrix, Policy
 
-VELOCITY_DECAY = 0.8  # of the moving average v_i, with `unequal_rates`
-MAX_AHEAD = 4  # steps during one pull, with `unequal_rates`
 PATIENCE = 3  # consecutive periods without a policy that cause a warning
-MIN_INTERVAL = 0.1  # seconds between the monitor's first requests
-INTERVAL_GROWTH = 0.15  # the monitor's interval as a fraction of the elapsed time, until it reaches `period`
-NOISE = 4.0  # relative delay of a single pull that contention or a new connection can explain
-WINDOW = 8  # latest samples of a link that decide whether it is slow
-FLOAT_WIDTH = 24  # characters in the longest representation of a float
-GRID_OPTIONS = ("grid", "accuracy", "steps", "prune", "unequal_rates")  # setting any of them selects `solver: grid`
 
 
 @dataclass(frozen=True)
-class Hyper(GraphOptions):
+class Hyper(GridSelection):
     """Hyperparameters of NetMax."""
 
     period: Annotated[float, Ge(0), Le(1_000_000)] = 120.0
@@ -120,27 +94,17 @@ class Hyper(GraphOptions):
     """Mixing weight until the first policy arrives."""
     solver: Literal["auto", "grid"] = field(default="auto", kw_only=True)
     """`grid` counts only consensus time; setting grid, accuracy, steps, prune or unequal_rates also selects it."""
-
-    def __new__(cls, *_: object, **settings: object) -> Self:
-        """Record which options are given, since even `steps: 0`, the default, selects the grid solver."""
-        hyper = super().__new__(cls)
-        is_copy = all(item.name in settings for item in fields(cls) if item.init)  # as by `dataclasses.replace`
-        if not is_copy:
-            vars(hyper)["_given"] = tuple(settings)
-        return hyper
-
-    def __post_init__(self) -> None:
-        given = vars(self).pop("_given", ())
-        for name in GRID_OPTIONS:
-            is_set = name in given or getattr(self, name) != getattr(Hyper, name)
-            if is_set and self.solver == "auto":
-                object.__setattr__(self, "solver", "grid")
-        super().__post_init__()
+    consensus_fraction: Annotated[float, Gt(0), Lt(1)] = field(default=CONSENSUS_FRACTION, kw_only=True)
+    """c: assumed share of consensus in the convergence time; a larger one uses the slow links more often."""
+    pull_fraction: Annotated[float, Gt(0), Le(1)] = field(default=1.0, kw_only=True)
+    """Fraction of the steps in which a worker pulls from a uniformly chosen neighbour; needs `period: 0`."""
 
     def _iter_requirements(self) -> Iterator[tuple[object, str, Sequence[str]]]:
         yield from super()._iter_requirements()
         yield not self.unequal_rates, "unequal_rates: false", ("grid", "accuracy", "steps", "prune", "initial_weight")
-        yield self.period, "a period above 0", ("unequal_rates",)
+        yield self.period, "a period above 0", ("unequal_rates", "consensus_fraction")
+        yield self.solver == "auto", "solver: auto", ("consensus_fraction",)
+        yield not self.period, "period: 0", ("pull_fraction",)
 
 
 class NetMax(Algorithm[Hyper]):
@@ -152,12 +116,11 @@ class NetMax(Algorithm[Hyper]):
     reference = "Zhou et al., NetMax, ICDE 2021, arXiv:2009.05766"
     family = "gossip"
     status = "reconstructed"
-    published = ("period", "beta", "grid", "accuracy", "probe", "graph", "solver")
-    search_space = {"period": Range(5.0, 240.0)}
+    published = ("period", "beta", "grid", "accuracy", "probe", "graph", "solver", "consensus_fraction")
+    search_space = {"consensus_fraction": Range(0.02, 0.9)}
+    fallback_search_space = {"period": Range(5.0, 240.0)}
     fault_tolerance = "full"
     _graph: Graph = {}  # set when the worker starts
-    _planned_probs: Sequence[float] = ()  # the worker's p_i, once it has a policy
-    _probes: Task[None] | None = None  # the worker's measurement of the links that its policy leaves out
     _has_policy = False  # whether the monitor has ever found a policy
     _num_failures = 0  # consecutive periods in which it has found none
 
@@ -174,12 +137,14 @@ class NetMax(Algorithm[Hyper]):
         lr_rho = max(probs) * self.hyper.initial_weight
         node.publish(model, 0)  # peers pull the model that was published last
         if self.hyper.unequal_rates:
-            await self._train_at_own_rate(node, model, probs)
+            await train_at_own_rate(self, node, model, probs)
             return
 
         for step in count(1):
-            probs, lr_rho = self._update_policy(node, probs, lr_rho)
-            self.peer = self.choose_peer(node, self._prefer_unmeasured(node, probs))  # m ~ p_i
+            probs, lr_rho = self.update_policy(node, probs, lr_rho)
+            self.peer = self.choose_peer(node, self._planner.prefer_unmeasured(node, probs, self.iter_times))  # m ~ p_i
+            if self._skips_pull(node):
+                self.peer = node.rank
             self.start_time = node.now()
 
             # Pull x_m while computing g. A worker that draws itself only computes.
@@ -215,11 +180,20 @@ class NetMax(Algorithm[Hyper]):
             lr = await self._wait_for_interval(node, lr, node.now() - start_time)
             await rounds.broadcast(node.workers, "report", None, version=version)
             reports = await rounds.gather("seconds", node.workers, version=version, record=False)  # all T_i
-            if self._is_too_early(node, reports, node.now() - start_time):
+            if len(reports) < 2:
                 continue
-            policy = self._find_policy(node, reports)  # (P, rho)
+            times, adj = _read_reports(node, reports)  # T and d
+            if self._planner.is_too_early(times, adj, node.now() - start_time):
+                continue
+            policy = self._find_policy(node, times, adj)  # (P, rho)
             if policy is not None:
-                _send_policy(node, policy, reports, pad=not uses_grid(self.hyper))  # (p_i, rho) to each worker i
+                self._send_policy(node, policy, reports)  # (p_i, rho) to each worker i
+
+    @cached_property
+    def _planner(self) -> Planner:
+        if uses_grid(self.hyper):
+            return GridPlanner(self.hyper.period, self.hyper)
+        return Planner(self.hyper.period, getattr(self.hyper, "consensus_fraction", CONSENSUS_FRACTION))
 
     async def _start_worker(self, node: Node) -> list[float]:
         """Find the graph, start reporting to the monitor, and return a p_i that is uniform over the neighbours."""
@@ -239,29 +213,20 @@ class NetMax(Algorithm[Hyper]):
                 probs[rank] = 1 / len(neighbours)
         return probs
 
-    def _update_policy(self, node: Node, probs: list[float], lr_rho: float) -> tuple[list[float], float]:
+    def update_policy(self, node: Node, probs: list[float], lr_rho: float) -> tuple[list[float], float]:
         """Return the latest p_i and lr * rho from the monitor, or else the current ones."""
         while (policy := node.poll("policy")) is not None:
             lr_rho = policy.meta["lr_rho"]
             if self.hyper.peers == "planned":
                 probs = policy.meta["chances"]
-            self._planned_probs = probs
+            self._planner.planned_probs = probs
             for worker, prob in zip(node.workers, probs, strict=True):
                 node.log("chance", prob, worker)
         return probs, lr_rho
 
-    def _prefer_unmeasured(self, node: Node, probs: list[float]) -> list[float]:
-        """Restrict p_i to the unmeasured neighbours, if there are any and no policy has arrived."""
-        if self._planned_probs or uses_grid(self.hyper) or not self.hyper.period:
-            return probs
-        unmeasured = [0.0] * len(probs)
-        for rank, worker in enumerate(node.workers):
-            if not self.iter_times[rank] and node.is_alive(worker):
-                unmeasured[rank] = probs[rank]
-        total = sum(unmeasured)
-        if not total:
-            return probs
-        return [prob / total for prob in unmeasured]
+    def _skips_pull(self, node: Node) -> bool:
+        fraction: float = getattr(self.hyper, "pull_fraction", 1.0)  # a subclass may have its own hyperparameters
+        return fraction < 1 and node.rng.random() >= fraction
 
     def choose_peer(self, node: Node, probs: list[float]) -> int:
         """Draw m from p_i, restricted to the live workers. Replacements share the probability of lost neighbours."""
@@ -295,15 +260,10 @@ class NetMax(Algorithm[Hyper]):
     def _is_sparse(self) -> bool:
         return any(len(peers) < len(self._graph) - 1 for peers in self._graph.values())
 
-    @cached_property
-    def _samples(self) -> dict[int, deque[float]]:
-        """The latest iteration times with each peer, newest first."""
-        return defaultdict(lambda: deque(maxlen=WINDOW))
-
     def learn(self, node: Node, peer: int, seconds: float) -> None:
         """Update T_i[m] <- beta T_i[m] + (1 - beta) t, initialising it with the first sample."""
         beta = self.hyper.beta
-        self._samples[peer].appendleft(seconds)
+        self._planner.add_sample(peer, seconds)
         if self.iter_times[peer]:
             self.iter_times[peer] = beta * self.iter_times[peer] + (1 - beta) * seconds
         else:
@@ -315,7 +275,8 @@ class NetMax(Algorithm[Hyper]):
         while True:
             request = await node.recv("report")
             neighbours = self._find_neighbours(node)
-            meta: dict[str, object] = {"seconds": self._estimate_times(node)}
+            times = self._planner.estimate_times(node, self.iter_times, self.peer, node.now() - self.start_time)
+            meta: dict[str, object] = {"seconds": times}
             if self._is_sparse:
                 meta["neighbours"] = neighbours
             with suppress(PeerLostError):
@@ -323,49 +284,20 @@ class NetMax(Algorithm[Hyper]):
             if self.hyper.probe:
                 self._probe_idle_links(node, neighbours)
 
-    def _estimate_times(self, node: Node) -> list[float]:
-        """Return T_i, taking into account the pull in flight, which reveals a slow link before it completes."""
-        times = list(self.iter_times)
-        elapsed = node.now() - self.start_time
-        if uses_grid(self.hyper):
-            times[self.peer] = max(times[self.peer], times[node.rank], elapsed)
-            return times
-
-        peers = [rank for rank, worker in enumerate(node.workers) if rank != node.rank and node.is_alive(worker)]
-        measured = [peer for peer in peers if self._samples[peer]]
-        means = [math.fsum(self._samples[peer]) / len(self._samples[peer]) for peer in measured]
-        fastest = min(means, default=times[node.rank])
-        for peer in measured:
-            if not _is_slow(self._samples[peer], fastest):
-                times[peer] = fastest
-        if _is_slow([elapsed], fastest):
-            times[self.peer] = max(times[self.peer], elapsed)
-        return times
-
     def _probe_idle_links(self, node: Node, neighbours: Sequence[str]) -> None:
         """Measure the links that the policy avoids, whose recovery would otherwise go unnoticed."""
         idle_peers = []
         for peer, last_measured in enumerate(self.measured_at):
-            is_idle = node.now() - last_measured > self.hyper.probe * self._compute_interval(node.now())
+            is_idle = node.now() - last_measured > self.hyper.probe * self._planner.compute_interval(node.now())
             if is_idle and peer != self.peer and node.workers[peer] in neighbours:
                 idle_peers.append(peer)
-        if uses_grid(self.hyper):
-            for peer in idle_peers:
-                node.spawn(self.measure(node, peer))
-        elif self._probes is None or self._probes.done:
-            self._probes = node.spawn(self._measure_excluded(node, idle_peers))
-
-    async def _measure_excluded(self, node: Node, peers: list[int]) -> None:
-        """Probe those of the peers that the policy leaves out, one at a time, as they may share a link."""
-        for peer in peers:
-            if self._planned_probs and not self._planned_probs[peer]:
-                await self.measure(node, peer)
+        self._planner.probe(node, idle_peers, self.measure)
 
     async def measure(self, node: Node, peer: int) -> None:
         """Probe the link to a peer with an extra pull."""
-        await self._pull_timed(node, peer)
+        await self.pull_timed(node, peer)
 
-    async def _pull_timed(self, node: Node, peer: int) -> Message | None:
+    async def pull_timed(self, node: Node, peer: int) -> Message | None:
         """Pull another worker's model, and learn the time that an iteration with this pull would take."""
         start_time = node.now()
         self.measured_at[peer] = math.inf  # suppresses probes until this pull completes
@@ -378,75 +310,17 @@ class NetMax(Algorithm[Hyper]):
         self.measured_at[peer] = node.now()
         return pulled
 
-    async def _train_at_own_rate(self, node: Node, model: Vector, probs: list[float]) -> None:
-        """Run the worker loop of `unequal_rates`. The policy's `lr_rho` is the mixing weight itself."""
-        optimiser = node.optimiser()
-        velocity = np.zeros_like(model)  # v_i
-        weight = MIXING_RATE
-        step = 0
-        while True:
-            probs, weight = self._update_policy(node, probs, weight)
-            self.peer = self.choose_peer(node, probs)  # m ~ p_i
-            self.start_time = node.now()
-            pull = node.spawn(self._pull_timed(node, self.peer))
-
-            origin = model.copy()
-            num_steps = 0  # n
-            while num_steps < MAX_AHEAD:
-                step += 1
-                num_steps += 1
-                step_start = node.now()
-                gradient = await node.gradient(model)
-                optimiser.step(model, gradient.vector, node.get_weight(node.name) * node.lr)
-                self.learn(node, node.rank, node.now() - step_start)
-                node.publish(model, step)
-                if pull.done:
-                    break
-
-            pulled = await pull
-            if pulled is not None:
-                extrapolated = pulled.vector + num_steps * velocity  # x_m + n v_i
-                model += np.float32(weight) * (extrapolated - model)
-                node.log("weight", weight, pulled.sender)
-                node.publish(model, step)
-            change_per_step = (model - origin) / num_steps
-            velocity += np.float32(1 - VELOCITY_DECAY) * (change_per_step - velocity)
-            node.snapshot(model, step)
-
-    def _compute_interval(self, elapsed: float) -> float:
-        """Return the time between policies. Early ones rest on few samples, so they are replaced sooner."""
-        if uses_grid(self.hyper):
-            return self.hyper.period
-        return min(self.hyper.period, max(MIN_INTERVAL, INTERVAL_GROWTH * elapsed))
-
     async def _wait_for_interval(self, node: Node, lr: float, elapsed: float) -> float:
         """Sleep for up to T_s, or until the learning rate differs from `lr` by over 10%; return the current rate."""
-        interval = self._compute_interval(elapsed)
+        interval = self._planner.compute_interval(elapsed)
         for _ in range(10):  # nothing signals a change of the rate, so poll it
             if abs(node.lr - lr) <= 0.1 * lr:
                 await node.sleep(interval / 10)
         return node.lr
 
-    def _is_too_early(self, node: Node, reports: list[Message], elapsed: float) -> bool:
-        """Return whether to wait for a measurement of every step and link. A link may get a period to yield one."""
-        if uses_grid(self.hyper) or len(reports) < 2:
-            return False
-        times, adj = _read_reports(node, reports)
-        if not np.diag(times).all():
-            return True
-        is_measured = times + times.T > 0  # in either direction
-        return elapsed < self.hyper.period and not is_measured[adj > 0].all()
-
-    def _find_policy(self, node: Node, reports: list[Message]) -> Policy | None:
+    def _find_policy(self, node: Node, measured: Matrix, adj: Matrix) -> Policy | None:
         """Return the best policy for the workers that reported, in their order, or None if none is feasible."""
-        if len(reports) < 2:
-            return None
-        measured, adj = _read_reports(node, reports)  # T and d
-        times = fill_unmeasured(measured) if uses_grid(self.hyper) else estimate_unmeasured(measured, adj)
-        policy = None
-        if np.diag(times).all():  # the solver needs every compute time
-            policy = find_best_policy(times, self.hyper, adj)
-
+        policy = self._planner.plan(measured, adj)
         if policy is None:
             node.log("planned", 0.0)
             self._num_failures += 1
@@ -463,9 +337,17 @@ class NetMax(Algorithm[Hyper]):
         may_recover = self._has_policy or has_unmeasured_links
         if may_recover and self._num_failures < PATIENCE:
             return
-        reason, action = explain_infeasibility(fill_unmeasured(measured), adj)
+        reason, action = self._planner.explain_failure(measured, adj)
         effect = "kept an outdated one" if self._has_policy else "selected peers uniformly"
         node.warn(f"the monitor found no feasible policy, so workers {effect}: {reason}", action=action)
+
+    def _send_policy(self, node: Node, policy: Policy, reports: list[Message]) -> None:
+        """Send p_i and lr * rho to each worker that reported. The other workers get probability 0."""
+        ranks = _list_ranks(node, reports)
+        for row, report in enumerate(reports):
+            probs = np.zeros(len(node.workers))
+            probs[ranks] = policy.probs[row]
+            node.post(report.sender, "policy", meta=self._planner.encode(probs.tolist(), policy.lr_rho))
 
     def get_traits(self) -> Traits:
         return replace(
@@ -475,14 +357,6 @@ class NetMax(Algorithm[Hyper]):
             graph=self.hyper.graph_name,
             needs_lr_agreement=False,
         )
-
-
-def _is_slow(samples: Sequence[float], fastest: float) -> bool:
-    """Return whether a link's samples, newest first, exceed the time of the fastest link by more than noise."""
-    for num_samples, shortest in enumerate(accumulate(samples, min), start=1):
-        if shortest > (1 + NOISE / num_samples) * fastest:
-            return True
-    return False
 
 
 def _read_reports(node: Node, reports: list[Message]) -> tuple[Matrix, Matrix]:
@@ -499,22 +373,6 @@ def _read_reports(node: Node, reports: list[Message]) -> tuple[Matrix, Matrix]:
     is_linked = links | links.T  # after a failure, only one end may know of a new link
     complete_graph = 1.0 - np.eye(len(ranks))
     return times, np.where(is_linked, complete_graph, 0.0)
-
-
-def _send_policy(node: Node, policy: Policy, reports: list[Message], pad: bool = False) -> None:
-    """Send p_i and lr * rho to each worker that reported. The other workers get probability 0.
-
-    With `pad`, the size of a message, and hence its timing, does not depend on the digits of its numbers.
-    """
-    ranks = _list_ranks(node, reports)
-    for row, report in enumerate(reports):
-        probs = np.zeros(len(node.workers))
-        probs[ranks] = policy.probs[row]
-        meta = {"chances": probs.tolist(), "lr_rho": policy.lr_rho}
-        if pad:
-            numbers = [*probs.tolist(), policy.lr_rho]
-            meta["padding"] = " " * sum(FLOAT_WIDTH - len(str(number)) for number in numbers)
-        node.post(report.sender, "policy", meta=meta)
 
 
 def _list_ranks(node: Node, reports: list[Message]) -> list[int]:

@@ -37,6 +37,7 @@ tune:
   validation: 20%
   target: 84%
   space:
+    netmax: {period: {min: 5, max: 240}}
     no-monitor: {initial_weight: {min: 0.05, max: 0.5}}
 
 seeds: 101..106

@@ -68,6 +68,10 @@ class Algorithm(ABC, Generic[H]):
     """
     search_space: ClassVar[SearchSpace] = {}
     """The main hyperparameters and the values that `tune` tries for them, such as `{"local_steps": Range(1, 200)}`."""
+    fallback_search_space: ClassVar[SearchSpace] = {}
+    """Replaces the `search_space` of the same class if other settings rule that out, if `tune.space` names one of these
+    hyperparameters, or if a stored search began with them.
+    """
     extension_space: ClassVar[SearchSpace] = {}
     """The values of extensions, which `tune` tries only with `extensions: true`."""
     fixed_graph: ClassVar[str] = ""

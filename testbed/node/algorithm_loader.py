@@ -99,7 +99,9 @@ def _make_schema(cls: type[Algorithm[Any]]) -> AlgorithmSchema:
     # A subclass may inherit `extension_space` but replace `Hyper` or `search_space`.
     unsearched = {field.name for field in dataclasses.fields(cls.Hyper)}.difference(cls.search_space)
     extensions = {name: values for name, values in cls.extension_space.items() if name in unsearched}
-    return AlgorithmSchema(cls.Hyper, cls.roles, cls.search_space, extensions, cls.copied_from, cls)
+    owner = next(base for base in cls.__mro__ if "search_space" in vars(base))
+    fallback = vars(owner).get("fallback_search_space", {})
+    return AlgorithmSchema(cls.Hyper, cls.roles, cls.search_space, extensions, cls.copied_from, cls, fallback)
 
 
 @cache

@@ -71,7 +71,7 @@ BUILTIN_ALGORITHMS = {
     "streaming_diloco": BuiltinAlgorithm("Streaming DiLoCo"),
 }
 """One row per file in `algorithms/`, keyed by the name in experiment files."""
-HELPER_MODULES = {"_netmax_policy": "netmax"}
+HELPER_MODULES = {"_netmax_grid": "netmax", "_netmax_planner": "netmax", "_netmax_policy": "netmax"}
 """Modules in `algorithms/` that define no algorithm, each with the algorithm whose revision covers it."""
 
 

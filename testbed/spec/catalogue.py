@@ -32,6 +32,8 @@ class AlgorithmSchema:
     """See `testbed.api.Algorithm.copied_from`."""
     cls: type | None = None
     """The algorithm's class, which declares its traits."""
+    fallback_search_space: Mapping[str, Any] = field(default_factory=dict)
+    """See `testbed.api.Algorithm.fallback_search_space`."""
 
 
 def is_path(name: str) -> bool:

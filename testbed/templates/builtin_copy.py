@@ -82,8 +82,8 @@ def render_modules(name: str, template: str, class_name: str) -> dict[str, str]:
         module = pending.pop()
         sources[new_names[module]] = _SIBLING_IMPORT.sub(redirect_import, read_builtin(module))
     for module, new_name in new_names.items():
-        if module.startswith("_"):  # the docstring may refer to a helper
-            sources[name] = re.sub(rf"(algorithms/)?\b{module}\b", new_name, sources[name])
+        if module.startswith("_"):  # a docstring may refer to a helper
+            sources = {key: re.sub(rf"(algorithms/)?\b{module}\b", new_name, text) for key, text in sources.items()}
     sources[name] = _rename(_declare_origin(sources[name], old_class, template), old_class, class_name)
     return sources
 

@@ -355,6 +355,11 @@ def _select_revision(state: SearchState) -> Mapping[str, Search]:
     current = state.experiment.searches
     if state.rerun_stale or not (state.results / state.tuning_dir / TRIALS_DIR).is_dir():
         return current
+    for label, search in state.experiment.searches.items():
+        if search.plan_fallback and not has_begun({label: search}) and has_begun({label: search.plan_fallback()}):
+            problem = f"keeping the search of {label} by an earlier version, which varied other hyperparameters"
+            warn_once(f"{state.results / state.tuning_dir}: {problem}; use --rerun-stale to search again")
+            current = {**current, label: search.plan_fallback()}
     extended = {
         label: search.plan_with_extensions()
         for label, search in current.items()

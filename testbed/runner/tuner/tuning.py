@@ -132,7 +132,7 @@ def apply_stored_rates(sweep: Sweep, results: Path) -> list[RunSpec]:
 
 def restore_tuned(run: RunSpec, stored: RunSpec, search: Search | None) -> RunSpec:
     """Return a run with the stored values of the hyperparameters that `search`, or else a grid of rates, chooses."""
-    searched = search.plan_revision_1().space if search else [LR]  # it includes the current space
+    searched = [*search.space, *search.plan_revision_1().space] if search else [LR]
     space = {LR if key == EFFECTIVE_LR else key for key in searched}
     hyper = {key: value for key, value in run.algorithm.hyper.items() if key not in space}
     hyper |= {key: value for key, value in stored.algorithm.hyper.items() if key in space}

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain
+from itertools import chain, product
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, Field, PlainValidator, TypeAdapter, ValidationError, model_validator
@@ -166,6 +166,8 @@ class Search:
     """Function that returns the search of revision 1, which stored trials may follow."""
     plan_with_extensions: Callable[[], Search] | None = field(default=None, compare=False, repr=False)
     """Function that returns the search with the extensions that this one omits, which stored trials may follow."""
+    plan_fallback: Callable[[], Search] | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """Function that returns the search of the algorithm's fallback space, which stored trials may follow."""
     traits: tuple[dict[str, Any] | None, ...] = field(default=(), compare=False, repr=False)
     """The `stored_traits` of the algorithm at each point."""
 
@@ -225,7 +227,9 @@ def plan_searches(
         if label not in (*labels, ALL_ALGORITHMS):
             raise field_error(format_unknown(label, "the label of an algorithm", labels), "space", label)
     shared = tune.space.get(ALL_ALGORITHMS, {})
-    searched = sorted({key for config, schema in algorithms for key in _get_declared_space(config, schema)})
+    declared = {key for config, schema in algorithms for key in _get_declared_space(config, schema)}
+    fallbacks = {key for config, schema in algorithms for key in schema.fallback_search_space.keys() - config.hyper}
+    searched = sorted(declared | fallbacks)
     for key in shared:
         if key not in searched:
             problem = format_unknown(key, "a hyperparameter in the search space of an algorithm", searched)
@@ -236,43 +240,84 @@ def plan_searches(
     momenta = tune.momentum or MOMENTA.get(workload.optimiser, ())
     if workload.optimiser == "nesterov" and not (momenta.low if isinstance(momenta, Range) else min(momenta)):
         raise field_error("must be above 0 for nesterov.", "momentum")
-    default_rates = Range(workload.lr / LR_FACTOR, workload.lr * LR_FACTOR)
-    rates = {EFFECTIVE_LR: tune.effective_lr} if tune.effective_lr else {LR: tune.lr or default_rates}
     searches = {}
     for config, schema in algorithms:
-        overrides = dict(tune.space.get(config.label, {}))
-        own_rates = {LR: _check_rates(overrides.pop(LR), config)} if LR in overrides else rates
-        space: dict[str, Any] = {} if config.lr else dict(own_rates)
-        declared = _get_declared_space(config, schema)
-        if "local_epochs" in {*overrides, *config.hyper}:
-            if "local_steps" in {*overrides, *config.hyper}:
-                raise field_error("local_steps and local_epochs are alternatives; remove one.", "space", config.label)
-            declared = {key: values for key, values in declared.items() if key != "local_steps"}
-        try:
-            space |= _check_space(declared, config, schema, ())
-        except ValidationError as error:
-            details = error.errors()[0]
-            problem = f"search_space of {config.file or config.name} is invalid at {details['loc'][0]}"
-            raise field_error(f"{problem}: {details['msg']}", "trials") from None
-        inherited = {key: values for key, values in shared.items() if key in declared and key not in overrides}
-        space |= _check_space(inherited, config, schema, ("space", ALL_ALGORITHMS))
-        space |= _check_space(overrides, config, schema, ("space", config.label))
-        space |= {MOMENTUM: momenta} if momenta and config.sgd_momentum is None else {}
-        omitted = () if tune.extensions else declared.keys() & schema.extension_space.keys() - {*overrides, *shared}
-        plan = partial(
-            _plan_search, config=config, schema=schema, workload=workload, budget=tune.trials or 0, network=network
-        )
-        searches[config.label] = plan({key: values for key, values in space.items() if key not in omitted})
-        if omitted:  # earlier versions searched them
-            revision_1 = _LazySearch(partial(plan, space, revision=1))
-            extended = _LazySearch(partial(plan, space))
-            searches[config.label] = replace(
-                searches[config.label], plan_revision_1=revision_1, plan_with_extensions=extended
-            )
-        if not searches[config.label].points:
-            problem = f"no point in the search space of {config.label} is valid"
-            raise field_error(f"{problem}; set the conflicting hyperparameters in its entry.", "trials")
+        plan = partial(_plan_algorithm, tune, config, workload=workload, network=network)
+        fallback = replace(schema, search_space=schema.fallback_search_space)
+        if not fallback.search_space:
+            search = plan(schema)
+        elif _is_ruled_out(schema, config, tune.space.get(config.label, {})):
+            search = plan(fallback)
+        elif fallback.search_space.keys() & {*shared, *tune.space.get(config.label, {})}:
+            requested = {key: values for key, values in schema.search_space.items() if key in shared}
+            search = plan(replace(schema, search_space={**fallback.search_space, **requested}))
+        else:
+            earlier = _LazySearch(partial(plan, fallback))
+            revision_1 = _LazySearch(partial(_plan_revision_1, earlier))
+            search = replace(plan(schema), plan_revision_1=revision_1, plan_fallback=earlier)
+        searches[config.label] = search
     return searches
+
+
+def _plan_revision_1(plan: Callable[[], Search]) -> Search:
+    return plan().plan_revision_1()
+
+
+def _is_ruled_out(schema: AlgorithmSchema, config: AlgorithmConfig, own: SearchSpace) -> bool:
+    """Return whether an algorithm's search space is invalid with its entry, or with a value that `own` tries."""
+    variants = [{}, *({key: value} for key in own if key != LR for value in _list_extremes(own[key]))]
+    try:
+        for variant, (key, values) in product(variants, schema.search_space.items()):
+            validate_hparams(schema.hparams, {**config.hyper, **variant, key: _list_extremes(values)[0]})
+    except ValidationError:
+        return True
+    return False
+
+
+def _list_extremes(values: Range | Sequence[Any]) -> Sequence[Any]:
+    """Return the bounds of a range, or all choices."""
+    return [values.low, values.high] if isinstance(values, Range) else values
+
+
+def _plan_algorithm(
+    tune: TuneSection, config: AlgorithmConfig, schema: AlgorithmSchema, workload: Workload, network: Network | None
+) -> Search:
+    """Return the search of one algorithm."""
+    shared = tune.space.get(ALL_ALGORITHMS, {})
+    momenta = tune.momentum or MOMENTA.get(workload.optimiser, ())
+    default_rates = Range(workload.lr / LR_FACTOR, workload.lr * LR_FACTOR)
+    rates = {EFFECTIVE_LR: tune.effective_lr} if tune.effective_lr else {LR: tune.lr or default_rates}
+    overrides = dict(tune.space.get(config.label, {}))
+    own_rates = {LR: _check_rates(overrides.pop(LR), config)} if LR in overrides else rates
+    space: dict[str, Any] = {} if config.lr else dict(own_rates)
+    declared = _get_declared_space(config, schema)
+    if "local_epochs" in {*overrides, *config.hyper}:
+        if "local_steps" in {*overrides, *config.hyper}:
+            raise field_error("local_steps and local_epochs are alternatives; remove one.", "space", config.label)
+        declared = {key: values for key, values in declared.items() if key != "local_steps"}
+    try:
+        space |= _check_space(declared, config, schema, ())
+    except ValidationError as error:
+        details = error.errors()[0]
+        problem = f"search_space of {config.file or config.name} is invalid at {details['loc'][0]}"
+        raise field_error(f"{problem}: {details['msg']}", "trials") from None
+    inherited = {key: values for key, values in shared.items() if key in declared and key not in overrides}
+    space |= _check_space(inherited, config, schema, ("space", ALL_ALGORITHMS))
+    space |= _check_space(overrides, config, schema, ("space", config.label))
+    space |= {MOMENTUM: momenta} if momenta and config.sgd_momentum is None else {}
+    omitted = () if tune.extensions else declared.keys() & schema.extension_space.keys() - {*overrides, *shared}
+    plan = partial(
+        _plan_search, config=config, schema=schema, workload=workload, budget=tune.trials or 0, network=network
+    )
+    search = plan({key: values for key, values in space.items() if key not in omitted})
+    if omitted:  # earlier versions searched them
+        revision_1 = _LazySearch(partial(plan, space, revision=1))
+        extended = _LazySearch(partial(plan, space))
+        search = replace(search, plan_revision_1=revision_1, plan_with_extensions=extended)
+    if not search.points:
+        problem = f"no point in the search space of {config.label} is valid"
+        raise field_error(f"{problem}; set the conflicting hyperparameters in its entry.", "trials")
+    return search
 
 
 def _get_declared_space(config: AlgorithmConfig, schema: AlgorithmSchema) -> SearchSpace:
@@ -301,7 +346,7 @@ def _check_space(space: SearchSpace, config: AlgorithmConfig, schema: AlgorithmS
         if not (values.high > values.low > (0 if values.log else -math.inf) if isinstance(values, Range) else values):
             raise field_error("expected choices, or a Range with low < high and, on a log scale, low > 0.", *loc, key)
         try:
-            items = [values.low, values.high] if isinstance(values, Range) else values
+            items = _list_extremes(values)
             items = [serialise(validate_values(schema.hparams, {**config.hyper, key: item})[key]) for item in items]
         except ValidationError as error:
             raise prefix_errors(error, *loc) from None

@@ -44,8 +44,8 @@ def test_copy_is_identical_under_a_schedule(template: str, tmp_path: Path) -> No
 
 def test_helper_modules_are_copied_and_the_generated_test_passes(tmp_path: Path) -> None:
     scaffold = copy_algorithm("mine", "NetMax", tmp_path)
-    assert scaffold.helpers == (tmp_path / "mine_policy.py",)
-    assert "_netmax_policy" not in scaffold.algorithm.read_text()
+    assert {path.name for path in scaffold.helpers} == {"mine_grid.py", "mine_planner.py", "mine_policy.py"}
+    assert not any("_netmax_" in path.read_text() for path in (scaffold.algorithm, *scaffold.helpers))
     runpy.run_path(str(scaffold.test))["test_matches_the_original"]()
 
 

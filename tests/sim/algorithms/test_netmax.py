@@ -12,17 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy.optimize import linprog
 
-from algorithms import _netmax_policy, netmax
-from algorithms._netmax_policy import (
-    Matrix,
-    Policy,
-    compute_mixing_matrix,
-    fill_unmeasured,
-    find_best_policy,
-    is_connected,
-    maximise_entropy,
-    solve_lp,
-)
+from algorithms import _netmax_grid
+from algorithms._netmax_grid import compute_mixing_matrix, fill_unmeasured, find_best_policy, maximise_entropy, solve_lp
+from algorithms._netmax_policy import Matrix, Policy, is_connected
 from algorithms.netmax import Hyper, NetMax
 from testbed.api import Node
 from testbed.network.model import Channel, Network
@@ -50,7 +42,7 @@ def build_rack_times(slowdown: float) -> Matrix:
 def find_exact_policy(times: Matrix, hyper: Hyper) -> Policy | None:
     """Find a policy with exactly equal mean iteration times, as in the paper."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(_netmax_policy, "SLACK", 0.0)
+        patch.setattr(_netmax_grid, "SLACK", 0.0)
         return find_best_policy(times, hyper)
 
 
@@ -114,14 +106,14 @@ def test_policy_solves_linear_programme(times: Matrix, fraction: float, scale: f
     mean_times = rows * times.ravel()
     reference = linprog(
         np.eye(5).ravel(), A_eq=rows, b_eq=np.ones(5),
-        A_ub=np.vstack([mean_times, -mean_times]), b_ub=np.repeat([mean, -(1 - 2 * _netmax_policy.SLACK) * mean], 5),
+        A_ub=np.vstack([mean_times, -mean_times]), b_ub=np.repeat([mean, -(1 - 2 * _netmax_grid.SLACK) * mean], 5),
         bounds=np.stack([(2 * lr_rho * adj).ravel(), np.ones(25)], axis=1),
     )  # fmt: skip
     assert feasible[0] == reference.success
     if reference.success:
         assert np.trace(policy[0]) == pytest.approx(reference.fun, abs=1e-6)
         means = (policy[0] * times).sum(axis=1)
-        assert means.max() <= mean * (1 + 1e-6) and means.min() >= (1 - 2 * _netmax_policy.SLACK) * mean * (1 - 1e-6)
+        assert means.max() <= mean * (1 + 1e-6) and means.min() >= (1 - 2 * _netmax_grid.SLACK) * mean * (1 - 1e-6)
         assert (policy[0] >= 2 * lr_rho * adj - 1e-9).all() and np.allclose(policy[0].sum(axis=1), 1)
 
 
@@ -386,5 +378,35 @@ def test_unequal_rates_drop_the_slow_diagonals_in_any_order() -> None:
     order = np.array([2, 0, 1, 3])
     for index in (np.ix_(range(4), range(4)), np.ix_(order, order)):
         policy = find_best_policy(times[index], Hyper(unequal_rates=True))
-        assert policy is not None and policy.lr_rho == pytest.approx(netmax.MIXING_RATE)
+        assert policy is not None and policy.lr_rho == pytest.approx(_netmax_grid.MIXING_RATE)
         np.testing.assert_allclose(policy.probs, (np.array([[0, 1, 0, 1], [1, 0, 1, 0]] * 2) / 2)[index])
+
+
+def test_control_pulls_uniformly_in_a_fraction_of_its_steps() -> None:
+    hyper = Hyper(period=0, pull_fraction=0.25)
+    result, _ = solve(NetMax, hyper, workers=4, horizon=30.0)
+    pulls = [row for row in result.notes if row["name"] == "weight" and row["node"] == "w1"]
+    num_steps = max(get_models(result, "w1"))
+    for peer in ("w2", "w3", "w4"):
+        expected = num_steps * 0.25 / 3
+        assert sum(row["peer"] == peer for row in pulls) == pytest.approx(expected, abs=4 * expected**0.5)
+    assert {row["value"] for row in pulls} == {0.5}
+    assert NetMax(hyper).list_extensions() == ["pull_fraction", "period"]
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{"pull_fraction": 0.5}, {"consensus_fraction": 0.5, "period": 0}, {"consensus_fraction": 0.5, "solver": "grid"}],
+)
+def test_fractions_are_refused_where_they_have_no_effect(settings: dict) -> None:
+    with pytest.raises(ValueError, match="fraction has no effect without"):
+        Hyper(**settings)
+
+
+@pytest.mark.parametrize("fraction", [0.02, 0.1, 0.3])
+def test_consensus_fraction_weights_the_cost(fraction: float) -> None:
+    """Between racks of four, the probability q of a link gives the time 0.1 + 1.6 q and the relative gap 7 q."""
+    q = np.linspace(1e-4, 1 / 7, 100_000)
+    costs = (0.1 + 1.6 * q) * (1 - fraction + fraction / (7 * q))
+    policy = find_best_policy(build_rack_times(1), Hyper(consensus_fraction=fraction))
+    assert policy is not None and policy.probs[0, 4] == pytest.approx(q[costs.argmin()], rel=1e-3)

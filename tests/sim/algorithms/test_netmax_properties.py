@@ -13,7 +13,8 @@ import numpy as np
 import pytest
 from scipy.optimize import linprog
 
-from algorithms._netmax_policy import Matrix, find_best_policy, is_connected
+from algorithms._netmax_grid import find_best_policy
+from algorithms._netmax_policy import Matrix, is_connected
 from algorithms.netmax import Hyper, NetMax
 from testbed.engines.sim.trial import Trial, trial
 from testbed.network.model import Channel, Network

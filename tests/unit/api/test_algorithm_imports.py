@@ -16,10 +16,11 @@ ALLOWED = {"testbed.api", "numpy", "scipy", "annotated_types", "dataclasses", "t
 
 @pytest.mark.parametrize("path", sorted(ALGORITHMS_DIR.glob("*.py")), ids=lambda path: path.name)
 def test_imports_are_allowed(path: Path) -> None:
+    algorithm = HELPER_MODULES.get(path.stem, path.stem)
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.Import):
             names = [alias.name for alias in node.names]
-        elif isinstance(node, ast.ImportFrom) and node.level == 1 and HELPER_MODULES.get(node.module) == path.stem:
+        elif isinstance(node, ast.ImportFrom) and node.level == 1 and HELPER_MODULES.get(node.module) == algorithm:
             continue  # its own helper, which this test also checks
         elif isinstance(node, ast.ImportFrom):
             members = [f"{node.module}.{alias.name}" for alias in node.names]
