@@ -12,20 +12,23 @@ import pytest
 from algorithms.adpsgd import ADPSGD, Hyper
 from testbed.network.model import Channel
 from testbed.network.presets import UNSHAPED, mesh, star
+from testbed.record.caveat import decode_caveat
 from tests.support.gossip import FINAL_VERSION, ConstantGradient, perturb, with_perturbed_init
 from tests.support.marks import mark_exhaustive
-from tests.support.quadratic import get_models, get_notes, solve
+from tests.support.quadratic import Quadratic, get_models, get_notes, solve
 
 LINK = Channel(20e6, 0.03)
 """Link slow enough for local steps to overlap with exchanges."""
 
 
 @pytest.mark.parametrize("graph", ["ring", "exponential", "complete"])
-@pytest.mark.parametrize(("workers", "at_once"), [(2, True), (5, True), (8, True), (8, False)])
-def test_averaging_preserves_sum_and_gradients(workers: int, at_once: bool, graph: str) -> None:
+@pytest.mark.parametrize(
+    ("workers", "options"), [(2, {}), (5, {}), (8, {}), (8, {"at_once": False}), (5, {"wait_free": False})]
+)
+def test_averaging_preserves_sum_and_gradients(workers: int, options: dict[str, bool], graph: str) -> None:
     problem, steps = ConstantGradient(workers), 100
     result, _ = solve(
-        with_perturbed_init(ADPSGD, steps), Hyper(graph, at_once=at_once),  # type: ignore[arg-type]
+        with_perturbed_init(ADPSGD, steps), Hyper(graph, **options),  # type: ignore[arg-type]
         workers=workers, problem=problem, horizon=200.0,
         speeds=tuple(1 + 0.3 * rank for rank in range(workers)), network=star([(LINK, LINK)] * workers),
     )  # fmt: skip
@@ -90,6 +93,37 @@ def test_only_active_workers_block() -> None:
         nodes = [snapshot.node for snapshot in result.snapshots if snapshot.time > 20]  # skip connection setup
         assert nodes.count("w1") == pytest.approx(40 / 0.02, abs=2)
         assert nodes.count("w2") == pytest.approx(40 * active, abs=ahead + 2)
+
+
+def test_replying_worker_waits_unless_wait_free() -> None:
+    """A reply and its receipt take a 2 s RTT, as does an exchange. At most two gradients overlap it, not 100."""
+    slow = Channel(2e6, 0.5)
+    hyper = Hyper(passive="w1", wait_free=False)
+    result, _ = solve(ADPSGD, hyper, workers=2, network=star([(slow, slow)] * 2), horizon=60.0)
+    nodes = [snapshot.node for snapshot in result.snapshots if snapshot.time > 20]
+    assert nodes.count("w2") == pytest.approx(40 / 2.02, abs=1)
+    assert nodes.count("w2") - 1 <= nodes.count("w1") <= 2 * nodes.count("w2") + 2
+
+
+def test_models_go_in_turn_unless_wait_free() -> None:
+    """A model takes 0.4 s, so at most 25 exchanges in turn fit into 20 s."""
+    link = Channel(20e6, 0.002)
+    problem = Quadratic(2)
+    problem.workload = replace(problem.workload, payload=1_000_000)
+    settings = {"network": star([(link, link)] * 2), "problem": problem}
+    counts = []
+    for wait_free in (True, False):
+        result, _ = solve(ADPSGD, Hyper(wait_free=wait_free), workers=2, horizon=20.0, **settings)
+        counts.append(len(get_notes(result, "averaged")) / 2)
+    assert counts[0] > 25 >= counts[1] > 20
+
+
+@pytest.mark.parametrize(
+    ("graph", "workers", "is_noted"), [("complete", 4, True), ("complete", 2, False), ("ring", 5, False)]
+)
+def test_note_on_a_graph_that_the_paper_does_not_cover(graph: str, workers: int, is_noted: bool) -> None:
+    result, _ = solve(ADPSGD, Hyper(graph), workers=workers, horizon=0.2)  # type: ignore[arg-type]
+    assert any(decode_caveat(row["name"], "adpsgd") for row in result.notes) == is_noted
 
 
 def test_paced_all_limits_passive_workers() -> None:

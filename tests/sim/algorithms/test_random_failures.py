@@ -27,8 +27,11 @@ GOSSIP = [
     ("adpsgd", {"graph": "complete"}),
     ("adpsgd", {"graph": "bipartite"}),
     ("adpsgd_pull", {"graph": "ring"}),
+    ("adpsgd", {"wait_free": False}),
+    ("adpsgd", {"wait_free": False, "graph": "complete"}),
+    ("netmax", {"period": 0.0, "pull_fraction": 0.3, "graph": "ring"}),
 ]
-GOSSIP_SEEDS = list_seeds(range(14))
+GOSSIP_SEEDS = list_seeds(range(30))
 
 
 @pytest.mark.parametrize("seed", GOSSIP_SEEDS)
