@@ -37,17 +37,11 @@ class Hyper:
 class Mine(netmax.NetMax):
     Hyper = Hyper
 """
-EARLIER = """
-from algorithms import netmax
-
-class Mine(netmax.NetMax):
-    search_space = netmax.NetMax.fallback_search_space
-"""
 EXPERIMENT = """
-network: {preset: mesh, workers: 3, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
+network: {preset: mesh, workers: 3, link: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 100 ms}
-algorithms: [./mine.py]
+algorithms: [netmax]
 horizon: {time: 3 s, evaluate_every: 0.5 s, target: 60%}
 tune: {trials: 2}
 engine: sim
@@ -120,13 +114,13 @@ def test_stored_search_of_the_period_resumes(tmp_path):
         result = run_without_report(tmp_path, "x.yaml", *options)
         assert result.returncode == 0, result.stderr
         (spec,) = load_results(tmp_path / "results", "x").specs.values()
-        return set(spec.algorithm.hyper), "keeping the search of mine" in result.stderr
+        return set(spec.algorithm.hyper), "keeping the search of netmax" in result.stderr
 
-    (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    (tmp_path / "mine.py").write_text(EARLIER)
+    earlier = "trials: 2, space: {netmax: {period: {min: 5, max: 240}}}"  # the trials of an earlier version
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 2", earlier))
     assert run() == ({"period"}, False)
     stored = {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")}
-    (tmp_path / "mine.py").write_text(EARLIER.replace("search_space = netmax.NetMax.fallback_search_space", "pass"))
+    (tmp_path / "x.yaml").write_text(EXPERIMENT)
     assert run() == ({"period"}, True)
     assert {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")} == stored
     assert run("--rerun-stale") == ({"consensus_fraction"}, False)
