@@ -173,7 +173,7 @@ class NodeImpl(StagesMixin):
 
     def enable_immediate_sends(self, try_send: Callable[[str, Frame], bool]) -> None:
         """Skip the task per peer for frames that `try_send` accepts, unless sends must be monitored or delayed."""
-        if self._send_delay:
+        if self._send_delay or self._run.heartbeats:
             return
         first_outage = min((failure.time for failure in self._run.failures), default=math.inf)
 
@@ -674,7 +674,7 @@ class NodeImpl(StagesMixin):
         self._add_message((sender, self.name, header.tag, version, header.size, header.send_time, self.now()))
         if self._rounds is not None and (header.payload or header.padding):
             self._rounds.has_received = True
-        if self._run.failures:
+        if self.has_outages:
             self._observe(sender, vector)
         if self._lr.is_agreed and header.tag not in (JOIN, PING, PONG):
             self._lr.on_message(header.tag.endswith(_COLLECTIVE_TAGS))

@@ -13,11 +13,13 @@ class EngineInfo(NamedTuple):
     """Whether runs use the host's kernel and wall clock, and must therefore execute locally, one at a time."""
     needs_kernel: bool = False
     """Whether each run boots the guest kernel."""
+    real_network: bool = False
+    """Whether the hosts are separate machines, so that the file's links are only a prediction of their network."""
 
     @property
     def simulated(self) -> bool:
         """Whether the network is a model rather than a kernel's network stack."""
-        return not self.emulated
+        return not (self.emulated or self.real_network)
 
 
 ENGINES = {

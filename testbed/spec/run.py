@@ -501,6 +501,8 @@ class RunSpec:
     """Seconds without a response after which a node regards a peer as lost; see `detects_failures`."""
     failure_model: FailureModel | None = None
     """Source of `failures` if they depend on the seed. Runs with different seeds are compared by this field."""
+    heartbeats: bool = field(default=False, metadata={"omit_default": True})
+    """Whether nodes watch their peers and survive their loss from the start, even if no outage is scheduled."""
     captures: tuple[Capture, ...] = field(default=(), compare=False, metadata={"transient": True})
     """Packet captures to write. They do not affect the results, and are not part of the stored spec."""
 
@@ -608,10 +610,25 @@ class RunSpec:
             return False
         return not (self.traffic or has_random_loss(self.network, self.changes))
 
+    @property
+    def expects_failures(self) -> bool:
+        """Whether the loss of a peer is an event for the algorithm, rather than an error."""
+        return self.heartbeats or bool(self.failures)
+
     @cached_property
+    def heartbeat_start(self) -> float:
+        """Time from which nodes exchange heartbeats, or infinity.
+
+        Only outages that reset no connection need them, and an outage must have no effect before its time.
+        """
+        if self.heartbeats:
+            return 0.0
+        return min((failure.time for failure in self.failures if failure.kind != CRASH), default=math.inf)
+
+    @property
     def detects_failures(self) -> bool:
-        """Whether nodes exchange heartbeats, which they need only for outages that reset no connection."""
-        return any(failure.kind != CRASH for failure in self.failures)
+        """Whether nodes exchange heartbeats at any time."""
+        return self.heartbeat_start < math.inf
 
     def get_failed_hosts(self, time: float) -> set[str]:
         """Return the hosts that are down or paused at `time`."""

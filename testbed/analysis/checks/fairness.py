@@ -26,6 +26,7 @@ from testbed.analysis.quantities import format_time
 from testbed.analysis.text.tuning import count_configurations, list_searched
 from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import Caveat
+from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 from testbed.spec.run import RunSpec
 
@@ -163,8 +164,10 @@ def check_knowledge(comparison: Checked) -> Iterator[Caveat]:
 
     if any(run.workload.get_lrs(1, 0, 1) for run in runs.values()):
         text = "The learning rate schedule follows the samples of all workers, a count that nodes read at no cost"
+        if any(ENGINES[run.engine].real_network for run in runs.values()):
+            text = "The learning rate schedule follows the samples of all workers, as far as messages have told a node"
         yield Caveat("knowledge", "note", text)
-    if any(run.detects_failures for run in runs.values()):
+    if any(run.detects_failures and not run.heartbeats for run in runs.values()):
         yield Caveat("knowledge", "note", "Nodes send heartbeats only from the first silent or paused host onwards")
     grouped = tuple(label for label, run in runs.items() if run.algorithm.traits.groups_by_site)
     if grouped:

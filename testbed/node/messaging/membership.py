@@ -18,7 +18,7 @@ from testbed.node.messaging.failure_detector import PING, PONG, FailureDetector
 from testbed.node.messaging.point_to_point import CURRENT_MODEL, PointToPointMixin
 from testbed.node.placement import Participants
 from testbed.spec import note_names
-from testbed.spec.run import CRASH, RunSpec
+from testbed.spec.run import RunSpec
 
 JOIN = "\0join"
 """Tag of the message with which a restarted node opens a connection to another node."""
@@ -41,7 +41,7 @@ class MembershipMixin(PointToPointMixin):
         def initial_model(self) -> Vector: ...
 
     def _init_membership(self) -> None:
-        self.restarted, self.has_outages = False, bool(self._run.failures)
+        self.restarted, self.has_outages = False, self._run.expects_failures
         self.is_ending: Callable[[], bool] = lambda: False
         """Predicate for the end of the run, when peers close their connections without having failed."""
         self._awaits_model = False
@@ -61,8 +61,7 @@ class MembershipMixin(PointToPointMixin):
         self._detector: FailureDetector | None = None
         if self._run.detects_failures:
             ping = partial(self.post, tag=PING)
-            # An outage must have no effect before its time, so the pings start with the first one that needs them.
-            start = min(failure.time for failure in self._run.failures if failure.kind != CRASH)
+            start = self._run.heartbeat_start
             timeout = self._run.failure_timeout
             self._detector = FailureDetector(timeout, self.tasks, ping, self._on_suspect, lambda: self.now() >= start)
 
@@ -147,8 +146,8 @@ class MembershipMixin(PointToPointMixin):
                 self.log(note_names.STALLED, since, peer)
 
     def is_expected(self, error: BaseException) -> bool:
-        """Return whether an exception results from the run's scheduled failures rather than from a bug."""
-        return isinstance(error, PeerLostError) and bool(self._run.failures) and error.peer in self.indices
+        """Return whether an exception results from the failure of a host rather than from a bug."""
+        return isinstance(error, PeerLostError) and self.has_outages and error.peer in self.indices
 
     def absorb_error(self, error: BaseException) -> bool:
         """Record the unhandled error of a background task if it is expected, and return whether it is."""

@@ -34,6 +34,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
     compute = section.to_compute(network.workers, workload.batch_size) if section else Compute(0.0)
     model = experiment.failures.model
     failures = {seed: resolve_failures(model, seed, experiment.horizon.time, network) for seed in experiment.seeds}
+    heartbeats = ENGINES[experiment.engine].real_network if experiment.heartbeats is None else experiment.heartbeats
     return [
         RunSpec(
             experiment=experiment.name,
@@ -48,6 +49,7 @@ def expand(experiment: Experiment) -> list[RunSpec]:
             failures=failures[seed],
             failure_model=model if model.churn else None,
             failure_timeout=experiment.failure_timeout,
+            heartbeats=heartbeats and not algorithm.programs,
             traffic=traffic,
             events=events,
             sim=experiment.sim.to_flow_model(),

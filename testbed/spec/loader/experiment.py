@@ -134,6 +134,8 @@ class Experiment(Section):
     horizon: Annotated[HorizonSection, Field(examples=["{time: 120 s, evaluate_every: 2 s, target: 80%}"])]
     failures: Annotated[Failures, PlainValidator(_parse_failures), Field(examples=[FAILURES_EXAMPLE])] = Failures()
     failure_timeout: Annotated[Duration, Field(gt=0, examples=["10 s"])] = FAILURE_TIMEOUT
+    heartbeats: Annotated[bool | None, Field(examples=["true"])] = None
+    """Whether nodes watch their peers even if no outage is scheduled. By default, they do so only on real hosts."""
     programs: Programs = ()
     engine: Annotated[Engine, Field(examples=["virtual"])] = "virtual"
     sim: Annotated[SimSection, Field(examples=["{slow_start: false}"])] = SimSection()

@@ -32,7 +32,7 @@ def check_failures(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
         yield _describe_unused("failures: no host fails within horizon.time in any seed", "lower mttf")
     detecting = {run.experiment: run for run in runs if run.detects_failures and not run.algorithm.programs}
     if not detecting and any(run.failure_timeout != FAILURE_TIMEOUT for run in runs):
-        scope = 'it applies only to algorithms, and to outages of kind "silent" or "pause"'
+        scope = 'it applies only to algorithms, with heartbeats or outages of kind "silent" or "pause"'
         yield _describe_unused(f"failure_timeout is ignored: {scope}")
     for run in detecting.values():
         rtt = _estimate_max_rtt(run)
@@ -198,6 +198,8 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
         if any(getattr(run.horizon, key) for run in programs):
             text = f"horizon.{key} does not stop programs, which run until they exit or until horizon.time"
             yield _describe_unused(text, "stop within the program")
+    if not algorithms and any(config.experiment.heartbeats for config in sweep.configs):
+        yield _describe_unused("heartbeats does not apply to programs")
     if any(run.tcp.ring_pacing for run in sweep.runs):
         rings = [run for run in algorithms if run.algorithm.traits.uses_rings is not False]
         if not any(run.tcp.ring_pacing and run.tcp.congestion != "bbr" for run in rings):
