@@ -83,6 +83,8 @@ class Guest:
 
     def is_last(self, item: Snapshot | Replicas) -> bool:
         """Return whether the slots still describe a submission, so that no process has received a later one."""
+        if self.spool is not None:  # a single process evaluates a real-time run
+            return True
         if isinstance(item, Replicas):
             return bool(self.slots[-1].floats[Slot.TIME] == item.time)
         name = item.node if item.distance is None else MEAN  # the average follows a server's model in the same slot

@@ -10,7 +10,7 @@ import asyncio
 import os
 import select
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
@@ -18,9 +18,10 @@ from testbed.api import ComputeError, Tensor
 from testbed.compute.client import SlotBackend
 from testbed.compute.job_channel import JobChannel
 from testbed.compute.jobs import SnapshotSink, run_job
-from testbed.compute.shared_memory import Slot
+from testbed.compute.shared_memory import Slot, Status
 from testbed.workload.objective import Objective
 
+ObjectiveLoader = Callable[[], Objective]
 NICENESS = 5
 """Nice increment of training processes, which gives priority to network I/O."""
 
@@ -40,9 +41,12 @@ class InlineChannel(JobChannel):
 
 
 class ProcessChannel(JobChannel):
-    """Job channel to a child process that exits with its parent."""
+    """Job channel to a child process that exits with its parent.
 
-    def __init__(self, slots: Sequence[Slot], index: int, objective: Objective) -> None:
+    Given a function, the child loads the objective itself. A GPU requires this, as CUDA does not survive a fork.
+    """
+
+    def __init__(self, slots: Sequence[Slot], index: int, objective: Objective | ObjectiveLoader) -> None:
         super().__init__(slots[index])
         self._pending = False
         self._socket, child_socket = socket.socketpair()
@@ -91,14 +95,22 @@ class ProcessChannel(JobChannel):
         return bool(poll.poll(timeout_ms))
 
 
-def _train(control: socket.socket, slots: Sequence[Slot], index: int, objective: Objective) -> NoReturn:
+def _train(
+    control: socket.socket, slots: Sequence[Slot], index: int, objective: Objective | ObjectiveLoader
+) -> NoReturn:
     """Run jobs until the worker exits."""
     try:
         os.closerange(3, control.fileno())  # duplicates of the worker's pipes would suppress EOF
         os.closerange(control.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
         os.nice(NICENESS)
         while control.recv(1):
-            run_job(objective, slots, index, _reject_snapshot)
+            try:
+                objective = objective() if callable(objective) else objective
+            except Exception as error:  # reported as the result of the job
+                slots[index].header[Slot.STATUS] = Status.FAILED
+                slots[index].text = f"loading the workload failed: {type(error).__name__}: {error}"
+            else:
+                run_job(objective, slots, index, _reject_snapshot)
             control.send(b".")
     except (BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
         pass  # the worker has exited
@@ -115,10 +127,12 @@ class RealTimeBackend(SlotBackend):
 
     def __init__(
         self, slots: Sequence[Slot], index: int, rank: int, tensors: tuple[Tensor, ...], objective: Objective,
-        sink: SnapshotSink,
+        sink: SnapshotSink, jobs: JobChannel | None = None,
     ) -> None:  # fmt: skip
+        """Create the backend. By default, a worker's `jobs` run in a fork of this process."""
         slot = 2 * index
-        jobs = ProcessChannel(slots, slot, objective) if rank >= 0 else InlineChannel(slots, slot, objective, sink)
+        if jobs is None:
+            jobs = ProcessChannel(slots, slot, objective) if rank >= 0 else InlineChannel(slots, slot, objective, sink)
         super().__init__(slots, rank, tensors, jobs, InlineChannel(slots, slot + 1, objective, sink))
 
     def add_busy_time(self, seconds: float) -> None:

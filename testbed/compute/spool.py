@@ -44,10 +44,15 @@ class Spool:
 def claim_files(directory: Path) -> list[Path]:
     """Claim all complete files and return them oldest first. A missing directory is treated as empty."""
     try:
-        paths = sorted(directory.glob(f"*{SPOOL_SUFFIX}"), key=lambda path: path.stat().st_mtime_ns)
+        paths = sorted(directory.glob(f"*{SPOOL_SUFFIX}"), key=_get_write_order)
         return [path.rename(path.with_suffix(".claimed")) for path in paths]
     except FileNotFoundError:
         return []
+
+
+def _get_write_order(path: Path) -> tuple[int, int, str]:
+    """Return a sort key. Modification times are coarse, so the number in the name breaks ties."""
+    return path.stat().st_mtime_ns, len(path.name), path.name
 
 
 def consume_file(path: Path) -> Snapshot | Replicas:

@@ -10,6 +10,7 @@ import asyncio
 import gc
 import json
 import os
+import signal
 import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -55,6 +56,10 @@ class RunContext:
     """Factory for a node's compute backend, called in the node's process."""
     loop_class: type[NodeLoop]
     records_dir: Path
+    make_node: Callable[..., NodeImpl] = NodeImpl
+    make_transport: Callable[..., TcpTransport] = TcpTransport
+    closes_late: bool = False
+    """Whether a node keeps its connections open after the end, until it is killed. Its peers' clocks may be behind."""
 
 
 def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes, setns: Callable[[], None]) -> None:
@@ -98,7 +103,7 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes,
             first_outage = min(failure.time for failure in failures)
             incarnation = Incarnation(start_time, clock, node.on_peer_restarted, first_outage)
         callbacks = node.deliver, node.on_peer_lost
-        node.transport = transport = TcpTransport(
+        node.transport = transport = context.make_transport(
             node.name, context.addresses, context.run.tcp, *callbacks, incarnation, participants.wire_names
         )
         transports.append(transport)
@@ -106,7 +111,7 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes,
 
     try:
         participants = Participants(context.run, context.participants)
-        node = NodeImpl(context.run, placement, participants, context.make_backend(placement), journal)
+        node = context.make_node(context.run, placement, participants, context.make_backend(placement), journal)
         transport = make_transport(node, 0.0)
         await transport.listen()
         _report(pipes, placement, "listening")
@@ -129,7 +134,11 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes,
             journal.write("connections", node=placement.name, peer=peer, **delta.to_row())
         supervisor.node.submit_final_snapshot()
         output.flush()
+        if context.closes_late:
+            journal.close()
         _report(pipes, placement, "ended", time=node.now())
+        while context.closes_late:
+            signal.pause()
     finally:
         journal.close()
 

@@ -9,6 +9,7 @@ in sync.
 from __future__ import annotations
 
 import asyncio
+import math
 import mmap
 import socket
 import struct
@@ -91,6 +92,8 @@ class FrameReceiver(asyncio.BufferedProtocol):
         self.hello: dict[str, Any] = {}
         """Metadata of the HELLO frame."""
         self._final_stats = TcpStats()
+        self.max_payload = math.inf
+        """Size in bytes of the largest vector for which memory is allocated."""
         self.conn_id = 0
         """Connection ID: 0 for the control connection, 1 and up for successive bulk connections."""
 
@@ -169,6 +172,8 @@ class FrameReceiver(asyncio.BufferedProtocol):
         return vector if self._buffer is not self._scratch and offset + size == len(self._buffer) else vector.copy()
 
     def _begin_body(self, header: FrameHeader, offset: int, available: int) -> None:
+        if header.payload > self.max_payload:
+            raise FrameError(f"a vector of {header.payload} bytes exceeds the limit of {self.max_payload}")
         self._vector = np.empty(header.payload // 4, np.float32)
         self._body = self._vector.data.cast("B")
         self._body[:available] = self._buffer[offset : offset + available]

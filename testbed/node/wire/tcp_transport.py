@@ -100,7 +100,7 @@ class TcpTransport:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         configure_socket(sock, self._tcp)  # accepted connections inherit it
         sock.bind(self._addresses[self._name])
-        self._server = await asyncio.get_running_loop().create_server(self._accept, sock=sock, backlog=1024)
+        self._server = await asyncio.get_running_loop().create_server(self._make_protocol, sock=sock, backlog=1024)
 
     async def connect(self, peer: str) -> None:
         """Open both connections to a peer ahead of their first use."""
@@ -164,6 +164,10 @@ class TcpTransport:
         for by_peer in self._buffers, self._num_opened, self._lost_peers:
             by_peer.pop(peer, None)
         self._resets[peer] += 1
+
+    def _make_protocol(self) -> asyncio.BaseProtocol:
+        """Return the protocol of a new connection. A subclass may authenticate the peer before it calls `_accept`."""
+        return self._accept()
 
     def _accept(self) -> FrameReceiver:
         receiver = FrameReceiver(self._on_frame, self._on_close, self._on_hello)
