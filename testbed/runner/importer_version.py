@@ -18,7 +18,7 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import RunSpec
 
 
-def parse_as_stored(parse: Callable[[], Sweep], results: Path) -> Sweep:
+def parse_as_stored(parse: Callable[[], Sweep], results: Path | None) -> Sweep:
     """Parse an experiment with the latest importer, unless its stored runs have a network from an earlier one.
 
     Raises:
@@ -27,13 +27,23 @@ def parse_as_stored(parse: Callable[[], Sweep], results: Path) -> Sweep:
     with use_default_version(LATEST_VERSION) as default:
         try:
             sweep = parse()
-        except SpecError:  # for example, a worker that the file names is now the server
-            if default.is_used and (earlier := _parse_with_earlier_version(parse, results, None)):
+        except SpecError as error:  # for example, a worker that the file names is now the server
+            if results and default.is_used and (earlier := _parse_with_earlier_version(parse, results, None)):
                 return earlier
+            if default.change and _is_valid_with_previous_version(parse):
+                explanation = replace(error.diagnostics[-1], message=default.change)
+                raise SpecError([*error.diagnostics, explanation]) from None
             raise
-    if default.is_used and _list_stored_networks(sweep, results).keys() - {LATEST_VERSION}:
+    if results and default.is_used and _list_stored_networks(sweep, results).keys() - {LATEST_VERSION}:
         return _parse_with_earlier_version(parse, results, sweep) or sweep
     return sweep
+
+
+def _is_valid_with_previous_version(parse: Callable[[], Sweep]) -> bool:
+    with use_default_version(LATEST_VERSION - 1), suppress(SpecError):
+        parse()
+        return True
+    return False
 
 
 def _parse_with_earlier_version(parse: Callable[[], Sweep], results: Path, latest: Sweep | None) -> Sweep | None:

@@ -177,7 +177,7 @@ def read_document(document: Document, file: Path, engine: str | None = None, res
     if engine is not None and engine not in ENGINES:
         raise UserError(format_unknown(str(engine), "an engine", ENGINES))
     parse = partial(parse_sweep, document, file, build_catalogue(), [NETWORKS], None if engine is None else str(engine))
-    sweep = parse() if results is None else parse_as_stored(parse, results)
+    sweep = parse_as_stored(parse, results)
     for config in sweep.configs:
         _check_engine_limits(config.experiment, document.file)
     return use_numeric_order(sweep)

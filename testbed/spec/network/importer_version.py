@@ -22,6 +22,8 @@ class DefaultVersion:
 
     number: int
     is_used: bool = False
+    change: str = ""
+    """How a network differs from that of the previous version, with the remedy, in case this causes an error."""
 
 
 _default: ContextVar[DefaultVersion] = ContextVar("importer")
@@ -42,3 +44,8 @@ def get_default_version() -> int:
     default = _default.get(DefaultVersion(LATEST_VERSION))
     default.is_used = True
     return default.number
+
+
+def report_change(text: str) -> None:
+    """Record how a network differs from that of the previous version."""
+    _default.get(DefaultVersion(LATEST_VERSION)).change = text

@@ -21,7 +21,7 @@ from testbed.spec.importers.mininet.keys import MininetKeys, list_neighbours
 from testbed.spec.importers.mininet.notes import Notes
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.network.events import DiurnalCycle, Event, RandomSlowdown, TimedEvent
-from testbed.spec.network.importer_version import LATEST_VERSION
+from testbed.spec.network.importer_version import LATEST_VERSION, report_change
 from testbed.spec.network.presets import check_worker_count
 from testbed.spec.parsing.diagnostics import (
     Issue,
@@ -178,6 +178,7 @@ class LayoutBuilder:
 
     def _guess_server(self, hosts: list[str], notes: Notes) -> str:
         """Return the host whose name suggests a server, or else the first."""
+        by_name = hosts
         if self.keys.importer > 2:
             positions = {self.keys.rename(name): position for position, name in enumerate(self.keys.mininet.order)}
             hosts = sorted(hosts, key=positions.__getitem__)
@@ -190,8 +191,17 @@ class LayoutBuilder:
         server = (matches or hosts)[0]
         reason = "from its name" if matches else "as it is the first host"
         text = f"guessed that {server} is the server, {reason}"
+        action = 'set "server" next to "use"'
+        earlier = min(matches or hosts, key=by_name.index)
+        if earlier != server:
+            settings = f'"server: {earlier}"'
+            if len(hosts) == 2 and not self.keys.workers:  # a server that is named does not train by default
+                settings += ' and "workers: 2"'
+            text += f", whereas earlier versions chose {earlier}"
+            action = f'to restore that, set {settings} next to "use"'
+            report_change(f"the default server has changed from {earlier} to {server}; {action}.")
         is_warning = not self._are_interchangeable(matches or hosts)
-        notes.add(ImportCaveat(text, 'set "server" next to "use"', is_warning))
+        notes.add(ImportCaveat(text, action, is_warning))
         return server
 
     def _are_interchangeable(self, hosts: list[str]) -> bool:

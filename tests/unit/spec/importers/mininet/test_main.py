@@ -268,6 +268,27 @@ def test_server_is_the_first_host_that_is_added(link: str, matters: bool) -> Non
     assert ("guessed that h1" in get_warnings(topology)) == matters
 
 
+@pytest.mark.parametrize(("names", "workers"), [("tokyo lima berlin", {"lima", "tokyo"}), ("tokyo berlin", None)])
+def test_changed_default_server_is_reported_with_the_keys_that_restore_it(names: str, workers: set[str] | None) -> None:
+    assert "earlier versions chose berlin" in get_warnings(load(define_star("bw=100", f"{names} zurich")))
+    topology = load(define_star("bw=100", names))
+    (caveat,) = (item for item in topology.network.script.caveats if "server" in item.text)
+    keys = ", ".join(re.findall(r'"(\w+: \w+)"', caveat.action))
+    Path("e.yaml").write_text(EXPERIMENT.replace("./net.py", f"./net.py:__main__, {keys}"))
+    network = read_experiment(Path("e.yaml")).runs[0].network
+    assert (network.server, set(network.workers)) == ("berlin", workers or {"berlin", "tokyo"})
+
+
+@pytest.mark.parametrize(("worker", "is_explained"), [("tokyo", True), ("paris", False)])
+def test_error_that_the_changed_default_server_causes_says_so(worker: str, is_explained: bool) -> None:
+    load(define_star("bw=10", "tokyo lima berlin"))
+    text = EXPERIMENT.replace("./net.py", "./net.py:__main__")
+    Path("e.yaml").write_text(text.replace("50 ms", f"50 ms, slowdown: {{{worker}: 3}}"))
+    with pytest.raises(SpecError, match="is not a worker") as refusal:
+        read_experiment(Path("e.yaml"))
+    assert ('from berlin to tokyo; to restore that, set "server: berlin"' in str(refusal.value)) == is_explained
+
+
 @pytest.mark.parametrize(("delay", "is_limited"), [("5ms", False), ("20ms", True)])
 def test_loss_warns_if_it_limits_tcp(delay: str, is_limited: bool) -> None:
     # At 1% loss, the window is 12 segments, or 18 kB. The paths hold 12.5 kB and 50 kB.
