@@ -13,6 +13,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
   - Guides:
     - "Compare algorithms": compare-algorithms.md
     - "Measure your network": measuring.md
+    - "Run on your own machines": real-hosts.md
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
     - "Choose a target": targets.md

@@ -24,8 +24,9 @@ def get_option_name(address: str) -> str:
 def require_reproducible(address: str, runs: Sequence[RunSpec]) -> None:
     """Raise UserError if a cluster is requested for runs whose results are machine-dependent."""
     option = get_option_name(address)
-    if address and any(ENGINES[run.engine].real_time for run in runs):
-        raise UserError(f"results of the live engine depend on the machine; omit {option}, or use another engine")
+    engine = next((run.engine for run in runs if ENGINES[run.engine].real_time), None)
+    if address and engine:
+        raise UserError(f"results of the {engine} engine depend on the machine; omit {option}, or use another engine")
     if address and any(run.compute.measured for run in runs):
         raise UserError(f"measured step times depend on the machine; omit {option}, or set compute.step to a duration")
 

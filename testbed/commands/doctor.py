@@ -14,7 +14,7 @@ from rich.text import Text
 from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
 from testbed.listing import format_count, join_names
-from testbed.spec.engines import ENGINES
+from testbed.spec.engines import ENGINES, LOCAL_ENGINES
 
 DEFAULT_ENGINE = next(iter(ENGINES))
 _INDENT = " " * 9
@@ -50,7 +50,7 @@ def doctor(
     if engine is not None and engine not in ENGINES:
         raise typer.BadParameter(format_unknown(engine, "an engine", ENGINES))
     with Console(stderr=True).status("checking this machine"):
-        by_engine = {name: check_host(name) for name in ([engine] if engine else ENGINES)}
+        by_engine = {name: check_host(name) for name in ([engine] if engine else LOCAL_ENGINES)}
         host = _measure(by_engine)
     if as_json:
         print(json.dumps(_to_json(by_engine, host), indent=2))

@@ -21,6 +21,7 @@ class Engine(StrEnum):
     virtual = "virtual"
     sim = "sim"
     live = "live"
+    hosts = "hosts"
 
 
 def _parse_engine(name: str) -> Engine:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -23,12 +23,14 @@ from testbed.commands.options import (
     Timeout,
     Verbose,
 )
+from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.scripting.sections import TOOL_SECTIONS
+from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
-    from testbed.runner.experiment import ExecutionOptions
+    from testbed.runner.experiment import ExecutionOptions, Outcome
     from testbed.spec.loader.sweep import Sweep
 
 _flag = partial(typer.Option, rich_help_panel=EXPERIMENT)
@@ -65,6 +67,8 @@ def run(
 
     The first emulated run builds the guest kernel if necessary. If this machine cannot emulate, the experiment runs on
     the sim engine with a warning, unless an engine is specified.
+
+    With `--engine hosts`, start the same command on each of your machines, for example with torchrun.
     """
     from testbed.runner.captures import request_captures
     from testbed.runner.experiment import ExecutionOptions
@@ -77,17 +81,48 @@ def run(
         jobs, timeout, keep_going, rerun_stale, cluster, replace=replace, pdb=pdb, sections=TOOL_SECTIONS
     )
 
+    @cache
     def read(engine: str | None) -> Sweep:
         sweep = read_experiment(file, engine, only or (), settings=settings or (), name=name, results=results)
         return request_captures(sweep, pcap or (), cluster)
+
+    def execute() -> Outcome:
+        return run_with_fallback(read, engine, results, options, TerminalListener(verbose=verbose))[1]
 
     if dry_run:
         _list_runs(read(engine), results, options)
         return
     with handle_interrupt(), debug_checks(pdb):
-        _, outcome = run_with_fallback(read, engine, results, options, TerminalListener(verbose=verbose))
-    if outcome.num_failed:
-        raise typer.Exit(1)
+        if ENGINES[engine or read(engine).first.engine].real_network:
+            code = _run_on_hosts(partial(read, engine), execute, results, timeout)
+        else:
+            code = int(execute().num_failed > 0)
+    if code:
+        raise typer.Exit(code)
+
+
+def _run_on_hosts(read: Callable[[], Sweep], execute: Callable[[], Outcome], results: Path, timeout: float) -> int:
+    """Play this machine's part in an experiment on real hosts, and return the exit code."""
+    from testbed.engines.hosts.session import Session, announce_error
+    from testbed.runner.loading import install_builtin_datasets
+
+    try:
+        sweep = read()
+        install_builtin_datasets(sweep)
+        session = Session.prepare(sweep, timeout)
+    except UserError as error:
+        announce_error(error)
+        raise
+    if session.launch.rank:
+        return session.follow()
+    with session.lead():
+        outcome = execute()
+        session.num_failed = outcome.num_failed
+    if outcome.comparison is not None:
+        from testbed.tools.prediction.show import show_predictions
+
+        show_predictions(outcome.comparison, results, sweep.tuning_dir)
+    return int(outcome.num_failed > 0)
 
 
 @contextmanager
@@ -110,6 +145,12 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     from testbed.runner.tuner.search import count_trials
     from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats
 
+    if ENGINES[sweep.first.engine].real_network:
+        from testbed.engines.hosts.launch import describe_ranks
+        from testbed.engines.hosts.refusals import require_supported
+
+        require_supported(sweep.runs)
+        echo(describe_ranks(sweep.runs[0].network))
     plan = plan_experiment(sweep, results, options)
     log_caveats(sweep, find_settings_caveats(sweep))
     runs = plan.specs

@@ -20,7 +20,7 @@ from testbed.workload.layers import get_layers
 from testbed.workload.objective import NonFiniteError, Objective
 from testbed.workload.optimiser import Optimiser
 
-SnapshotSink = Callable[[Snapshot | Replicas], None]
+SnapshotSink = Callable[[Snapshot | Replicas], object]
 
 
 def run_job(objective: Objective, slots: Sequence[Slot], index: int, sink: SnapshotSink) -> None:

@@ -24,8 +24,8 @@ class Spool:
     def __init__(self, directory: Path, prefix: str) -> None:
         self._directory, self._prefix, self._ids = directory, prefix, count()
 
-    def put(self, item: Snapshot | Replicas) -> None:
-        """Queue a snapshot or a set of replicas for evaluation."""
+    def put(self, item: Snapshot | Replicas) -> Path:
+        """Queue a snapshot or a set of replicas for evaluation, and return its file."""
         path = self._directory / f"{self._prefix}-{next(self._ids)}"
         if isinstance(item, Replicas):
             models = item.models
@@ -38,7 +38,7 @@ class Spool:
         with path.open("wb") as file:
             file.write(json.dumps({"time": item.time, "samples": item.samples, **header}).encode() + b"\n")
             file.write(models.data)
-        path.rename(path.with_suffix(SPOOL_SUFFIX))
+        return path.rename(path.with_suffix(SPOOL_SUFFIX))
 
 
 def claim_files(directory: Path) -> list[Path]:

@@ -14,7 +14,7 @@ from testbed.engines.host.checks import Check, format_checks, get_failed_checks
 from testbed.engines.registry import check_host
 from testbed.errors import EmulationUnavailableError, UserError
 from testbed.paths import get_cache_dir, restore_ownership
-from testbed.spec.engines import ENGINES
+from testbed.spec.engines import ENGINES, LOCAL_ENGINES
 from testbed.spec.run import RunSpec
 
 ENGINE_DESCRIPTIONS = {name: info.description for name, info in ENGINES.items()}
@@ -25,7 +25,8 @@ def format_engine_error(engine: str, checks: Sequence[Check]) -> str | None:
     """Return an error message that lists failed checks and alternative engines, or None if `engine` can run."""
     if not (failed := get_failed_checks(checks)):
         return None
-    options = [f"--engine {name}" for name in ENGINES if name != engine and not get_failed_checks(check_host(name))]
+    others = [name for name in LOCAL_ENGINES if name != engine]
+    options = [f"--engine {name}" for name in others if not get_failed_checks(check_host(name))]
     hint = f"Available engines: {', '.join(options)}" if options else ""
     return f"the {engine} engine cannot run on this machine\n{format_checks(failed)}\n{hint}".rstrip()
 
@@ -57,8 +58,9 @@ def require_programs(runs: Sequence[RunSpec]) -> None:
 
 def validate_jobs(runs: Sequence[RunSpec], jobs: int | None) -> None:
     """Raise UserError if parallel jobs are requested for real-time runs."""
-    if jobs not in (None, 1) and any(ENGINES[run.engine].real_time for run in runs):
-        raise UserError("live runs cannot execute in parallel, as they would slow each other down; omit --jobs")
+    engine = next((run.engine for run in runs if ENGINES[run.engine].real_time), None)
+    if jobs not in (None, 1) and engine:
+        raise UserError(f"{engine} runs cannot execute in parallel, as they would slow each other down; omit --jobs")
 
 
 def require_engines(runs: Sequence[RunSpec]) -> Path | None:
@@ -67,7 +69,11 @@ def require_engines(runs: Sequence[RunSpec]) -> Path | None:
     Raises:
         UserError: If a requirement is not met.
     """
-    if live := [run for run in runs if ENGINES[run.engine].real_time]:
+    if any(ENGINES[run.engine].real_network for run in runs):
+        from testbed.engines.hosts.coordinator import get_coordinator
+
+        get_coordinator()
+    if live := [run for run in runs if ENGINES[run.engine].real_time and ENGINES[run.engine].emulated]:
         _require_host_kernel(live)
     if not (virtual := [run for run in runs if ENGINES[run.engine].needs_kernel]):
         return None

@@ -46,6 +46,11 @@ def create_engine(
         from testbed.engines.sim.engine import SimEngine
 
         return SimEngine(on_progress, jobs=jobs, timeout=timeout, pdb=pdb)
+    if info.real_network:
+        from testbed.engines.hosts.coordinator import get_coordinator
+        from testbed.engines.hosts.engine import HostsEngine
+
+        return HostsEngine(get_coordinator(), on_progress, timeout)
     if run.algorithm.programs:
         from testbed.engines.programs.engine import ProgramEngine
 
@@ -64,7 +69,7 @@ def create_engine(
 
 def check_host(engine: str) -> list[Check]:
     """Check the host against all requirements of an engine, including optional ones."""
-    if ENGINES[engine].real_time:
+    if ENGINES[engine].real_time and ENGINES[engine].emulated:
         from testbed.engines.live import checks as live
 
         return live.check_requirements()

@@ -227,6 +227,8 @@ class Network:
     """Names, addresses and port numbers of the Mininet script that defines the network, if any."""
     ecmp: bool = field(default=False, metadata=_OPTIONAL)
     """Whether routers spread flows over all equally short paths."""
+    machines: tuple[str, ...] = field(default=(), metadata=_OPTIONAL)
+    """Names of the real machines between which a run measured these delays. Their bandwidths are unknown."""
 
     def __hash__(self) -> int:
         """Return the cached hash. Networks are keys of the route cache, and a mesh has thousands of links."""

@@ -10,13 +10,16 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from testbed.network.model import Network, Tcp
+from testbed.record.json_file import read_json
 from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.pooling import find_unpoolable, list_pooling_warnings
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import METRIC_TABLES, get_schema
 from testbed.spec.engines import ENGINES
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.run import RunSpec
+from testbed.spec.run import Failure, RunSpec
+from testbed.spec.serialisation import deserialise
 from testbed.spec.spec_yaml import read_spec_yaml
 
 
@@ -86,6 +89,28 @@ def _extend_horizons(runs: Sequence[StoredRun]) -> None:
     for run in runs:
         if run.done and run.spec is not None:
             run.spec = extend_horizon(run.spec, run.run_dir.path, longest)
+
+
+def apply_observations(runs: Sequence[StoredRun]) -> None:
+    """Give runs on real hosts the network and the outages that they observed, since the file only predicts them.
+
+    A run that has not finished gets the network of the first one that has.
+    """
+    real = [run for run in runs if run.spec is not None and ENGINES[run.spec.engine].real_network]
+    records = {run: read_json(run.run_dir.path / "fidelity.json").get("observed") for run in real}
+    first = next(filter(None, records.values()), None)
+    for run, record in records.items():
+        if first is None or run.spec is None:
+            continue
+        observed = record or {**first, "failures": []}
+        try:
+            network = deserialise(Network, observed["network"])
+            tcp = deserialise(Tcp, observed["tcp"])
+            failures = deserialise(tuple[Failure, ...], observed["failures"])
+        except (AttributeError, KeyError, TypeError, ValueError):
+            run.mark_corrupt(ValueError(f"{run.run_dir.path / 'fidelity.json'} is corrupt"))
+        else:
+            run.spec = replace(run.spec, network=network, tcp=tcp, failures=failures)
 
 
 def _read_state(run_dir: RunDir) -> tuple[str, str, str]:

@@ -26,7 +26,7 @@ from testbed.record.annotations.scale_error import ScaleEstimate, read_scale_err
 from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan
 from testbed.record.annotations.tuned_entries import mark_tuned_entries
 from testbed.record.caveat import Caveat, read_caveats
-from testbed.record.discovery import StoredRun, read_table, relabel_unpoolable
+from testbed.record.discovery import StoredRun, apply_observations, read_table, relabel_unpoolable
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import check_symlinks
 from testbed.record.tables import TABLES, get_schema
@@ -246,6 +246,7 @@ def load_results(
     plan = read_seed_plan(root)
     stored_runs = [StoredRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected), plan)]
     warnings = relabel_unpoolable(stored_runs)
+    apply_observations(stored_runs)
     runs, specs, frames = _read_runs(stored_runs, tables)
     specs = add_display_names(root, specs)
     specs = mark_tuned_entries(root, specs)

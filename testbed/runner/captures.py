@@ -42,7 +42,7 @@ def request_captures(sweep: Sweep, links: Sequence[str], cluster: str = "") -> S
     if cluster:
         raise UserError("--pcap needs local runs; omit --cluster")
     for run in sweep.runs:
-        if not ENGINES[run.engine].emulated:
+        if ENGINES[run.engine].simulated:
             raise UserError("--pcap needs real packets, which the sim engine lacks; use --engine virtual")
         find_captures(run.network, tuple(links))
     return replace(sweep, pcap=tuple(links))

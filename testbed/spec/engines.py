@@ -26,4 +26,7 @@ ENGINES = {
     "virtual": EngineInfo("packet-level emulation in virtual time", emulated=True, needs_kernel=True),
     "sim": EngineInfo("network simulation"),
     "live": EngineInfo("packet-level emulation on the host kernel in real time", emulated=True, real_time=True),
+    "hosts": EngineInfo("your own machines and their network", real_time=True, real_network=True),
 }
+LOCAL_ENGINES = tuple(name for name, info in ENGINES.items() if not info.real_network)
+"""The engines that need only this machine."""

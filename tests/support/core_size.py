@@ -9,6 +9,7 @@ OPTIONAL_PARTS = (
     "cluster",
     "deprecated",
     "emulation/sdn",
+    "engines/hosts",
     "engines/live",
     "engines/programs",
     "spec/importers",

@@ -80,6 +80,8 @@ def _max_or_nan(errors: Iterable[float]) -> float:
 
 def describe_fidelity(results: Results, errors: list[FidelityStats], num_runs: int = 0) -> str:
     """Compare the largest errors of all runs with the tolerances. A sweep has more runs than `results`."""
+    if any(run.network.machines for run in results.specs.values()):
+        return "The runs used real hosts, and measured their round-trip times. Their bandwidths were not measured."
     if not errors:
         simulated = any(ENGINES[run.engine].simulated for run in results.specs.values())
         return "Simulated runs have no network to measure." if simulated else "No run measured its network."

@@ -8,7 +8,7 @@ from itertools import combinations
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS
 from testbed.analysis.text.formatting import add_remarks
-from testbed.listing import format_count
+from testbed.listing import format_count, join_truncated
 from testbed.network.model import Channel, Network, Tcp
 from testbed.network.routes import compute_rtt
 from testbed.paths import NETWORKS
@@ -41,6 +41,8 @@ def name_network(network: Network) -> str:
 
 def _format_name(network: Network) -> str:
     """Return the name of a built-in network as it is, and mark any other, which may be any word, as a name."""
+    if network.machines:
+        return f"real hosts ({join_truncated(network.machines)})"
     builtin_names = {path.stem for path in NETWORKS.glob("*.yaml")}
     if network.name in (*PRESETS, "custom", *builtin_names):
         return network.name
@@ -69,6 +71,8 @@ def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> 
             rtt_name = "RTT"
 
     parts = _format_bandwidths(channel.rate for channel in channels + access_links)
+    if any(network.machines for network in networks):
+        parts = []
     if any(rtts):
         parts.append(f"{rtt_name} {format_range(1e3 * rtt for rtt in rtts)} ms")
     losses = [100 * channel.loss for channel in channels]
@@ -211,6 +215,8 @@ def format_buffers(run: RunSpec, ignored: Collection[str] = (BUFFER,)) -> str:
     """Describe a run's socket buffers, at full size if the run is scaled."""
     if ENGINES[run.engine].simulated and (run.tcp.buffer is None or BUFFER in ignored):
         return "unlimited buffers"
+    if ENGINES[run.engine].real_network:
+        return "the hosts' own buffers"
     if run.tcp.buffer is None:
         return "buffers sized for the path"
     if run.tcp.send_buffer is not None:

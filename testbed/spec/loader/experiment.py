@@ -77,7 +77,7 @@ def _parse_failures(value: Any, info: ValidationInfo) -> Failures:
     return parse_failures(value, Context.get(info).base_dir, topology and topology.network, horizon and horizon.time)
 
 
-Engine: TypeAlias = Literal["virtual", "sim", "live"]
+Engine: TypeAlias = Literal["virtual", "sim", "live", "hosts"]
 ENGINES: tuple[str, ...] = get_args(Engine)
 
 
