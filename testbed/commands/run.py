@@ -149,7 +149,7 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
         from testbed.engines.hosts.launch import describe_ranks
         from testbed.engines.hosts.refusals import require_supported
 
-        require_supported(sweep.runs)
+        require_supported(sweep)
         echo(describe_ranks(sweep.runs[0].network))
     plan = plan_experiment(sweep, results, options)
     log_caveats(sweep, find_settings_caveats(sweep))

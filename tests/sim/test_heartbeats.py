@@ -1,15 +1,19 @@
 """`heartbeats: true` switches failure handling on in a run without scheduled outages."""
 
+import json
 from functools import partial
 from pathlib import Path
 
+from testbed.analysis.comparison import Comparison
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.node.messaging.failure_detector import PING
+from testbed.record.results import load_results
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.serialisation import serialise
 from testbed.workload.objective import Objective
+from tests.support.cli import run_without_report
 
 EXPERIMENT = {
     "engine": "sim",
@@ -46,3 +50,12 @@ def test_heartbeats_add_pings_and_leave_the_models_unchanged():
 def test_default_is_not_stored():
     assert "heartbeats" not in serialise(read())
     assert serialise(read(heartbeats=True))["heartbeats"] is True
+
+
+def test_healthy_peer_that_counts_as_lost_gives_a_warning(tmp_path):
+    """No answer to a ping can arrive within half the timeout."""
+    network = {"preset": "star", "workers": 2, "links": {"bandwidth": "10 Mbit/s", "rtt": "1 s"}}
+    (tmp_path / "x.yaml").write_text(json.dumps(EXPERIMENT | {"network": network, "heartbeats": True}))
+    assert run_without_report(tmp_path, "x.yaml").returncode == 0
+    caveats = Comparison(load_results(tmp_path / "results", "x")).caveats
+    assert any("server lost contact with w1 at 1 s, although neither failed" in item.text for item in caveats)

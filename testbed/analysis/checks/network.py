@@ -117,7 +117,7 @@ def find_hashed_routes(runs: Collection[RunSpec]) -> Iterator[Caveat]:
 def check_network(comparison: Checked) -> Iterator[Caveat]:
     """Find packet loss at which times are inaccurate, and algorithms that no slowdown affected."""
     results = comparison.results
-    if (run := next(iter(results.specs.values()), None)) is None:
+    if (run := next(iter(results.specs.values()), None)) is None or ENGINES[run.engine].real_network:
         return
     if has_lossy_path(run.network) or has_lossy_changes(results):
         text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 60% below the one real measurement available"

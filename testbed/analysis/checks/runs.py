@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from testbed.analysis.checks.checked import Checked, name_algorithms
+from testbed.analysis.measures.failures.outages import get_host
 from testbed.analysis.measures.peer_selection import PLAN_METRIC, POLICY_METRIC, WAIT_METRIC
 from testbed.analysis.measures.retarget import find_subsampled
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, get_display_status
@@ -21,7 +22,7 @@ from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
-from testbed.spec.note_names import APPLIED_LR
+from testbed.spec.note_names import APPLIED_LR, PEER_LOST
 from testbed.spec.run import RunSpec
 
 MAX_RAISED = 5
@@ -119,8 +120,18 @@ def _describe_unevaluated(comparison: Checked, labels: tuple[str, ...]) -> Cavea
 
 
 def check_incidents(comparison: Checked) -> Iterator[Caveat]:
-    """Find stalls, ignored workers and nodes that could not rejoin."""
-    return describe_incidents(comparison.incidents, comparison.display_names)
+    """Find stalls, ignored workers, nodes that could not rejoin, and healthy peers that counted as lost."""
+    yield from describe_incidents(comparison.incidents, comparison.display_names)
+    results = comparison.results
+    losses = results.notes[results.notes["name"] == PEER_LOST]
+    suspicions: dict[str, str] = {}
+    for label, seed, node, peer, time in losses[["algorithm", "seed", "node", "peer", "time"]].to_numpy():
+        run = results.specs[label, seed]
+        if run.heartbeats and not run.get_outages(get_host(node)) and not run.get_outages(get_host(peer)):
+            suspicions.setdefault(label, f"{node} lost contact with {peer} at {time:.0f} s, although neither failed")
+    for label, text in suspicions.items():
+        action = "increase failure_timeout, or check the path between them"
+        yield Caveat("failures", "warning", f"{name_algorithms(comparison, label)}: {text}", (label,), action)
 
 
 def check_subsamples(comparison: Checked) -> Iterator[Caveat]:

@@ -106,7 +106,9 @@ class HostsRun(RunHandle):
         self._samples: dict[str, int] = {}
         self._last_step = 0.0
         """Time at which a worker last reported new samples."""
-        self._longest_pause = max(run.failure_timeout, run.algorithm.hyper.get("timeout") or 0.0)
+        self._longest_pause = run.failure_timeout
+        if isinstance(round_timeout := run.algorithm.hyper.get("timeout"), float | int):
+            self._longest_pause = max(run.failure_timeout, round_timeout)
 
     def _now(self) -> float:
         return time.monotonic() - self._start

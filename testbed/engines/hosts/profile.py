@@ -91,6 +91,9 @@ def _list_software() -> dict[str, str]:
 def _hash_settings(sweep: Sweep) -> dict[str, str]:
     """Return a digest of each section of the file, and of the options. Each host may set its own device."""
     sections = dict(sweep.source.sections) if sweep.source else {}
+    network = sweep.runs[0].network  # it may come from another file
+    layout = (network.sites, network.links, network.workers, network.server, network.roles)
+    sections["network"] = hashlib.sha256(repr(layout).encode()).hexdigest()
     words = sweep.arguments[1:]
     options = [pair for pair in zip(words[::2], words[1::2], strict=True) if not pair[1].startswith("torch.device=")]
     sections["the command's options"] = hashlib.sha256(repr(options).encode()).hexdigest()

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from testbed.engines.hosts.launch import list_hosts
 from testbed.errors import UserError
@@ -12,12 +13,18 @@ from testbed.listing import format_count, join_truncated
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import ALGORITHM, build_manifest
 
+if TYPE_CHECKING:
+    from testbed.spec.loader.sweep import Sweep
+
 UNTIMED_GRADIENT = "calls untimed_gradient, with which one node computes for the others"
 
 
-def require_supported(runs: Sequence[RunSpec]) -> None:
-    """Raise UserError with every reason why the runs cannot execute on real hosts."""
+def require_supported(sweep: Sweep) -> None:
+    """Raise UserError with every reason why an experiment cannot run on real hosts."""
+    runs = sweep.runs
     reasons = [reason for run in runs for reason in _find_unsupported_settings(run)]
+    if sweep.pcap:
+        reasons.append("--pcap: the testbed captures only emulated links; omit it, and run tcpdump on the hosts")
     for label, run in {run.algorithm.label: run for run in runs}.items():
         if run.algorithm.programs:
             reasons.append(f"programs: {label} needs no testbed on real machines; start it with your launcher")
@@ -42,8 +49,6 @@ def _find_unsupported_settings(run: RunSpec) -> Iterator[str]:
         yield "network.controller: real switches are not connected to it; remove it"
     if run.container is not None:
         yield "workers.container: the testbed starts no containers; remove it, and run the command in your own"
-    if run.captures:
-        yield "--pcap: the testbed captures only emulated links; omit it, and run tcpdump on the hosts"
     if run.tcp.ring_pacing:
         yield "network.tcp.ring_pacing: a real node does not know the rates of its links; remove it"
     if run.workload.scale != 1:

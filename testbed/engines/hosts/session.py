@@ -60,7 +60,7 @@ class Session:
         Raises:
             UserError: If it cannot.
         """
-        require_supported(sweep.runs)
+        require_supported(sweep)
         launch = Launch.from_environment()
         require_world_size(sweep.runs[0], launch.world_size)
         require_workload(sweep.runs)

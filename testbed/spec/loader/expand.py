@@ -71,6 +71,6 @@ def select_container(experiment: Experiment, algorithm: AlgorithmConfig) -> Cont
     if experiment.workers is None or engine.simulated:
         return None
     container = Container(**experiment.workers.container.model_dump())
-    if not container.image:
+    if not container.image and not engine.real_network:
         return container if engine.needs_kernel and not algorithm.programs else None
     return container if engine.real_time or algorithm.programs or container.image.startswith("/") else None

@@ -95,7 +95,7 @@ def _check_event(network: Network, event: Event) -> Iterator[Caveat]:
 
 def _find_shallow_queue(run: RunSpec) -> Link | None:
     """Return a link on which loss-based congestion control is known to be too fast."""
-    if run.tcp.congestion == "bbr":
+    if run.tcp.congestion == "bbr" or ENGINES[run.engine].real_network:
         return None
     for link in run.network.links:
         rates = [channel.connection_rate or 0.0 for channel in (link.forward, link.backward) if channel.queue]
@@ -124,6 +124,8 @@ def check_engine_sections(experiment: Experiment) -> Iterator[Caveat]:
         yield _describe_unused(f"sim is ignored on the {experiment.engine} engine", action)
     if experiment.fidelity.model_fields_set and all(is_simulated):
         yield _describe_unused("fidelity is ignored: the sim engine has no guest and no network self-test")
+    elif experiment.fidelity.model_fields_set and ENGINES[experiment.engine].real_network:
+        yield _describe_unused("fidelity is ignored on real hosts, whose network is not emulated")
 
 
 def check_nat(experiment: Experiment) -> Iterator[Caveat]:
