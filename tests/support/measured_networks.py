@@ -113,11 +113,32 @@ def write_true_network(directory: Path, keys: dict[str, Any]) -> str:
     return str(plan)
 
 
-def survey_network(kernel: Path, directory: Path, network: TrueNetwork, duration: float) -> Any:
-    """Take the measurements in a guest, and leave them in `directory`."""
+def try_survey(
+    kernel: Path, directory: Path, network: TrueNetwork, duration: float, max_traffic: float, iperf3: Path | None = None
+) -> Any:
+    """Measure in a guest, and return the traffic and any error. `iperf3` is a directory for `write_iperf3`."""
     plan = write_true_network(directory, network.keys)
-    arguments = plan, str(directory / "measured.yaml"), str(duration), str(network.model_size)
-    return boot(kernel, directory, SCRIPTS / "survey_hosts.py", *arguments, timeout=900, allow_polling=True)
+    arguments = [plan, directory / "measured.yaml", duration, network.model_size, max_traffic, iperf3 or ""]
+    return boot(kernel, directory, SCRIPTS / "survey_hosts.py", *map(str, arguments), timeout=900, allow_polling=True)
+
+
+def survey_network(
+    kernel: Path, directory: Path, network: TrueNetwork, duration: float, max_traffic: float = 20e9
+) -> Any:
+    """Take the measurements in a guest, and leave them in `directory`."""
+    outcome = try_survey(kernel, directory, network, duration, max_traffic)
+    assert not outcome["error"], outcome
+    assert outcome["sent"] <= max_traffic
+    return outcome
+
+
+def write_iperf3(directory: Path, script: str) -> Path:
+    """Write a shell script that takes the place of iperf3 on the hosts, and return its directory."""
+    directory.mkdir(exist_ok=True)
+    (directory / "iperf3").write_text(f"#!/bin/sh\n{script}\n")
+    for path in (directory, directory / "iperf3"):
+        path.chmod(0o755)
+    return directory
 
 
 def finish_measurement(directory: Path, network: TrueNetwork) -> subprocess.CompletedProcess[str]:

@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 import time
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from testbed.emulation.build import build_network, raise_network_limits
@@ -20,6 +21,7 @@ from testbed.spec.serialisation import deserialise
 ROOT = Path("/run/ssh-hosts")
 SSH_CONFIG = ROOT / "ssh_config"
 REMOTE_TEMP = ROOT / "tmp"
+CUSTOM_IPERF3 = ROOT / "custom"
 USER_ID = 4000
 ACCOUNTS = f"""\
 root:*:0:0::{ROOT}:/bin/sh
@@ -43,7 +45,7 @@ UserKnownHostsFile {ROOT}/known_hosts
 GlobalKnownHostsFile /dev/null
 KexAlgorithms curve25519-sha256
 """
-TOOLS = ("sh", "cat", "grep", "mktemp", "rm", "timeout", "ping", "iperf3")
+TOOLS = ("sh", "cat", "grep", "mktemp", "rm", "timeout", "sleep", "ping", "iperf3")
 """The only programs on the hosts' PATH, which is a directory for each host."""
 
 
@@ -61,6 +63,25 @@ def start_hosts(plan_file: str) -> dict[str, int]:
     time.sleep(1)
     enter_netns(namespaces[plan.hosts[0].name])
     return namespaces
+
+
+def replace_iperf3(hosts: Iterable[str], directory: str) -> None:
+    """Make the hosts run the script `iperf3` of a directory, which they see as `CUSTOM_IPERF3`."""
+    CUSTOM_IPERF3.mkdir()
+    bind(directory, str(CUSTOM_IPERF3))
+    for host in hosts:
+        (ROOT / host / "iperf3").unlink()
+        (ROOT / host / "iperf3").symlink_to(CUSTOM_IPERF3 / "iperf3")
+
+
+def count_sent_bytes(namespaces: Mapping[str, int]) -> int:
+    """Return the bytes that the interfaces of all hosts have sent."""
+    total = 0
+    for namespace in namespaces.values():
+        with use_netns(namespace):
+            lines = Path("/proc/thread-self/net/dev").read_text().splitlines()
+        total += sum(int(line.split()[9]) for line in lines if "eth" in line)
+    return total
 
 
 def _write_configuration(plan: Plan) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import shutil
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -34,6 +36,52 @@ links:
 tcp: {buffer: default}
 """
 MAX_TRAFFIC = 75e6
+# Sends for a minute, whatever size it is given, and cannot be stopped with SIGTERM.
+RUNAWAY_IPERF3 = """
+trap '' TERM
+for argument; do
+    shift
+    case $argument in
+        --bytes) argument=--time is_size=1 ;;
+        *) [ -z "$is_size" ] || argument=60 is_size= ;;
+    esac
+    set -- "$@" "$argument"
+done
+/usr/bin/iperf3 "$@"
+"""
+PAIR_NETWORK = """
+sites: {a: {hosts: [ada]}, b: {hosts: [bob]}}
+links: [{between: [a, b], rtt: 20 ms, bandwidth: 40 Mbit/s, backward: {bandwidth: 12 Mbit/s}}]
+tcp: {buffer: default}
+"""
+PAIR = measured_networks.TrueNetwork("asymmetric pair", yaml.safe_load(PAIR_NETWORK), model_size=1_000_000)
+PAIR_TRAFFIC = 65e6
+
+
+@pytest.fixture(autouse=True)
+def require_single_threaded_iperf3() -> None:
+    banner = subprocess.check_output(["iperf3", "--version"], text=True, timeout=60)
+    if int(re.findall(r"\d+", banner)[1]) >= 16:
+        pytest.skip("from 3.16, iperf3 spins and stops virtual time; see distributions/test_iperf3_versions.py")
+
+
+def test_pair_is_measured_and_checked_within_the_limit(kernel: Path, tmp_path: Path) -> None:
+    """The limit shortens the tests of the fast direction."""
+    measured_networks.survey_network(kernel, tmp_path, PAIR, duration=2, max_traffic=PAIR_TRAFFIC)
+    result = measured_networks.finish_measurement(tmp_path, PAIR)
+    assert "Exchanging 1 MB" in result.stdout and "in emulation" in result.stdout
+    assert not result.stderr, result.stdout + result.stderr
+    measured = load_topology(tmp_path / "measured.yaml").network
+    assert compute_rtt(measured, "w1", "w2") == pytest.approx(0.02, rel=0.05)
+    assert get_connection_rate(measured, "w1", "w2") == pytest.approx(40e6, rel=0.05)
+    assert get_connection_rate(measured, "w2", "w1") == pytest.approx(12e6, rel=0.05)
+
+
+def test_limit_holds_if_iperf3_ignores_it(kernel: Path, tmp_path: Path) -> None:
+    iperf3 = measured_networks.write_iperf3(tmp_path / "runaway", RUNAWAY_IPERF3)
+    outcome = measured_networks.try_survey(kernel, tmp_path, PAIR, 60, PAIR_TRAFFIC, iperf3)
+    assert outcome["error"].startswith("ada: stopped after sending")
+    assert outcome["sent"] <= PAIR_TRAFFIC  # a minute at 40 Mbit/s is 300 MB
 
 
 def test_round_times_match_those_of_the_true_network(kernel: Path, tmp_path: Path) -> None:

@@ -8,17 +8,25 @@ from itertools import permutations
 from testbed.listing import join_truncated
 from testbed.tools.measure import estimates
 from testbed.tools.measure.fit import FittedNetwork
+from testbed.tools.measure.probes import REPORT_INTERVAL
 from testbed.tools.measure.records import FlowRecord, Measurements, Pair
 
 _MIN_ROUND_TRIPS = 25
 """RTTs that a test needs, so that most of it follows slow start."""
+_MIN_REPORTS = 3
 _MAX_LISTED = 3
 
 
 def iter_warnings(network: FittedNetwork) -> Iterator[str]:
     """Yield each warning, with its action."""
     yield from _check_tests(network)
+    yield from _check_streams(network)
     yield from _check_tcp_settings(network)
+
+
+def are_tests_conclusive(network: FittedNetwork) -> bool:
+    """Return whether longer tests are unlikely to change the network."""
+    return not any(_check_tests(network))
 
 
 def _check_tests(network: FittedNetwork) -> Iterator[str]:
@@ -37,6 +45,11 @@ def _check_tests(network: FittedNetwork) -> Iterator[str]:
     if uncertain:
         problem = f"the loss {_format_pairs(uncertain)} is estimated from few lost packets"
         yield f"{problem}; measure again with --replace and about five times the --duration"
+
+
+def _check_streams(network: FittedNetwork) -> Iterator[str]:
+    measurements = network.measurements
+    pairs = permutations(network.hosts, 2)
     unfilled = [pair for pair in pairs if estimates.scales_with_streams(measurements, pair)]
     if unfilled:
         problem = f"the streams {_format_pairs(unfilled)} may not have filled the path"
@@ -45,7 +58,7 @@ def _check_tests(network: FittedNetwork) -> Iterator[str]:
 
 def _has_settled(measurements: Measurements, flows: Sequence[FlowRecord]) -> bool:
     rtt = max(measurements.get_rtt(flow.pair) for flow in flows)
-    if estimates.get_duration(flows) < _MIN_ROUND_TRIPS * rtt:
+    if estimates.get_duration(flows) < max(_MIN_ROUND_TRIPS * rtt, _MIN_REPORTS * REPORT_INTERVAL):
         return False
     # On a lossy path, one stream is never steady.
     return flows[0].num_streams == 1 or estimates.is_steady(flows, 0.25)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import combinations
 from pathlib import Path
 from statistics import median
@@ -16,9 +17,13 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
 from testbed.tools.calibrate.differential_runs import run_in_temp_dir
+from testbed.tools.measure.probes import REPORT_INTERVAL
+from testbed.tools.measure.records import ExchangeRecord, Pair, compute_exchange_time
 
 TOLERANCE = 0.1
 """Largest relative error of the emulated time that passes."""
+_RESOLUTION = 2 * REPORT_INTERVAL
+"""Seconds that iperf3's reports and the uneven starts of its connections can add to a real time."""
 
 
 @dataclass(frozen=True)
@@ -43,32 +48,65 @@ class ExchangeCheck:
         emulated = f"{format_amount(self.emulated_time)} s in {method} ({self.error:+.1%})"
         return f"Exchanging {format_volume(self.size)} between all hosts at once took {real}, and {emulated}."
 
-    def list_warnings(self) -> list[str]:
-        """Return a warning if the times disagree."""
+    def list_warnings(self, may_share_links: bool = False) -> list[str]:
+        """Return a warning if the times disagree. `may_share_links` tells that the tests left no other explanation."""
         if abs(self.error) <= TOLERANCE:
             return []
+        if abs(self.emulated_time - median(self.real_times)) < _RESOLUTION:
+            problem = f"the two times differ, but by less than the {_RESOLUTION:g} s that the check can resolve"
+            return [f"{problem}; measure again with --replace and a larger --model-size"]
+        if self.error < 0 and may_share_links:
+            problem = f"the emulation is {-self.error:.0%} too fast, so round times on this network may be too short"
+            cause = "Paths between different hosts probably share a link, which the tests cannot locate"
+            return [f"{problem}. {cause}; if you know the link, add it to the file in place of those paths"]
         problem = f"the two times differ by more than {TOLERANCE:.0%}, so round times on this network may too"
         return [f"{problem}; measure again with --replace and a longer --duration, while the hosts are idle"]
 
 
-def check_exchange(path: Path, size: int, real_times: Sequence[float]) -> ExchangeCheck:
+def check_exchanges(path: Path, exchanges: Sequence[ExchangeRecord], workers: Mapping[str, str]) -> ExchangeCheck:
+    """Compare real exchanges with an emulated one that carries the same data. `workers` names each host in the file.
+
+    iperf3 cannot deliver an exact size. The comparison therefore times what arrived on every connection, up to the
+    size of a message, and the emulation also sends what followed.
+    """
+    size = exchanges[0].size
+    recorded = [item for item in exchanges if item.flows]
+    if not recorded:
+        return check_exchange(path, size, [item.time for item in exchanges])
+    totals: dict[Pair, list[float]] = {}
+    for flow in (flow for item in recorded for flow in item.flows):
+        source, target = flow.pair
+        totals.setdefault((workers[source], workers[target]), []).append(flow.received[-1][1])
+    size = int(min(size, *map(min, totals.values())))
+    real_times = [compute_exchange_time(item.flows, size) for item in recorded]
+    excess = {pair: median(sizes) - size for pair, sizes in totals.items()}
+    return check_exchange(path, size, real_times, excess)
+
+
+def check_exchange(
+    path: Path, size: int, real_times: Sequence[float], excess: Mapping[Pair, float] | None = None
+) -> ExchangeCheck:
     """Emulate the exchange on a network file, or simulate it if this machine cannot run a guest.
+
+    `excess` has the bytes that follow the message between two workers.
 
     Raises:
         RuntimeError: If the run fails.
     """
     topology = load_topology(path)
     horizon = 600 + 100 * max(real_times)
+    time_exchange = partial(_time_exchange, topology, size, excess or {}, horizon)
     try:
-        return ExchangeCheck(size, real_times, _time_exchange(topology, size, horizon, "virtual"), "virtual")
+        return ExchangeCheck(size, real_times, time_exchange("virtual"), "virtual")
     except EmulationUnavailableError:
-        return ExchangeCheck(size, real_times, _time_exchange(topology, size, horizon, "sim"), "sim")
+        return ExchangeCheck(size, real_times, time_exchange("sim"), "sim")
 
 
-def _time_exchange(topology: Topology, size: int, horizon: float, engine: str) -> float:
+def _time_exchange(topology: Topology, size: int, excess: Mapping[Pair, float], horizon: float, engine: str) -> float:
     network = topology.network
     rtts = [compute_rtt(network, a, b) for a, b in combinations(network.workers, 2)]
-    hyperparameters = {"start": 2 + 5 * max(rtts)}
+    multiples = {" ".join(pair): amount / size for pair, amount in excess.items()}
+    hyperparameters = {"start": 2 + 5 * max(rtts), "excess": multiples}
     probe = Path(__file__).with_name("exchange.py")
     run = RunSpec(
         experiment="exchange",

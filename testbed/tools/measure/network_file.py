@@ -29,6 +29,11 @@ def format_network_file(network: FittedNetwork, findings: Sequence[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def name_workers(network: FittedNetwork) -> dict[str, str]:
+    """Return the name that each measured host has in the file."""
+    return {host: f"w{number}" for number, host in enumerate(network.hosts, 1)}
+
+
 def _format(value: float, kind: Quantity) -> str:
     if kind is DURATION and not value:
         return "0 ms"
@@ -50,7 +55,7 @@ class _Formatter:
     def __init__(self, network: FittedNetwork) -> None:
         self._network = network
         self._measurements = network.measurements
-        self._workers = {host: f"w{number}" for number, host in enumerate(network.hosts, 1)}
+        self._workers = name_workers(network)
         self._names = _name_sites(network.hosts)
         # what-if can move only a server that is a host of its own. On a shaped LAN, that would add an interface.
         self._server = "w1" if network.sites[0].lan else "server"

@@ -1,4 +1,8 @@
-"""The commands that run on the hosts: reading TCP's settings, ping and iperf3."""
+"""The commands that run on the hosts: reading TCP's settings, ping and iperf3.
+
+The iperf3 client always sends, and both ends report at intervals. Otherwise, versions differ in when `--bytes` ends a
+test: up to 3.9, a receiving client ignores it, and from 3.16, it is checked only at a report.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,16 @@ from typing import Any
 from testbed.spec.importers.tabular.ping import list_rtts
 from testbed.tools.measure.records import HostRecord, Pair, PingRecord
 from testbed.tools.measure.shell import MeasurementError, RemoteShell, get_last_line
+from testbed.tools.measure.traffic_guard import TrafficGuard
 
 NUM_PINGS = 50
 PING_INTERVAL = 0.2
 """The shortest interval that every version of ping allows without root, in seconds."""
-_PACKAGES = {"ping": "iputils-ping", "iperf3": "iperf3", "timeout": "coreutils"}
+REPORT_INTERVAL = 0.1
+"""The shortest interval at which iperf3 reports, in seconds."""
+MAX_BLOCK_SIZE = 128 * 1024
+"""Default size of iperf3's writes. Each stream can exceed the requested size by one."""
+_PACKAGES = {"ping": "iputils-ping", "iperf3": "iperf3", "timeout": "coreutils", "sleep": "coreutils"}
 _SYSCTLS = ("tcp_congestion_control", "tcp_slow_start_after_idle", "tcp_rmem", "tcp_wmem")
 _SETUP_ROUND_TRIPS = 4
 """RTTs before an iperf3 client starts its test, in addition to one for each stream."""
@@ -34,8 +43,8 @@ class Session:
     num_streams: int
     size: int
     """Bytes after which the test ends."""
-    is_reverse: bool = False
-    """Whether the server sends."""
+    block_size: int = MAX_BLOCK_SIZE
+    """Bytes of each read and write. From version 3.16, a receiver counts only whole blocks."""
 
     @property
     def setup_time(self) -> float:
@@ -48,7 +57,7 @@ def inspect_host(shell: RemoteShell, ports: range) -> HostRecord:
     name = shell.host.name
     missing = [tool for tool in _PACKAGES if not shell.execute(f"command -v {tool}")]
     if missing:
-        packages = " ".join(_PACKAGES[tool] for tool in missing)
+        packages = " ".join(dict.fromkeys(_PACKAGES[tool] for tool in missing))
         hint = f"install what is missing there (on Debian: apt install {packages}), or omit this host"
         raise MeasurementError(f"{name}: cannot find {' or '.join(missing)}; {hint}")
     values = shell.execute(f"(cd /proc/sys/net/ipv4 && cat {' '.join(_SYSCTLS)})").splitlines()
@@ -91,17 +100,21 @@ def run_pings(shells: Mapping[str, RemoteShell], pairs: Sequence[Pair]) -> list[
     return records
 
 
-def run_iperf(sessions: Sequence[Session], first_port: int, duration: float) -> list[tuple[Any, Any]]:
+def run_iperf(
+    sessions: Sequence[Session], first_port: int, duration: float, guard: TrafficGuard | None = None
+) -> list[tuple[Any, Any]]:
     """Run simultaneous tests, each until it has sent its size or for `duration` seconds.
 
     Returns:
         The JSON output of each session's client and server.
 
     Raises:
-        MeasurementError: If a host is lost, or a test does not start.
+        MeasurementError: If a host is lost, a test does not start, or the guard stops it.
     """
     ports = _assign_ports(sessions, first_port)
     _start_servers(sessions, ports, duration)
+    if guard:
+        guard.start(max(session.setup_time for session in sessions) + duration)
     _start_clients(sessions, ports, duration)
     for index, session in enumerate(sessions):
         session.client.wait(f"client{index}")
@@ -109,6 +122,8 @@ def run_iperf(sessions: Sequence[Session], first_port: int, duration: float) -> 
         session.server.wait(f"server{index}", timeout=2)
     for session in sessions:
         session.server.stop_jobs()
+    if guard:
+        guard.stop()
     results = []
     for index, session in enumerate(sessions):
         client = _parse_output(session.client.read_output(f"client{index}"))
@@ -132,8 +147,7 @@ def _start_servers(sessions: Sequence[Session], ports: Sequence[int], duration: 
     timeout = max(session.setup_time for session in sessions) + duration + _SERVER_MARGIN
     expected: dict[RemoteShell, set[int]] = {}
     for index, (session, port) in enumerate(zip(sessions, ports, strict=True)):
-        interval = "0" if session.is_reverse else "0.1"
-        command = ["iperf3", "--server", "--one-off", "--json", "--interval", interval, "--port", str(port)]
+        command = ["iperf3", "--server", "--one-off", "--json", "--interval", str(REPORT_INTERVAL), "--port", str(port)]
         session.server.start(f"server{index}", command, timeout)
         expected.setdefault(session.server, set()).add(port)
     deadline = time.monotonic() + _SERVER_MARGIN / 2
@@ -154,10 +168,7 @@ def _start_clients(sessions: Sequence[Session], ports: Sequence[int], duration: 
         session = sessions[index]
         command = ["iperf3", "--client", session.server.host.address, "--port", str(ports[index]), "--json"]
         command += ["--parallel", str(session.num_streams), "--bytes", str(session.size)]
-        if session.is_reverse:
-            command += ["--reverse", "--interval", "0"]
-        else:
-            command += ["--interval", "0.2"]
+        command += ["--length", str(session.block_size), "--interval", str(2 * REPORT_INTERVAL)]
         time.sleep(max(0.0, start - leads[index] - time.monotonic()))
         # iperf3 accepts either a size or a time, so the job's timeout provides the time.
         session.client.start(f"client{index}", command, session.setup_time + duration)

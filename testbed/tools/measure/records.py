@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import combinations
+from itertools import combinations, pairwise
 from pathlib import Path
 from statistics import median
 from typing import TypeAlias
@@ -56,6 +56,21 @@ class ExchangeRecord(BaseModel):
     hosts: list[str]
     size: int
     time: float
+    """Seconds until `size` bytes had arrived everywhere, or all that did arrive."""
+    flows: list[FlowRecord] = []
+    """What arrived on each connection, by the seconds since its first byte was sent; empty in older files."""
+
+
+def compute_exchange_time(flows: Sequence[FlowRecord], size: float) -> float:
+    """Return the time at which every flow had delivered `size` bytes, or all that it did deliver."""
+    times = []
+    for flow in flows:
+        wanted = min(size, flow.received[-1][1])
+        for (start, before), (end, after) in pairwise(flow.received):
+            if after >= wanted:
+                times.append(start + (end - start) * (wanted - before) / (after - before))
+                break
+    return max(times)
 
 
 class Measurements(BaseModel):
@@ -85,9 +100,13 @@ class Measurements(BaseModel):
                 return flows
         return []
 
+    def list_exchanges(self, hosts: Sequence[str], size: int) -> list[ExchangeRecord]:
+        """Return the exchanges of messages of this size between these hosts."""
+        return [item for item in self.exchanges if set(item.hosts) == set(hosts) and item.size == size]
+
     def list_exchange_times(self, hosts: Sequence[str], size: int) -> list[float]:
         """Return the times of the exchanges between these hosts."""
-        return [item.time for item in self.exchanges if set(item.hosts) == set(hosts) and item.size == size]
+        return [item.time for item in self.list_exchanges(hosts, size)]
 
     def select_complete(self, hosts: Sequence[str]) -> list[str]:
         """Return as many of the first hosts as have been tested with each other in both directions."""

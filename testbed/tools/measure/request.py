@@ -45,9 +45,13 @@ class Request:
         """The file of raw measurements."""
         return self.output.with_suffix(".measurements.json")
 
+    def compute_exchange_size(self, send_buffer: int) -> int:
+        """Return the bytes to write, so that a message arrives although iperf3 discards what its buffer holds last."""
+        return self.model_size + min(send_buffer, 2 * self.model_size)
+
     def compute_exchange_traffic(self, send_buffer: int) -> float:
         """Return the traffic to reserve for one exchange between hosts with this largest send buffer."""
-        # iperf3 sends until it hears that the message has arrived. By then, slow start may have doubled twice more.
+        # This exceeds `compute_exchange_size`, to leave room for retransmissions.
         excess = min(2 * send_buffer, 3 * self.model_size)
         num_messages = len(self.hosts) * (len(self.hosts) - 1)
         return num_messages * (self.model_size + excess) * WIRE_OVERHEAD

@@ -9,9 +9,9 @@ from testbed.analysis.quantities import format_volume
 from testbed.atomic_write import write_atomically
 from testbed.errors import IncompleteError, UserError, convert_write_errors
 from testbed.terminal.console import echo, echo_unwrapped
-from testbed.tools.measure.caveats import iter_warnings
+from testbed.tools.measure.caveats import are_tests_conclusive, iter_warnings
 from testbed.tools.measure.fit import FittedNetwork
-from testbed.tools.measure.network_file import format_network_file
+from testbed.tools.measure.network_file import format_network_file, name_workers
 from testbed.tools.measure.records import Measurements
 from testbed.tools.measure.request import Request
 from testbed.tools.measure.shell import MeasurementError
@@ -47,18 +47,19 @@ def write_checked_network(request: Request, measurements: Measurements) -> None:
     Raises:
         IncompleteError: If the exchange cannot be emulated.
     """
-    from testbed.tools.measure.check import check_exchange
+    from testbed.tools.measure.check import check_exchanges
 
     network = FittedNetwork(measurements, request.names)
     _write_network(request, network, ["Not checked against a real exchange."])
     echo("Emulating the exchange.")
-    real_times = measurements.list_exchange_times(request.names, request.model_size)
+    exchanges = measurements.list_exchanges(request.names, request.model_size)
     try:
-        check = check_exchange(request.output, request.model_size, real_times)
+        check = check_exchanges(request.output, exchanges, name_workers(network))
     except (RuntimeError, UserError) as error:
         hint = "Repeat the command to retry without measuring again."
         raise IncompleteError(f"{request.output} was written, but could not be checked: {error}\n{hint}") from None
-    warnings = [*check.list_warnings(), *iter_warnings(network)]
+    may_share_links = len(request.hosts) > 2 and are_tests_conclusive(network)
+    warnings = [*check.list_warnings(may_share_links), *iter_warnings(network)]
     _write_network(request, network, [check.describe(), *(f"Warning: {warning}." for warning in warnings)])
     measurements.is_finished = True
     measurements.save(request.records_path)

@@ -20,7 +20,7 @@ REPLY_TIMEOUT = 30.0
 _END = "testbed-end-of-reply"
 _EXITED = "testbed-job-exited"
 # Jobs run in the background, so that the shell notices the end of its input and stops them. If the connection is lost
-# silently, `timeout` does. Their output stays in files until the traffic has ended.
+# silently, `timeout` does. Their output stays in files until the traffic has ended. `guard` is a `TrafficGuard`'s PID.
 _FUNCTIONS = f"""
 export LC_ALL=C
 directory=$(mktemp -d) || exit 1
@@ -40,7 +40,8 @@ start_job() {{
         echo "{_EXITED} $job"
     ) 2>/dev/null &
 }}
-trap 'stop_jobs; wait; rm -r "$directory"' EXIT
+guard=
+trap 'stop_jobs; kill $guard 2>/dev/null; wait; rm -r "$directory"' EXIT
 trap exit HUP PIPE TERM
 """
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
 from itertools import accumulate, permutations
@@ -9,15 +10,28 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from testbed.network.model import Channel
-from testbed.spec.importers.tabular.iperf import list_reports
+from testbed.spec.importers.tabular.iperf import Report, list_reports
 from testbed.tools.measure.estimates import align_flows, estimate_goodput, format_rate, scales_with_streams
-from testbed.tools.measure.probes import Session, inspect_host, run_iperf, run_pings
-from testbed.tools.measure.records import ExchangeRecord, FlowRecord, Measurements, Pair, list_incoming, list_outgoing
+from testbed.tools.measure.probes import MAX_BLOCK_SIZE, Session, inspect_host, run_iperf, run_pings
+from testbed.tools.measure.records import (
+    ExchangeRecord,
+    FlowRecord,
+    Measurements,
+    Pair,
+    compute_exchange_time,
+    list_incoming,
+    list_outgoing,
+)
 from testbed.tools.measure.request import MAX_STREAMS, MIN_FLOW_SIZE, NUM_EXCHANGES, NUM_STREAMS, WIRE_OVERHEAD, Request
 from testbed.tools.measure.shell import MeasurementError, RemoteShell, get_last_line
+from testbed.tools.measure.traffic_guard import TrafficGuard
 
-_BLOCK_SIZE = 128 * 1024
-"""Size of iperf3's writes. Each stream can exceed the requested size by one."""
+_MIN_BLOCK_SIZE = 1024
+_BLOCKS_PER_MESSAGE = 64
+_BLOCK_TIME = 0.02
+"""Seconds in which a stream should deliver a block, so that its receiver's reports are smooth."""
+_ACK_FRACTION = 0.05
+"""Traffic of a receiver, as a fraction of the payload."""
 _LIMIT_REACHED = "the remaining tests would exceed the traffic limit; raise --max-traffic"
 
 
@@ -121,14 +135,15 @@ class Survey:
         for pair in test.pairs:
             source, target = pair
             num_streams = test.num_streams or self._measurements.find_test([pair])[0].num_streams
-            size = allowance - num_streams * _BLOCK_SIZE
+            size = allowance - num_streams * MAX_BLOCK_SIZE
             rtt = self._measurements.get_rtt(pair)
-            sessions.append(Session(self._shells[source], self._shells[target], rtt, num_streams, size))
-        results = run_iperf(sessions, self._request.port, self._request.duration)
-        flows = []
-        for session, (sender, receiver) in zip(sessions, results, strict=True):
-            self._charge(sender)
-            flows.append(_read_flow(session, sender, receiver))
+            block_size = MAX_BLOCK_SIZE
+            earlier = self._measurements.find_test([pair]) or self._measurements.find_test([pair], is_parallel=False)
+            if earlier:
+                stream_rate = estimate_goodput(earlier) / 8 / num_streams / len(test.pairs)
+                block_size = _limit_block_size(_BLOCK_TIME * stream_rate)
+            sessions.append(Session(self._shells[source], self._shells[target], rtt, num_streams, size, block_size))
+        flows = self._run_sessions(sessions, self._request.duration, _read_flow)
         align_flows(flows)
         self._report(f"{_describe_test(flows)}: {format_rate(estimate_goodput(flows))} ({len(pending) - 1} to go)")
         return flows
@@ -142,29 +157,46 @@ class Survey:
         for pair in permutations(request.names, 2):
             source, target = pair
             rtt = self._measurements.get_rtt(pair)
-            # The client receives, because a sending client ends the test while its buffer is still full.
-            session = Session(self._shells[target], self._shells[source], rtt, 1, request.model_size, is_reverse=True)
-            sessions.append(session)
+            size = request.compute_exchange_size(self._measurements.hosts[source].send_buffer)
+            block_size = _limit_block_size(request.model_size / _BLOCKS_PER_MESSAGE)
+            sessions.append(Session(self._shells[source], self._shells[target], rtt, 1, size, block_size))
             goodput = estimate_goodput(self._measurements.find_test([pair], is_parallel=False))
-            sequential_time += 8 * request.model_size / goodput
-        results = run_iperf(sessions, request.port, 30 + 2 * sequential_time)
-        times = []
-        for session, (receiver, sender) in zip(sessions, results, strict=True):
-            self._charge(sender)
-            reports = list_reports(receiver)
-            if round(sum(report.size for report in reports)) < request.model_size:
-                route = f"from {session.server.host.name} to {session.client.host.name}"
-                raise MeasurementError(f"the message {route} did not arrive in time; check that the path still works")
-            # The receiver's clock starts one delay after the sender's.
-            times.append(reports[-1].end + session.rtt / 2)
-        self._report(f"all to all: {max(times):.3g} s")
-        return ExchangeRecord(hosts=request.names, size=request.model_size, time=max(times))
+            sequential_time += 8 * size / goodput
+        flows = self._run_sessions(sessions, 30 + 2 * sequential_time, _read_message)
+        for flow in flows:
+            _, arrived = flow.received[-1]
+            if not arrived or (arrived < request.model_size and not flow.is_truncated):
+                problem = f"the message from {' to '.join(flow.pair)} did not arrive in time"
+                raise MeasurementError(f"{problem}; check that the path still works")
+        time = compute_exchange_time(flows, request.model_size)
+        self._report(f"all to all: {time:.3g} s")
+        return ExchangeRecord(hosts=request.names, size=request.model_size, time=time, flows=flows)
 
-    def _charge(self, sender: Any) -> None:
-        """Add what a sender wrote and retransmitted to the traffic."""
-        written = sum(report.size for report in list_reports(sender))
-        num_retransmitted = sum(interval["sum"].get("retransmits", 0) for interval in sender["intervals"])
-        self.traffic += written * WIRE_OVERHEAD + num_retransmitted * _read_mtu(sender)
+    def _run_sessions(
+        self, sessions: Sequence[Session], duration: float, read: Callable[[Session, Any, Any], FlowRecord]
+    ) -> list[FlowRecord]:
+        """Run simultaneous tests within the traffic limit, and read the output of each sender and receiver."""
+        planned: dict[RemoteShell, float] = defaultdict(float)
+        for session in sessions:
+            size = session.size + session.num_streams * session.block_size
+            planned[session.client] += size * (WIRE_OVERHEAD - _ACK_FRACTION)
+            planned[session.server] += size * _ACK_FRACTION
+        guard = TrafficGuard(planned, self._request.max_traffic - self.traffic)
+        results = run_iperf(sessions, self._request.port, duration, guard)
+        # The counters miss a host's second interface, and the reports may be wrong.
+        self.traffic += max(sum(guard.sent.values()), sum(_estimate_traffic(sender) for sender, _ in results))
+        return [read(session, *outputs) for session, outputs in zip(sessions, results, strict=True)]
+
+
+def _limit_block_size(size: float) -> int:
+    return min(MAX_BLOCK_SIZE, max(_MIN_BLOCK_SIZE, int(size)))
+
+
+def _estimate_traffic(sender: Any) -> float:
+    """Return the traffic of what a sender reports to have written and retransmitted."""
+    written = sum(report.size for report in list_reports(sender))
+    num_retransmitted = sum(interval["sum"].get("retransmits", 0) for interval in sender["intervals"])
+    return float(written * WIRE_OVERHEAD + num_retransmitted * _read_mtu(sender))
 
 
 def _read_mtu(sender: Any) -> int:
@@ -184,6 +216,8 @@ def _read_flow(session: Session, sender: Any, receiver: Any) -> FlowRecord:
     reports = list_reports(receiver)
     if not is_truncated:  # the receiver may have waited for the news that the sender had stopped
         reports = [report for report in reports if report.end <= writes[-1].end]
+    else:
+        reports = _drop_idle_end(reports, writes)
     if not any(report.size for report in reports[len(reports) // 2 :]):
         raise MeasurementError(f"the test from {source} to {target} stalled; check the path and its MTU")
     times = [round(report.end, 6) for report in reports]
@@ -199,6 +233,30 @@ def _read_flow(session: Session, sender: Any, receiver: Any) -> FlowRecord:
         is_truncated=is_truncated,
         received=[(0, 0), *zip(times, totals, strict=True)],
         sender=samples,
+    )
+
+
+def _drop_idle_end(reports: list[Report], writes: Sequence[Report]) -> list[Report]:
+    """Omit the reports from the one in which everything had arrived. From version 3.16, a sender then idles."""
+    written = round(sum(report.size for report in writes))
+    totals = accumulate(round(report.size) for report in reports)
+    busy = [report for report, total in zip(reports, totals, strict=True) if total < written]
+    return busy or reports[:1]
+
+
+def _read_message(session: Session, sender: Any, receiver: Any) -> FlowRecord:
+    """Return what arrived of a message. It is truncated if iperf3 wrote all of it, and so ended the test itself."""
+    reports = list_reports(receiver)
+    # The receiver's clock starts one delay before the sender's.
+    times = [round(max(0.0, report.end - session.rtt / 2), 6) for report in reports]
+    totals = accumulate(round(report.size) for report in reports)
+    return FlowRecord(
+        pair=(session.client.host.name, session.server.host.name),
+        num_streams=1,
+        mtu=_read_mtu(sender),
+        is_truncated=round(sum(report.size for report in list_reports(sender))) >= session.size,
+        received=[(0, 0), *zip(times, totals, strict=True)],
+        sender=[],
     )
 
 

@@ -17,7 +17,7 @@ from testbed.tools.measure.hosts import parse_hosts
 from testbed.tools.measure.records import Measurements
 from testbed.tools.measure.request import Request
 from testbed.tools.measure.survey import Survey
-from tests.support.ssh_hosts import REMOTE_TEMP, ROOT, SSH_CONFIG, start_hosts
+from tests.support.ssh_hosts import REMOTE_TEMP, ROOT, SSH_CONFIG, count_sent_bytes, start_hosts
 
 PLAN_FILE, DIRECTORY, MAX_TRAFFIC = sys.argv[1:]
 NAMESPACES = start_hosts(PLAN_FILE)
@@ -59,22 +59,13 @@ def disconnect_cat() -> None:
         subprocess.run(["ip", "route", "del", "default"], check=True, timeout=60)
 
 
-def count_sent_bytes() -> int:
-    total = 0
-    for namespace in NAMESPACES.values():
-        with use_netns(namespace):
-            lines = Path("/proc/thread-self/net/dev").read_text().splitlines()
-        total += sum(int(line.split()[9]) for line in lines if "eth" in line)
-    return total
-
-
 def measure_fast_path() -> dict:
     hosts = parse_hosts(["ada", "dan"], SSH_CONFIG)
     request = Request(hosts, Path(DIRECTORY, "limited.yaml"), 10, float(MAX_TRAFFIC), 1_000_000, 5201, SSH_CONFIG)
     survey = Survey(request, Measurements(date="2001-09-09"), lambda line: None)
-    before = count_sent_bytes()
+    before = count_sent_bytes(NAMESPACES)
     survey.run()
-    return {"sent": count_sent_bytes() - before, "charged": survey.traffic}
+    return {"sent": count_sent_bytes(NAMESPACES) - before, "charged": survey.traffic}
 
 
 def main() -> None:

@@ -12,12 +12,21 @@ import pytest
 from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_channels
 from testbed.spec.network.topology import Topology, load_topology
+from testbed.tools.measure import check
 from testbed.tools.measure.caveats import iter_warnings
 from testbed.tools.measure.check import ExchangeCheck
 from testbed.tools.measure.estimates import align_flows, estimate_goodput
 from testbed.tools.measure.fit import FittedNetwork
 from testbed.tools.measure.network_file import format_network_file
-from testbed.tools.measure.records import FlowRecord, HostRecord, Measurements, Pair, PingRecord
+from testbed.tools.measure.records import (
+    ExchangeRecord,
+    FlowRecord,
+    HostRecord,
+    Measurements,
+    Pair,
+    PingRecord,
+    compute_exchange_time,
+)
 from testbed.tools.measure.survey import list_pending_tests
 from tests.support.cli import run_cli
 
@@ -162,6 +171,38 @@ def test_doubtful_measurements_warn() -> None:
 @pytest.mark.parametrize(("emulated", "warns"), [(8.9, True), (9.1, False), (10.9, False), (11.1, True)])
 def test_check_warns_beyond_a_tenth_of_the_median(emulated: float, warns: bool) -> None:
     assert bool(ExchangeCheck(10**6, [9.8, 10, 10.6], emulated, "virtual").list_warnings()) == warns
+
+
+@pytest.mark.parametrize(
+    ("real", "emulated", "may_share_links", "advice"),
+    [
+        (10, 5, True, "share a link"),
+        (10, 5, False, "--duration"),
+        (10, 15, True, "--duration"),
+        (0.3, 0.2, True, "--model-size"),
+    ],
+)
+def test_failed_check_names_its_likely_cause(real: float, emulated: float, may_share_links: bool, advice: str) -> None:
+    (warning,) = ExchangeCheck(10**6, [real], emulated, "virtual").list_warnings(may_share_links)
+    assert advice in warning
+    assert ("--duration" in warning) == (advice == "--duration")
+
+
+def test_exchange_ends_when_the_slowest_message_has_arrived() -> None:
+    flows = [make_flow(("a", "b"), 1, 8e6), make_flow(("b", "a"), 1, 2e6)]
+    assert compute_exchange_time(flows, 333_000) == pytest.approx(333_000 * 8 / 2e6)
+
+
+def test_check_times_the_size_that_arrived_everywhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In 10 s, the flows deliver 10 MB and 2.5 MB, although the messages have 4 MB."""
+    flows = [make_flow(("a", "b"), 1, 8e6), make_flow(("b", "a"), 1, 2e6)]
+    exchange = ExchangeRecord(hosts=["a", "b"], size=4_000_000, time=10, flows=flows)
+    older = ExchangeRecord(hosts=["a", "b"], size=4_000_000, time=16)
+    monkeypatch.setattr(check, "check_exchange", lambda path, *arguments: arguments)
+    workers = {"a": "w1", "b": "w2"}
+    excess = {("w1", "w2"): 7_500_000, ("w2", "w1"): 0}
+    assert check.check_exchanges(tmp_path, [older, exchange], workers) == (2_500_000, [10], excess)
+    assert check.check_exchanges(tmp_path, [older], workers) == (4_000_000, [16])
 
 
 def test_experiments_repeat_the_warnings_of_the_measurement(tmp_path: Path) -> None:
