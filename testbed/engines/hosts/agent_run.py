@@ -28,8 +28,8 @@ from testbed.node.process.participant import LIMIT_REACHED, Pipes
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 
 NUM_CLOCK_PROBES = 8
-SPOOL_INTERVAL = 0.1
-"""Seconds between checks for new snapshots, while models are uploaded during training."""
+CHECK_INTERVAL = 0.1
+"""Seconds between checks for new snapshots or samples, if rank 0 needs them at once."""
 _REPLICA_PREFIX = "replica"
 
 
@@ -95,6 +95,8 @@ class AgentRun:
         self._next_capture = next(self._capture_times, math.inf)
         self._last_capture = 0.0
         self._next_progress = HEARTBEAT_INTERVAL
+        self._samples = 0
+        """The worker's count that rank 0 knows."""
         self._bytes_at_start = link.sent_bytes
         self._summary: dict[str, object] | None = None
         """The fields of `done`, once the nodes are gone."""
@@ -238,8 +240,8 @@ class AgentRun:
         due = self._next_progress
         if self._next_capture <= self._stop:
             due = min(due, self._next_capture)
-        longest = SPOOL_INTERVAL if self._uploads.sends_models else HEARTBEAT_INTERVAL
-        return min(due - self._now(), longest)
+        is_awaited = self._uploads.sends_models or self._context.run.max_samples is not None
+        return min(due - self._now(), CHECK_INTERVAL if is_awaited else HEARTBEAT_INTERVAL)
 
     def _do_timed_work(self) -> None:
         if self._summary is not None:
@@ -249,14 +251,22 @@ class AgentRun:
             self._capture_next()
         if self._uploads.sends_models:
             self._queue_snapshots()
+        if now > 0 and self._context.run.max_samples is not None:  # nodes that exchange no messages cannot know it
+            self._send_samples()
         if now >= self._next_progress:
             self._next_progress = now + HEARTBEAT_INTERVAL
-            self._send_progress()
+            self._send_samples()
+            self._queue_records()
 
-    def _send_progress(self) -> None:
-        """Send the worker's sample count and the new records, which would otherwise be lost with the host."""
+    def _send_samples(self) -> None:
         if self._worker is not None:
-            self._send("progress", samples=int(self._context.slots[2 * self._worker.index].header[Slot.SAMPLES]))
+            samples = int(self._context.slots[2 * self._worker.index].header[Slot.SAMPLES])
+            if samples > self._samples:
+                self._samples = samples
+                self._send("progress", samples=samples)
+
+    def _queue_records(self) -> None:
+        """Queue the new records, which would otherwise be lost with the host."""
         for path in sorted(self._context.records_dir.glob("*.jsonl")):
             self._uploads.add_file(path, RECORDS, path.name)
 

@@ -50,7 +50,8 @@ def plot_predictions(pairings: Sequence[Pairing], rows: Sequence[Row], title: st
     colours = {label: style.colour for label, style in styles.items()}
     if has_curves:
         _draw_curves(panels["curves"], pairings[0], colours)
-    _draw_bars(panels["round"], rows, [row.round_time for row in rows], colours, "Round time (s)")
+    heading = "Round time (s)" if target else "Step time (s)"
+    _draw_bars(panels["round"], rows, [row.round_time for row in rows], colours, heading)
     names = [", ".join(filter(None, (row.name, row.configuration))) for row in rows]
     panels["round"].set_yticks(range(len(rows)), names)
     if target:

@@ -12,7 +12,7 @@ from testbed.terminal.console import echo, echo_unwrapped, show_blocks
 from testbed.tools.prediction.errors import list_rows
 from testbed.tools.prediction.figure import plot_predictions
 from testbed.tools.prediction.pairing import pair_runs
-from testbed.tools.prediction.text import build_table, describe_ranking, describe_source
+from testbed.tools.prediction.text import build_table, describe_rankings, describe_source
 
 log = logging.getLogger(__name__)
 FIGURE = "predicted_and_real"
@@ -39,9 +39,9 @@ def show_predictions(comparison: DirectoryComparison, results: Path, name: str) 
     real = pairings[0].real.results
     target = "" if real.lacks_dataset else METRICS[real.horizon.metric].format_target(real.horizon.target)
     heading = f"Predicted and real ({describe_source(pairings, rows)})."
-    summary = " ".join(filter(None, [heading, *map(describe_ranking, pairings)]))
-    show_blocks([summary, build_table(rows, target)])
-    figure = plot_predictions(pairings, rows, summary if len(pairings) == 1 else heading, target)
+    sentences = [heading, *describe_rankings(pairings)]
+    show_blocks([" ".join(sentences), build_table(rows, target)])
+    figure = plot_predictions(pairings, rows, " ".join(sentences[:2]), target)
     png, *_ = save_figure(figure, comparison.path, FIGURE)
     echo("")
     echo_unwrapped(f"Predicted and real: {png}")

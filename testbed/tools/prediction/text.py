@@ -26,6 +26,22 @@ def describe_source(pairings: Sequence[Pairing], rows: Sequence[Row]) -> str:
     return f"{' and '.join(kinds)}, {seeds}"
 
 
+def describe_rankings(pairings: Sequence[Pairing]) -> list[str]:
+    """Return sentences on the rankings of all configurations. Those that held are only counted."""
+    sentences = list(filter(None, map(describe_ranking, pairings)))
+    if len(pairings) == 1 or not sentences:
+        return sentences
+    others = [describe_ranking(pairing) for pairing in pairings if not _has_held(pairing)]
+    others = list(filter(None, others))
+    count = f"{len(sentences) - len(others)} of {format_count(len(sentences), 'configuration')}"
+    return [f"The ranking held in {count}.", *others]
+
+
+def _has_held(pairing: Pairing) -> bool:
+    predicted = list_leads(pairing.predicted)
+    return bool(predicted) and predicted <= list_leads(pairing.real)
+
+
 def describe_ranking(pairing: Pairing) -> str:
     """Say whether the predicted ranking held. Return an empty string if there is only one algorithm to rank."""
     names = pairing.real.display_names
@@ -33,6 +49,8 @@ def describe_ranking(pairing: Pairing) -> str:
     if len(ranked) < 2:
         return ""
     subject = f"For {pairing.configuration}, the ranking" if pairing.configuration else "The ranking"
+    if _has_held(pairing):
+        return f"{subject} held."
     predicted = list_leads(pairing.predicted)
     real = list_leads(pairing.real)
     if reversals := sorted(real & {(second, first) for first, second in predicted}):
@@ -42,10 +60,8 @@ def describe_ranking(pairing: Pairing) -> str:
         return f"{subject} cannot be checked, as the prediction separates no two algorithms."
     if not real:
         return f"{subject} was not confirmed, as the real runs separate no two algorithms."
-    if ties := sorted(predicted - real):
-        pairs = [f"{names[first]} over {names[second]}" for first, second in ties]
-        return f"{subject} held in part: no order was reversed, but there was no lead of {join_truncated(pairs)}."
-    return f"{subject} held."
+    pairs = [f"{names[first]} over {names[second]}" for first, second in sorted(predicted - real)]
+    return f"{subject} held in part: no order was reversed, but there was no lead of {join_truncated(pairs)}."
 
 
 def format_error(times: Times) -> str:
@@ -57,7 +73,7 @@ def format_error(times: Times) -> str:
 def build_table(rows: Sequence[Row], target: str) -> Table:
     """Build the table. `target` is the formatted target, or empty if the runs only time their steps."""
     has_matrix = any(row.configuration for row in rows)
-    values = ["Round\npredicted", "real", "error"]
+    values = ["Round\npredicted" if target else "Step\npredicted", "real", "error"]
     if target:
         values += [f"Time to {target}\npredicted", "real", "error"]
     table = create_table(["Configuration", "Algorithm"] if has_matrix else ["Algorithm"], values)

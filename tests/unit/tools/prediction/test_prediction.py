@@ -10,7 +10,7 @@ from testbed.terminal.console import render_plain
 from testbed.tools.prediction.errors import list_rows
 from testbed.tools.prediction.pairing import pair_runs
 from testbed.tools.prediction.show import show_predictions
-from testbed.tools.prediction.text import build_table, describe_ranking
+from testbed.tools.prediction.text import build_table, describe_ranking, describe_rankings
 from tests.support.result_factory import FakeRun, build_star
 
 NEVER = None
@@ -58,6 +58,18 @@ def test_verdict_on_the_ranking(tmp_path, predicted, real, verdict):
     for engine, times in (("sim", predicted), ("hosts", real)):
         write(tmp_path, engine, dict(zip(("fedavg", "ssgd", "asgd"), times, strict=True)))
     assert verdict in describe_ranking(pair(tmp_path)[0])
+
+
+def test_sweep_counts_the_rankings_that_held_and_names_the_others(tmp_path):
+    pairings = []
+    for name, real in (("a", 30.0), ("b", 5.0)):
+        write(tmp_path / name, "sim", {"fedavg": 10.0, "ssgd": 20.0})
+        write(tmp_path / name, "hosts", {"fedavg": 10.0, "ssgd": real})
+        pairings.append(replace(pair(tmp_path / name)[0], configuration=name))
+    assert describe_rankings(pairings) == [
+        "The ranking held in 1 of 2 configurations.",
+        "For b, the ranking did not hold: against the prediction, SSGD beat FedAvg.",
+    ]
 
 
 def test_prediction_for_another_network_is_not_compared(tmp_path, caplog):
