@@ -6,7 +6,7 @@ components start at revision 1, the behaviour of version 0.2.637. If a change al
 
 Components:
     core: every run.
-    engine.sim, engine.virtual, engine.live: runs on that engine.
+    engine.sim, engine.virtual, engine.live, engine.hosts: runs on that engine.
     algorithm.NAME: runs of one of `BUILTIN_ALGORITHMS`, or of code that imports it.
     model.NAME, dataset.NAME, optimiser.NAME, partition.NAME: runs that use it. NAME is `custom` for the code that
         loads user-defined models and datasets.

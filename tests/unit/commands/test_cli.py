@@ -112,7 +112,7 @@ def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
         (
             ["run", "good.yaml", "--engine", "simm"],
             {},
-            '"simm" is not an engine; did you mean "sim"? Choices: live, sim, virtual.',
+            '"simm" is not an engine; did you mean "sim"? Choices: hosts, live, sim, virtual.',
         ),
         (["algorithms", "fedavgg"], {}, '"fedavgg" is not an algorithm; did you mean "fedavg"?'),
         (["algorithms", "./none.py"], {}, "none.py; check the path"),

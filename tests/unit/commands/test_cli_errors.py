@@ -32,7 +32,7 @@ DELAY = "delay: 10 ms}"
 """Anchor for appending keys to the network section on line 2."""
 HOSTS = "Choices: server, w1, w2."
 ALGORITHMS = f"Choices: {', '.join(list_algorithm_names())}."
-ENGINES = "Choices: live, sim, virtual."
+ENGINES = "Choices: hosts, live, sim, virtual."
 SETTINGS_HINT = 'use a name with optional hyperparameters, e.g. "fedavg: {local_steps: 10}".'
 NAME_HINT = 'use up to 30 lower-case letters, digits and "_", starting with a letter'
 
