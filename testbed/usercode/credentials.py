@@ -31,12 +31,13 @@ _ATTRIBUTE = re.compile(r"_(FILE|PATH|DIR|SOCK|NAME|TYPE|MODE|METHOD|COLUMN|LENG
 """Endings of names that describe a credential, but do not hold it."""
 _SWITCH = re.compile(r"|[01]|true|false|yes|no|on|off|none", re.IGNORECASE)
 _QUANTITY = re.compile(r"\d{1,4}(\.\d+)?(e-?\d)?")
-_URL_WITH_PASSWORD = re.compile(r"://[^/\s:@]*:[^/\s@]+@")
+_URL_WITH_CREDENTIAL = re.compile(r"://[^/\s:@]*:[^/\s@]+@|https?://[^/\s@?#]+@", re.IGNORECASE)
+"""A URL with a password, or an HTTP URL with a user name, in whose place many services expect a token."""
 
 
 def is_credential(name: str, value: str) -> bool:
-    """Return whether a variable's name suggests a credential, or its value has a URL with a password."""
-    if _URL_WITH_PASSWORD.search(value):
+    """Return whether a variable's name suggests a credential, or its value has a URL with a password or a token."""
+    if _URL_WITH_CREDENTIAL.search(value):
         return True
     words = re.sub(r"[^A-Za-z]+|(?<=[a-z])(?=[A-Z])", "_", f"_{name}_").upper()
     if _SWITCH.fullmatch(value) or _ATTRIBUTE.search(words):

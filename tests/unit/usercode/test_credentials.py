@@ -58,6 +58,10 @@ def test_names_of_credentials() -> None:
     assert is_credential("DATABASE_URL", "postgres://me:abc@db/runs")
     assert is_credential("PASSWORD", "1234")
     assert not is_credential("DATABASE_URL", "postgres://me@db:5432/runs")
+    assert is_credential("REPOSITORY", "https://abc-123@example.org/data.git")
+    assert is_credential("REQUIREMENT", "lib @ git+HTTPS://abc@example.org/lib")
+    for url in ("ssh://git@example.org/a", "https://example.org/a.git@main", "https://example.org?to=me@example.org"):
+        assert not is_credential("REPOSITORY", url)
     assert not is_credential("KEY_DIM", "64")
 
 
