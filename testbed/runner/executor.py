@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cache
 from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeAlias
@@ -24,6 +25,7 @@ from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.forecast import EtaEstimator
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.spec.user_files import ALGORITHM, PROGRAM, list_role_dirs
 
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import RuntimePredictor
@@ -184,7 +186,24 @@ def execute_batch(
 
     with listener.running(Batch(runs, eta.estimate_remaining)) as on_progress:
         executor.run(reruns.work, eta.wrap(update), keep_going)
-    return reruns.finish()
+    num_failed = reruns.finish()
+    if any(_lacks_opened_files(run, run_dir) for run, run_dir in work):
+        _warn_about_unrecorded_files()
+    return num_failed
+
+
+def _lacks_opened_files(run: RunSpec, run_dir: RunDir) -> bool:
+    """Return whether a program or a custom algorithm has finished, and the system did not report what it opened."""
+    is_custom = not list_role_dirs(run).keys().isdisjoint((PROGRAM, ALGORITHM))
+    return is_custom and run_dir.done and not run_dir.read_files(run).is_recorded
+
+
+@cache
+def _warn_about_unrecorded_files() -> None:
+    log.warning(
+        "this system does not report which files your code opens, so only edits to the files that it names are sure "
+        "to repeat a run; after other edits, use a new --name"
+    )
 
 
 def _require_space(directory: Path, reason: str) -> None:

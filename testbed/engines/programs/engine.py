@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
-from functools import cache
 from pathlib import Path
 
 from testbed.engines.host.resources import count_cpus
@@ -48,14 +47,6 @@ class ProgramEngine:
         records, busy_cores = ProgramRecords(run, run_dir), [handle.programs.guest.core for handle in running]
         programs = ProgramSupervisor(self._kernel, self._timeout, records.add, busy_cores)
         return _ProgramRun(run, run_dir, programs, records, self._keep_going)
-
-
-@cache
-def _warn_about_unrecorded_files() -> None:
-    log.warning(
-        "this system does not report which files programs open, so only edits to the files that their commands name "
-        "repeat a run; after other edits, use a new --name"
-    )
 
 
 class _ProgramRun(RunHandle):
@@ -107,8 +98,6 @@ class _ProgramRun(RunHandle):
         self.close()
         self._records.finish(self.programs.outcome)
         self.run_dir.finish()
-        if not self.run_dir.read_files(self.run).is_recorded:
-            _warn_about_unrecorded_files()
         self._update("done")
 
     def _update(self, state: State, detail: str = "") -> None:
