@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.commands.options import EngineOption, File, Name, ResultsDir, Settings
+from testbed.confinement.context import report_unconfined
 from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.spec.engines import ENGINES
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep
 
 
+@report_unconfined()
 def check(
     file: File,
     engine: EngineOption = None,
@@ -25,7 +27,8 @@ def check(
 ) -> None:
     """Validate an experiment file and summarise its runs.
 
-    Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Writes nothing.
+    Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Data loaders
+    and model factories run as in plain Python, so they can write files.
     """
     from testbed.engines.preflight import require_programs, require_workload
     from testbed.engines.virtual.capacity import require_memory

@@ -76,6 +76,7 @@ def run(
     from testbed.runner.loading import read_experiment
     from testbed.terminal.listener import TerminalListener
     from testbed.usercode.tracebacks import debug_checks
+    from testbed.usercode.workload_calls import allow_import_changes
 
     options = ExecutionOptions(
         jobs, timeout, keep_going, rerun_stale, cluster, replace=replace, pdb=pdb, sections=TOOL_SECTIONS
@@ -92,7 +93,7 @@ def run(
     if dry_run:
         _list_runs(read(engine), results, options)
         return
-    with handle_interrupt(), debug_checks(pdb):
+    with handle_interrupt(), debug_checks(pdb), allow_import_changes():
         if ENGINES[engine or read(engine).first.engine].real_network:
             code = _run_on_hosts(partial(read, engine), execute, results, timeout)
         else:

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from testbed.compute.determinism import enable_determinism
-from testbed.confinement.execution import call_confined
 from testbed.spec.run import Workload
 from testbed.spec.sections.profiles import format_step_time
-from testbed.spec.user_code import is_user_code
+from testbed.usercode.workload_calls import call_workload_code
 
 if TYPE_CHECKING:
     from testbed.workload.objective import Objective
@@ -66,9 +65,7 @@ def measure_steps(
         KeyError: If the model or dataset is unknown.
     """
     workload = Workload(dataset, model, sizes[0], lr=0.1, training_step=training_step)
-    if is_user_code(model) or is_user_code(dataset) or training_step:
-        return call_confined(_measure_in_new_process, workload, sizes, duration)
-    return _measure_in_new_process(workload, sizes, duration)
+    return call_workload_code([model, dataset, training_step], _measure_in_new_process, workload, sizes, duration)
 
 
 def _measure_in_new_process(workload: Workload, sizes: Sequence[int], duration: float) -> dict[int, StepTiming]:

@@ -1,1 +1,1 @@
-"""Confinement of user code that is read or tried, rather than run. It prevents accidents, not attacks."""
+"""Confinement of scripts and algorithms that are read or tried, not run. It prevents accidents, not attacks."""

@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 import filecmp
-import logging
 import os
-import re
 import shutil
 import stat
+import tempfile
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from testbed.atomic_write import replace_atomically
-from testbed.errors import skip_if_read_only
+from testbed.locks import lock_file
 
-log = logging.getLogger(__name__)
-
-_SQLITE_JOURNAL = re.compile(r"-(wal|shm|journal)$")
+_STORAGE_PREFIX = "testbed-overlay-"
+_LOCK = "lock"
 
 
 class Change(NamedTuple):
-    """One version of a file, directory or symbolic link in a view's storage."""
+    """One version of an entry in a view's storage. A character device stands for a deleted entry."""
 
     path: Path
     stored: Path
@@ -44,8 +41,7 @@ def _walk(directory: Path, stored: Path) -> Iterator[Change]:
     for name in names:
         with suppress(OSError):  # the process may still be running
             status = (stored / name).lstat()
-            if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
-                yield Change(directory / name, stored / name, status.st_mode, status.st_size, status.st_mtime_ns)
+            yield Change(directory / name, stored / name, status.st_mode, status.st_size, status.st_mtime_ns)
             if stat.S_ISDIR(status.st_mode):
                 yield from _walk(directory / name, stored / name)
 
@@ -61,45 +57,39 @@ def read_files(changes: Iterable[Change], max_bytes: int) -> dict[str, bytes]:
     return contents
 
 
-def apply_new_files(changes: Iterable[Change]) -> None:
-    """Move the paths that do not exist outside the view there, and warn about changes to the others."""
-    new = []
-    discarded = []
-    for change in sorted(changes):
-        # SQLite would apply a new journal to an existing database.
-        if not (os.path.lexists(change.path) or os.path.isfile(_SQLITE_JOURNAL.sub("", str(change.path)))):
-            new.append(change)
-        elif _has_other_content(change):
-            discarded.append(change.path)
-    for change in new:
-        is_shared_memory = change.path.parent == Path("/dev/shm")  # of a pool that was killed
-        if change.path.parent.is_dir() and not os.path.lexists(change.path) and not is_shared_memory:
-            with skip_if_read_only():
-                _move_out(change)
-    if discarded:
-        others = f" and {len(discarded) - 1} more" if discarded[1:] else ""
-        action = 'if they are needed, run a data loader with "testbed data get", or delete the file'
-        log.warning("discarded a loader's changes to the existing %s%s; %s", discarded[0], others, action)
+def differs_from_original(change: Change) -> bool:
+    """Return whether a change deletes or replaces something that exists outside the view."""
+    try:
+        if stat.S_IFMT(change.mode) != stat.S_IFMT(change.path.lstat().st_mode):
+            return True
+        if stat.S_ISLNK(change.mode):
+            return change.stored.readlink() != change.path.readlink()
+        if stat.S_ISDIR(change.mode):  # an opaque directory was deleted and created again
+            return os.getxattr(change.stored, "user.overlay.opaque") == b"y" and any(change.path.iterdir())
+        return not filecmp.cmp(change.path, change.stored, shallow=False)
+    except OSError:  # it is new, or lacks the attribute
+        return False
 
 
-def _has_other_content(change: Change) -> bool:
-    with suppress(OSError):
-        return stat.S_ISREG(change.mode) and not filecmp.cmp(change.path, change.stored, shallow=False)
-    return False
-
-
-def _move_out(change: Change) -> None:
-    if stat.S_ISDIR(change.mode):
-        change.path.mkdir(stat.S_IMODE(change.mode) | stat.S_IRWXU, exist_ok=True)
-    elif stat.S_ISLNK(change.mode):
-        change.path.symlink_to(change.stored.readlink())
-    else:
-        with replace_atomically(change.path) as temp_path:
-            temp_path.touch(stat.S_IMODE(change.mode) | stat.S_IWUSR)
-            shutil.copyfile(change.stored, temp_path)
-            os.utime(temp_path, ns=(change.modified, change.modified))
-        with suppress(OSError):  # frees the space early
-            change.stored.unlink()
+@contextmanager
+def create_storage() -> Iterator[Path]:
+    """Provide a directory for a view's storage, and delete those that killed commands left."""
+    try:
+        name = tempfile.mkdtemp(prefix=_STORAGE_PREFIX, dir=os.environ.get("TMPDIR") or "/var/tmp")  # /tmp may be small
+    except OSError:
+        name = tempfile.mkdtemp(prefix=_STORAGE_PREFIX)
+    scratch = Path(name).resolve()
+    try:
+        with lock_file(scratch / "new"):
+            (scratch / "new").rename(scratch / _LOCK)  # so that no other command finds it unlocked
+            for lock in scratch.parent.glob(f"{_STORAGE_PREFIX}*/{_LOCK}"):
+                with suppress(OSError):  # in use
+                    if lock.parent != scratch and lock.parent.lstat().st_uid == os.geteuid():
+                        lock_file(lock, blocking=False).close()
+                        remove_storage(lock.parent)
+            yield scratch
+    finally:
+        remove_storage(scratch)
 
 
 def remove_storage(scratch: Path) -> None:
@@ -107,5 +97,6 @@ def remove_storage(scratch: Path) -> None:
     for directory, names, _ in os.walk(scratch):
         for path in (Path(directory, name) for name in names):
             if not path.is_symlink():
-                path.chmod(stat.S_IRWXU)
+                with suppress(FileNotFoundError):  # another command is deleting it too
+                    path.chmod(stat.S_IRWXU)
     shutil.rmtree(scratch, ignore_errors=True)

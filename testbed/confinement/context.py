@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import os
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -10,6 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from testbed.listing import join_names
+
+log = logging.getLogger(__name__)
+
+SWITCH = "TESTBED_CONFINE"
+"""Environment variable that turns confinement off if it is 0."""
 FORBIDS_USER_CODE = ContextVar("forbids_user_code", default=False)
 """Whether the current call must be repeated in a confined process before it executes user code."""
 
@@ -27,6 +35,8 @@ class ProcessState:
     can_fork: bool = False
     refusal: str = ""
     """Why an earlier attempt to confine a child failed."""
+    unconfined_files: set[Path] | None = None
+    """The files that ran without confinement; None unless the command reports them."""
 
 
 PROCESS = ProcessState()
@@ -42,22 +52,40 @@ def is_confined() -> bool:
     return PROCESS.ask_parent is not None
 
 
-def announce_user_code(file: Path | None) -> None:
-    """Declare that the user's code in `file` is about to be executed."""
+def get_known_refusal() -> str:
+    """Return why user code cannot be confined, or an empty string if no attempt has failed."""
+    if os.environ.get(SWITCH) == "0":
+        return f"{SWITCH} is 0"
+    if sys.platform != "linux":
+        return "it requires Linux"
+    return PROCESS.refusal
+
+
+def announce_user_code(file: Path) -> None:
+    """Declare that `file` is about to be executed, and that it must be confined outside a run."""
     if FORBIDS_USER_CODE.get():
         raise ConfinementRequired
-    if PROCESS.ask_parent and file:
+    if PROCESS.ask_parent:
         PROCESS.ask_parent("prepare_write", Path(os.path.realpath(file)).parent)
+    else:
+        note_unconfined(file)
+
+
+def note_unconfined(file: Path) -> None:
+    """Note that a file ran without the confinement that it should have had."""
+    if PROCESS.unconfined_files is not None:
+        PROCESS.unconfined_files.add(file)
 
 
 @contextmanager
-def keep_new_files() -> Iterator[None]:
-    """Keep the files that a loader creates in the block, even if this process is confined."""
-    if PROCESS.ask_parent is None:
-        yield
-        return
-    PROCESS.ask_parent("start_keeping")
+def report_unconfined() -> Iterator[None]:
+    """Warn after the block if a script or an algorithm ran in it without confinement."""
+    files: set[Path] = set()
+    PROCESS.unconfined_files = files
     try:
         yield
     finally:
-        PROCESS.ask_parent("stop_keeping")
+        PROCESS.unconfined_files = None
+        if files and (refusal := get_known_refusal()):
+            names = join_names(sorted({file.name for file in files}))
+            log.warning("%s ran unconfined (%s) and may have changed your files; see docs/own-code.md", names, refusal)

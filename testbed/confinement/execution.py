@@ -1,4 +1,4 @@
-"""Execution of user code outside a run: its writes succeed but are discarded, and none of its processes remains.
+"""Confined execution of user code: its writes succeed but are discarded, and none of its processes remains.
 
 Where the kernel cannot confine it, a function is called directly and a module gets an ordinary subprocess.
 """
@@ -16,14 +16,21 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from contextvars import copy_context
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial, wraps
 from pathlib import Path
 from tempfile import TemporaryFile
 from types import SimpleNamespace
 from typing import Any, ParamSpec, TextIO, TypeVar, cast
 
-from testbed.confinement.context import FORBIDS_USER_CODE, PROCESS, ConfinementRequired, is_confined
+from testbed.confinement.context import (
+    FORBIDS_USER_CODE,
+    PROCESS,
+    SWITCH,
+    ConfinementRequired,
+    get_known_refusal,
+    is_confined,
+)
 from testbed.confinement.messages import pack_outcome, unpack_outcome
 from testbed.confinement.supervisor import ConfinementUnavailableError, Ending, Job, supervise
 from testbed.errors import UserError
@@ -33,15 +40,16 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 CALL_TIMEOUT = 24 * 3600.0
-"""Timeout in seconds for a function, which may download a large dataset."""
+"""Timeout in seconds for a function, which may import a whole training script."""
+INTERRUPT_TIMEOUT = 5.0
+"""Time in seconds that an unconfined module has to clean up after Ctrl-C."""
 _GPU_DEVICES = ("/dev/nvidiactl", "/dev/kfd", "/dev/dxg")
-_SWITCH = "TESTBED_CONFINE"
 _CHILD = "testbed.confinement.child"
 
 
 @dataclass(frozen=True)
 class ModuleResult:
-    """Outcome of `run_confined`."""
+    """Outcome of `run_confined` or `run_unconfined`."""
 
     returncode: int
     stdout: bytes
@@ -49,25 +57,18 @@ class ModuleResult:
     timed_out: bool
     written: dict[str, bytes] = field(default_factory=dict)
     """Content of the discarded files by absolute path."""
+    is_confined: bool = False
 
 
 def find_refusal() -> str:
     """Return why user code cannot be confined on this machine, or an empty string if it can."""
     call_confined(int)
-    return _get_known_refusal()
-
-
-def _get_known_refusal() -> str:
-    if os.environ.get(_SWITCH) == "0":
-        return f"{_SWITCH} is 0"
-    if sys.platform != "linux":
-        return "it requires Linux"
-    return PROCESS.refusal
+    return get_known_refusal()
 
 
 def _try_job(job: Job) -> Ending | None:
     """Execute a job, or return None if it cannot be confined."""
-    if _get_known_refusal():
+    if get_known_refusal():
         return None
     try:
         return supervise(job)
@@ -79,14 +80,14 @@ def _try_job(job: Job) -> Ending | None:
 
 
 def confine_user_code(function: Callable[P, T]) -> Callable[P, T]:
-    """Decorate a function so that it is abandoned and passed to `call_confined` if it reaches user code.
+    """Decorate a function so that it is abandoned and passed to `call_confined` if it imports a custom algorithm.
 
     Calls that involve only built-in code therefore cost nothing. The function must be safe to repeat.
     """
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> T:
-        if is_confined() or _get_known_refusal():
+        if is_confined() or get_known_refusal():
             return function(*args, **kwargs)
         token = FORBIDS_USER_CODE.set(True)
         try:
@@ -106,6 +107,13 @@ def call_outside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) ->
     return cast(T, PROCESS.ask_parent("call", partial(function, *args, **kwargs)))
 
 
+def call_unconfined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call a function in this process, even from a function that `confine_user_code` decorates."""
+    context = copy_context()
+    context.run(FORBIDS_USER_CODE.set, False)
+    return context.run(function, *args, **kwargs)
+
+
 def call_confined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function in a confined process, and pass on its result, exception, output and log.
 
@@ -122,11 +130,9 @@ def call_confined(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -
         start = f"import sys; sys.path[:] = {list(map(str, sys.path))!r}; from {_CHILD} import serve"
         command = [sys.executable, "-c", f"{start}; serve(int(sys.argv.pop()))"]
     outputs = (_make_writer(sys.stdout), _make_writer(sys.stderr))
-    context = copy_context()
-    context.run(FORBIDS_USER_CODE.set, False)
-    ending = context.run(_try_job, Job(partial(_send_outcome, call), outputs, CALL_TIMEOUT, command))
+    ending = call_unconfined(_try_job, Job(partial(_send_outcome, call), outputs, CALL_TIMEOUT, command))
     if ending is None:
-        return context.run(call)
+        return call_unconfined(call)
     if not ending.outcome:
         cause = "timed out" if ending.timed_out else f"ended Python with exit code {ending.returncode}"
         raise UserError(f"custom code {cause} while it was checked; run its file with python to find the cause")
@@ -201,17 +207,16 @@ def run_confined(
         )  # fmt: skip
     stdout = bytearray()
     stderr = bytearray()
-    python = [sys.executable, "-B", "-P", "-m"] if cwd else [sys.executable, "-m"]
+    command = _build_command(_CHILD, [module], cwd)
     job = Job(
-        partial(_run_module, module, arguments), (stdout.extend, stderr.extend), timeout, [*python, _CHILD, module],
+        partial(_run_module, module, arguments), (stdout.extend, stderr.extend), timeout, command,
         input, env, cwd, offline, max_written_bytes, on_restart=stdout.clear,
     )  # fmt: skip
-    ending = _try_job(job)
+    ending = call_unconfined(_try_job, job)
     if ending is None:
-        environment = {**(env or os.environ), _SWITCH: "0"}  # the module need not try again
-        ending = _run_unconfined([*python, module, *arguments], replace(job, env=environment))
+        return run_unconfined(module, arguments, timeout=timeout, input=input, env=env, cwd=cwd)
     errors = stderr.decode(errors="replace")
-    return ModuleResult(ending.returncode, bytes(stdout), errors, ending.timed_out, ending.written)
+    return ModuleResult(ending.returncode, bytes(stdout), errors, ending.timed_out, ending.written, is_confined=True)
 
 
 def _run_module(module: str, arguments: Sequence[str]) -> None:
@@ -219,24 +224,37 @@ def _run_module(module: str, arguments: Sequence[str]) -> None:
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 
 
-def _run_unconfined(command: Sequence[str], job: Job) -> Ending:
-    """Run a command, and then kill its process group."""
-    ending = Ending()
+def _build_command(module: str, arguments: Sequence[str], cwd: Path | None) -> list[str]:
+    options = ["-B", "-P"] if cwd else []
+    return [sys.executable, *options, "-m", module, *arguments]
+
+
+def run_unconfined(
+    module: str, arguments: Sequence[str] = (), *, timeout: float, input: bytes = b"",
+    env: Mapping[str, str] | None = None, cwd: Path | None = None,
+) -> ModuleResult:  # fmt: skip
+    """Run `python -m module` in an ordinary subprocess, and then kill its process group. See `run_confined`."""
+    environment = {**(env or os.environ), SWITCH: "0"}  # the module need not try to confine its own calls
+    timed_out = False
     # A process that stays behind would keep pipes open.
     with TemporaryFile() as stdout, TemporaryFile() as stderr:
         process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=stdout, stderr=stderr, env=job.env, cwd=job.cwd,
-            start_new_session=True,
+            _build_command(module, arguments, cwd), stdin=subprocess.PIPE, stdout=stdout, stderr=stderr,
+            env=environment, cwd=cwd, start_new_session=True,
         )  # fmt: skip
         try:
-            process.communicate(job.input, job.timeout)
+            process.communicate(input, timeout)
         except subprocess.TimeoutExpired:
-            ending.timed_out = True
+            timed_out = True
+        except KeyboardInterrupt:
+            process.send_signal(signal.SIGINT)  # it may delete an incomplete download
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(INTERRUPT_TIMEOUT)
+            raise
         finally:
             with suppress(ProcessLookupError, PermissionError):  # the group is empty
                 os.killpg(process.pid, signal.SIGKILL)
-            ending.returncode = process.wait()
-        for file, receive in zip((stdout, stderr), job.outputs, strict=True):
-            file.seek(0)
-            receive(file.read())
-    return ending
+            process.wait()
+        stdout.seek(0)
+        stderr.seek(0)
+        return ModuleResult(process.returncode, stdout.read(), stderr.read().decode(errors="replace"), timed_out)

@@ -157,7 +157,7 @@ class _Builder:
     def _add_directory(self, path: Path) -> None:
         if path in (_DEV, _PROC, _SYS, Path.cwd()):  # the last is the storage
             return
-        if self._mounts.get(path) == "autofs":  # its entries appear on demand
+        if path in self._mounts and self._mounts[path].kind == "autofs":  # its entries appear on demand
             linux.bind(path, _locate(path))
             self._add_submounts(path)
             return
@@ -179,6 +179,9 @@ class _Builder:
         return layer
 
     def _add_overlay(self, path: Path) -> None:
+        mount = next((self._mounts[item] for item in (path, *path.parents) if item in self._mounts), None)
+        if mount and mount.ignores_modes:
+            raise OSError("an overlay would apply the modes, and so hide files that the server lets this user read")
         upper = self._create_layer(path)
         is_candidate = path in self._view.prepared and path not in self._mount_parents
         if self._view.has_user_namespace and is_candidate:
@@ -235,8 +238,8 @@ class _Builder:
         linux.bind(path, _locate(path))
         linux.make_read_only(_locate(path))
         if path in self._mount_parents:
-            for item, kind in self._mounts.items():
-                if path in item.parents and kind != "autofs":
+            for item, mount in self._mounts.items():
+                if path in item.parents and mount.kind != "autofs":
                     with suppress(OSError):  # hidden by another mount, or inaccessible
                         linux.make_read_only(_locate(item))
 

@@ -7,6 +7,7 @@ import os
 import re
 import signal
 from pathlib import Path
+from typing import NamedTuple
 
 MS_RDONLY = 0x1
 MS_NODEV = 0x4
@@ -91,13 +92,25 @@ def make_read_only(target: Path) -> None:
     mount(target, target, flags=MS_REMOUNT | MS_BIND | MS_RDONLY | locked)
 
 
-def list_mounts() -> dict[Path, str]:
-    """Return the type of the file system at each mount point."""
+class Mount(NamedTuple):
+    """The type and the options of a mounted file system."""
+
+    kind: str
+    options: list[str]
+
+    @property
+    def ignores_modes(self) -> bool:
+        """Whether a FUSE server, such as that of sshfs, decides about access regardless of owners and modes."""
+        return self.kind.startswith("fuse") and "default_permissions" not in self.options
+
+
+def list_mounts() -> dict[Path, Mount]:
+    """Return the file system at each mount point."""
     mounts = {}
     for line in Path("/proc/self/mounts").read_bytes().splitlines():
-        _, escaped, kind, *_ = line.split(b" ")
+        _, escaped, kind, options, *_ = line.split(b" ")
         name = re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), escaped)
-        mounts[Path(os.fsdecode(name))] = kind.decode()
+        mounts[Path(os.fsdecode(name))] = Mount(kind.decode(), os.fsdecode(options).split(","))
     return mounts
 
 

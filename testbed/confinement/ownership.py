@@ -30,11 +30,15 @@ def is_foreign(path: Path) -> bool:
     return is_copyable and (status.st_uid, status.st_gid) != (os.geteuid(), os.getegid())
 
 
+def list_nearby_paths(paths: Iterable[Path]) -> set[Path]:
+    """Return the first `MAX_ENTRIES` entries in or beside each of `paths`."""
+    directories = {path if os.path.isdir(path) else path.parent for path in paths}
+    return {entry for directory in directories for entry in islice(_walk(directory), MAX_ENTRIES)}
+
+
 def find_foreign_paths(paths: Iterable[Path]) -> set[Path]:
     """Return the writable directories and small files of other owners in or beside `paths`."""
-    directories = {path if os.path.isdir(path) else path.parent for path in paths}
-    entries = {entry for directory in directories for entry in islice(_walk(directory), MAX_ENTRIES)}
-    foreign = set(filter(is_foreign, entries))
+    foreign = set(filter(is_foreign, list_nearby_paths(paths)))
     return set(filter(os.path.isdir, foreign)) | select_small_files(foreign)
 
 

@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.confinement.changes import Change, apply_new_files, list_changes, read_files, remove_storage
+from testbed.confinement.changes import Change, create_storage, differs_from_original, list_changes, read_files
 from testbed.confinement.child import serve
 from testbed.confinement.filesystem import View
 from testbed.confinement.messages import Setup, pack_outcome
@@ -101,15 +101,6 @@ def _list_caches() -> tuple[Path, ...]:
     return tuple(Path(os.path.realpath(path)) for path in (get_cache_dir(), hugging_face / "hub", torch / "hub"))
 
 
-def _create_scratch() -> Path:
-    """Create a directory for a view's storage, preferably not in /tmp, which may be too small for a download."""
-    try:
-        name = tempfile.mkdtemp(prefix="testbed-", dir=os.environ.get("TMPDIR") or "/var/tmp")
-    except OSError:
-        name = tempfile.mkdtemp(prefix="testbed-")
-    return Path(name).resolve()
-
-
 class Supervisor:
     """One attempt at a job. The child calls the public methods other than `run`."""
 
@@ -123,9 +114,8 @@ class Supervisor:
         self._view: View | None = None
         self._storage = -1
         self._has_output = False
-        self._snapshots: list[set[Change]] = []
-        """Content of the storage at the start of the task, and of each open block of `keep_new_files`."""
-        self._kept: set[Path] = set()
+        self._initial: set[Change] = set()
+        """Content of the storage at the start of the task."""
 
     def run(self) -> Ending:
         """Execute the job."""
@@ -133,10 +123,8 @@ class Supervisor:
             self._run_child()
             if self._view is None:
                 raise self._refusal
-            if self._kept:
-                apply_new_files(change for change in self._list_changes() if change.path in self._kept)
             if self._job.max_written_bytes:
-                changes = self._list_changes() - self._snapshots[0]
+                changes = self._list_changes() - self._initial
                 self._ending.written = read_files(changes, self._job.max_written_bytes)
         return self._ending
 
@@ -238,8 +226,7 @@ class Supervisor:
 
     def get_setup(self) -> Setup:
         """Create the storage, and return how the child confines itself."""
-        scratch = _create_scratch()
-        self._cleanup.callback(remove_storage, scratch)
+        scratch = self._cleanup.enter_context(create_storage())
         shared = () if self._job.offline else _list_caches()
         cwd = (self._job.cwd or Path()).resolve()
         return Setup(scratch, self._job.offline, shared, frozenset({cwd, *_writable}))
@@ -257,7 +244,7 @@ class Supervisor:
         self._cleanup.callback(os.close, storage)
         self._view = view
         self._storage = storage
-        self._snapshots.append(self._list_changes())
+        self._initial = self._list_changes()
         self._deadline = time.monotonic() + self._job.timeout
 
     def prepare_write(self, path: Path) -> None:
@@ -269,18 +256,15 @@ class Supervisor:
 
     def preload(self, module: str) -> None:
         """Import a library here and fork again, unless the task has already written something."""
-        if self._may_restart and not self._has_output and self._list_changes() == self._snapshots[0]:
+        if self._may_restart and not self._has_output and self._list_changes() == self._initial:
             importlib.import_module(module)
             raise _Restart
 
-    def start_keeping(self) -> None:
-        """Start a block whose new files are kept."""
-        self._snapshots.append(self._list_changes())
-
-    def stop_keeping(self) -> None:
-        """End that block. A block that never ends keeps nothing, as its downloads may be incomplete."""
-        for change in self._list_changes() - self._snapshots.pop():
-            self._kept.update((change.path, *change.path.parents))
+    def has_changed_existing_files(self) -> bool:
+        """Return whether the task has so far deleted or altered anything that exists outside."""
+        current = self._list_changes()
+        deleted_copies = {change.path for change in self._initial} - {change.path for change in current}
+        return bool(deleted_copies) or any(map(differs_from_original, current - self._initial))
 
     def call(self, function: Callable[[], Any]) -> Any:
         """Call one of the testbed's functions outside the confinement."""

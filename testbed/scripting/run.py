@@ -67,9 +67,10 @@ def run(
     from testbed.runner.fallback import run_with_fallback
     from testbed.scripting.progress import create_listener
     from testbed.usercode.tracebacks import debug_checks
+    from testbed.usercode.workload_calls import allow_import_changes
 
     parse = cache(partial(parse_experiment, experiment, results=Path(results)))
-    with debug_checks(pdb):
+    with debug_checks(pdb), allow_import_changes():
         parse(engine)  # reports an invalid experiment first
     listener = progress if isinstance(progress, Listener) else create_listener() if progress else Listener()
     jobs, timeout = at_once if jobs is None else jobs, limit if timeout is None else timeout
@@ -82,7 +83,8 @@ def run(
         document = experiment.document() if isinstance(experiment, Experiment) else build_document(experiment)
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"
         options = dataclasses.replace(options, command=f"testbed.run({document.value!r}, {settings})")
-    sweep, outcome = run_with_fallback(parse, engine, Path(results), options, listener)
+    with allow_import_changes():
+        sweep, outcome = run_with_fallback(parse, engine, Path(results), options, listener)
     if outcome.comparison is None or outcome.num_failed == len(sweep.runs):
         raise RuntimeError(f"all runs of {sweep.name} failed; see the FAILED files in {Path(results) / sweep.name}")
     return Results(outcome.comparison)

@@ -26,7 +26,6 @@ from pathlib import Path
 from types import CodeType, FrameType, ModuleType
 from typing import Any
 
-from testbed.confinement.context import announce_user_code
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.observation import note_import, note_search_path, note_source
 from testbed.usercode.search import find_user_package, is_known_library, is_library_path, list_locations
@@ -73,7 +72,6 @@ class Scope:
     @contextmanager
     def enter(self) -> Iterator[None]:
         """Resolve all imports in the block in this scope, including those that libraries make for user code."""
-        announce_user_code(self._file)
         _install_hooks()
         try:
             with self._activate():

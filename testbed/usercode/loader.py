@@ -35,7 +35,8 @@ def _get_scope(file: Path | None, module: str) -> Scope:
 
 
 def use_imports_of(path: Path) -> AbstractContextManager[None]:
-    """Return a context in which module names mean what they mean to a file."""
+    """Return a context in which module names mean what they mean to an algorithm's file."""
+    announce_user_code(path)
     return _get_scope(path, "").enter()
 
 
@@ -86,7 +87,6 @@ def load_function(name: str) -> Callable[..., Any]:
         UserCodeError: If the import fails or the module has no such callable.
     """
     reference = Reference.parse(name)
-    announce_user_code(reference.file)
     scope = _get_scope(reference.file, reference.module)
     if scope not in _function_scopes:
         _function_scopes.append(scope)

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import numpy as np
 
-from testbed.confinement.execution import confine_user_code
 from testbed.errors import UserError
 from testbed.spec.caveat import Caveat
 from testbed.spec.metric import METRICS, REGRESSION_METRICS
 from testbed.spec.run import RunSpec, Workload
 from testbed.spec.user_code import is_user_code
+from testbed.usercode.workload_calls import call_workload_code
 from testbed.workload.backends.base import is_customised
 from testbed.workload.batch_reader import BatchReader
 from testbed.workload.datasets.base import DatasetError, Encoding, Modality
@@ -95,12 +95,11 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
         return report.key, report.error
     if workload.flip_labels and not scores_labels(workload):
         return "flip_labels", "the targets of training_step are not the dataset's labels; remove this key."
-    if workload.flip_labels and info.lazy and not _can_flip_labels(workload):
+    if workload.flip_labels and info.lazy and not call_workload_code([workload.data], _can_flip_labels, workload):
         return "flip_labels", "the dataset's batches have no tensor of labels to flip; remove this key."
     return None
 
 
-@confine_user_code
 def _can_flip_labels(workload: Workload) -> bool:
     inputs, target = BatchReader(workload, resolve_task(workload), load_dataset(workload.data)).read_sample()
     return can_flip(split_batch(inputs)[1] if workload.training_step else target)
@@ -163,6 +162,8 @@ def _explain_step_metric(report: DryRunReport, metric: str) -> str:
 
 def check_placement(workload: Workload, locations: Locations) -> str | None:
     """Return an error message or an empty string if groups are placed by name, and None if they are not."""
+    if workload.parameters:  # any number of workers can share the samples of a plan's stand-in task
+        return ""
     try:
         if (placement := find_placement(workload, locations)) is None:
             return None

@@ -1,6 +1,6 @@
 """Dry run of a workload's custom parts, which finds errors before any run starts.
 
-The dry run trains and evaluates the model on a few samples. Its report is cached, and it runs in a confined process.
+The dry run trains and evaluates the model on a few samples. Its report is cached.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import numpy as np
 
 from testbed.atomic_write import write_atomically
 from testbed.breakpoints import skip_breakpoints
-from testbed.confinement.execution import call_confined, call_outside, run_confined
+from testbed.confinement.execution import call_outside
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
@@ -28,12 +28,12 @@ from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest
-from testbed.usercode.search import build_child_env
 from testbed.usercode.tracebacks import DEBUG_CHECKS, debug_checks, debug_failed_check
+from testbed.usercode.workload_calls import call_workload_code, run_workload_module
 from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import Dataset, DatasetError
 from testbed.workload.datasets.cache import ensure_writable
-from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, load_dataset
+from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.layout import BUILD_TIMEOUT, get_layout_path, store_layout
 from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.task import resolve_task
@@ -98,14 +98,14 @@ def _load_or_execute(workload: Workload, device: str) -> DryRunReport:
     if "torch" in sys.modules:
         output = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", errors="replace")  # user code may use its buffer
         with redirect_stdout(output), redirect_stderr(output):
-            report = call_confined(_execute, workload, device)
+            report = call_workload_code(list_workload_code(workload), _execute, workload, device)
         output.seek(0)
         _show_output_of_failure(report, output.read())
     else:
         report = _execute_in_subprocess(workload, device)
     if report.error and DEBUG_CHECKS.get():
         DEBUG_CHECKS.set(False)  # validation may repeat the check
-        call_confined(_execute, workload, device, debug=True)
+        call_workload_code(list_workload_code(workload), _execute, workload, device, debug=True)
     if not report.error:
         path = _get_report_path(workload, device)  # the manifest now includes what the dry run read
         with ensure_writable(path.parent):
@@ -139,7 +139,7 @@ def _parse_report(text: str) -> DryRunReport:
 
 def _execute_in_subprocess(workload: Workload, device: str = "") -> DryRunReport:
     arguments = [json.dumps(serialise(workload)), device]
-    result = run_confined("testbed.workload.dry_run", arguments, env=build_child_env(), timeout=BUILD_TIMEOUT)
+    result = run_workload_module(list_workload_code(workload), "testbed.workload.dry_run", arguments, BUILD_TIMEOUT)
     if result.timed_out:
         return DryRunReport(f"{workload.model}: building the model timed out after {BUILD_TIMEOUT:g} s", "model")
     output, _, rest = result.stdout.decode(errors="replace").partition(_REPORT_MARKER)

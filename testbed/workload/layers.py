@@ -15,16 +15,17 @@ from pathlib import Path
 
 from testbed.api import Layer, merge_layers
 from testbed.atomic_write import write_atomically
-from testbed.confinement.execution import confine_user_code
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe
+from testbed.usercode.workload_calls import call_workload_code
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.cache import ensure_writable
+from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.layout import (
     EXIT_USER_ERROR,
     count_parameters,
@@ -60,10 +61,10 @@ def _read_layers(workload: Workload) -> list[Layer]:
     path = _get_path(workload)
     if not path.exists():
         if "torch" in sys.modules:
-            _store_layers(workload, path)
+            call_workload_code(list_workload_code(workload), _store_layers, workload, path)
         else:
             arguments = ["testbed.workload.layers", json.dumps(serialise(workload)), str(path)]
-            run_builder(arguments, workload.model, workload.data)
+            run_builder(arguments, workload.model, workload.data, workload.functions.values())
     return list(deserialise(list[Layer], json.loads(path.read_text())))
 
 
@@ -140,7 +141,6 @@ def _get_path(workload: Workload) -> Path:
     return get_cache_dir() / "layouts" / f"layers-{hashlib.sha256(key + _read_code()).hexdigest()[:16]}.json"
 
 
-@confine_user_code
 def _store_layers(workload: Workload, path: Path) -> None:
     import torch
 
@@ -148,7 +148,6 @@ def _store_layers(workload: Workload, path: Path) -> None:
     from testbed.workload.backends.tracing import trace_layers
     from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
     from testbed.workload.datasets.base import Modality
-    from testbed.workload.datasets.registry import get_dataset_info, load_dataset
     from testbed.workload.models.registry import build_model
     from testbed.workload.seeding import seed_global_rngs
     from testbed.workload.task import resolve_task

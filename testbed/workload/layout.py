@@ -10,7 +10,7 @@ import hashlib
 import json
 import math
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from operator import attrgetter
 from pathlib import Path
@@ -18,7 +18,7 @@ from pathlib import Path
 from testbed.api import Tensor
 from testbed.atomic_write import write_atomically
 from testbed.breakpoints import skip_breakpoints
-from testbed.confinement.execution import call_outside, confine_user_code, run_confined
+from testbed.confinement.execution import call_outside
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
@@ -26,11 +26,11 @@ from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest
-from testbed.usercode.search import build_child_env
+from testbed.usercode.workload_calls import call_workload_code, run_workload_module
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, get_mlp_layout
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.cache import ensure_writable
-from testbed.workload.datasets.registry import get_dataset_info, load_dataset
+from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.models.registry import MODELS, build_model
 
 BUILD_TIMEOUT = 1800.0
@@ -84,7 +84,7 @@ def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
     path = get_layout_path(model, data)
     if not path.exists():
         if "torch" in sys.modules:
-            _compute_layout(model, data, path)
+            call_workload_code(_list_code(model, data), _compute_layout, model, data, path)
         else:
             _compute_in_subprocess(model, data, path)
         # Building the model may have revealed more files that its layout depends on.
@@ -114,13 +114,17 @@ def identify_code(model: str) -> bytes:
     return read_sources([Path(__file__).parent / "models" / f"{MODELS[model].factory.partition(':')[0]}.py"])
 
 
+def _list_code(model: str, data: str) -> list[str]:
+    return list_workload_code(Workload(data, model, 2, lr=0.1))
+
+
 def _compute_in_subprocess(model: str, data: str, path: Path) -> None:
     run_builder(["testbed.workload.layout", model, data, str(path)], model, data)
 
 
-def run_builder(arguments: list[str], model: str, data: str) -> None:
-    """Run a module that builds a model, with its arguments. Raise `UserCodeError` if it fails."""
-    result = run_confined(arguments[0], arguments[1:], env=build_child_env(), timeout=BUILD_TIMEOUT)
+def run_builder(arguments: list[str], model: str, data: str, functions: Iterable[str] = ()) -> None:
+    """Run a module that builds a model, and may call further `functions`. Raise `UserCodeError` if it fails."""
+    result = run_workload_module([*_list_code(model, data), *functions], arguments[0], arguments[1:], BUILD_TIMEOUT)
     if result.timed_out:
         raise UserCodeError(f"{model}: building the model timed out after {BUILD_TIMEOUT:g} s")
     if result.returncode == EXIT_USER_ERROR:
@@ -130,7 +134,6 @@ def run_builder(arguments: list[str], model: str, data: str) -> None:
         raise UserCodeError(f"{model} cannot be built for {data}: {reason}")
 
 
-@confine_user_code
 @skip_breakpoints()
 def _compute_layout(model: str, data: str, path: Path) -> None:
     from torch.nn.parameter import is_lazy

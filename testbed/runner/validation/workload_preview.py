@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from contextlib import redirect_stderr, redirect_stdout
 
 from testbed.analysis.preview import WorkloadPreview
-from testbed.confinement.execution import confine_user_code
 from testbed.engines.inputs import describe_data
 from testbed.errors import UserError
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
+from testbed.usercode.workload_calls import call_workload_code
 from testbed.workload.backends.base import is_customised, needs_torch
-from testbed.workload.datasets.registry import get_dataset_info, get_partition_info
+from testbed.workload.datasets.registry import get_dataset_info, get_partition_info, list_workload_code
 from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.task import resolve_task
 
@@ -59,7 +59,7 @@ def _inspect(runs: Sequence[RunSpec], *, may_use_torch: bool) -> WorkloadPreview
         scores = []
         if not needs_torch(first) or (may_use_torch and is_custom):
             with redirect_stderr(io.StringIO()):  # the runs show what loading the model prints
-                scores = _score_initial_model(first)
+                scores = call_workload_code(list_workload_code(workload), _score_initial_model, first)
     except (UserError, ValueError):  # a missing device or an empty shard, which is reported where it is needed
         return WorkloadPreview(describe_data(first))
     return WorkloadPreview(describe_data(first), scores, samples)
@@ -76,7 +76,6 @@ def _count_samples(runs: Sequence[RunSpec]) -> list[tuple[str, int, str, int]]:
     return rows
 
 
-@confine_user_code
 def _score_initial_model(run: RunSpec) -> list[float]:
     """Return the score of a run's initial model, or no score if it is undefined or takes too long."""
     from testbed.compute.snapshot import Snapshot, evaluate

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from testbed.spec.run import Partition
+from testbed.spec.run import Partition, Workload
 from testbed.spec.user_code import is_user_code
 from testbed.usercode.errors import UserCodeError
 from testbed.workload.datasets.base import Dataset, DatasetError, DatasetInfo, Modality
@@ -112,6 +112,14 @@ def load_dataset(name: str) -> Dataset:
         DatasetError: If the dataset is not installed.
     """
     return get_dataset_info(name).load()
+
+
+def list_workload_code(workload: Workload) -> list[str]:
+    """Return the references that a step of a workload executes. The loader of arrays is none, as they are cached."""
+    names = list(workload.functions.values())
+    if get_dataset_info(workload.data).lazy:
+        names.append(workload.data)
+    return names
 
 
 def get_dataset_digest(name: str) -> str:

@@ -7,7 +7,6 @@ import inspect
 import torch
 from torch import nn
 
-from testbed.confinement.context import keep_new_files
 from testbed.usercode.errors import UserCodeError, describe_type
 from testbed.usercode.loader import call_user_function, load_function
 from testbed.workload.datasets.base import DatasetInfo
@@ -19,8 +18,7 @@ def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
     Raises:
         UserCodeError: If the factory fails or does not return a module.
     """
-    with keep_new_files():
-        model = call_user_function(name, "building the model", *([data] if _takes_data(name) else []))
+    model = call_user_function(name, "building the model", *([data] if _takes_data(name) else []))
     if not isinstance(model, nn.Module):
         raise UserCodeError(f"{name}: returns {describe_type(model)}; expected a torch.nn.Module")
     return model

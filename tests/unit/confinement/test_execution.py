@@ -19,7 +19,7 @@ from testbed.spec.parsing.encoding import file_error
 IMPORTS = """
 import os, socket, subprocess, time
 from pathlib import Path
-from testbed.confinement.context import allow_fork, keep_new_files
+from testbed.confinement.context import PROCESS, allow_fork
 from testbed.confinement.execution import call_confined, find_refusal, run_confined
 allow_fork()
 """
@@ -46,21 +46,25 @@ def test_writes_succeed_and_are_discarded(account):
     assert list((account.root / "tmp").iterdir()) == []
 
 
-def test_only_a_loaders_new_files_are_kept(account):
-    before = account.snapshot()
-    source = """
-        Path("early.txt").touch()
-        with keep_new_files():
-            os.system("mkdir -p ~/data/raw; echo 7 > ~/data/raw/x; ln -s raw/x ~/data/link; rm -r logs")
-            Path("weights.txt").write_text("other")
-        (Path.home() / "data" / "late.txt").touch()
+def test_changes_to_existing_files_are_noticed(account):
+    commands = {
+        "cat weights.txt > new.txt; mkdir -p logs/a ~/b; touch logs/a/c; rm new.txt": False,
+        "printf trained > weights.txt; : >> logs/old.txt": False,
+        "printf untuned > weights.txt": True,
+        "echo more >> ~/notes.txt": True,
+        "rm weights.txt": True,
+        "mv logs/old.txt logs/older.txt": True,
+        "rm -r logs; mkdir logs": True,
+        "ln -sf logs weights.txt": True,
+    }
+    source = f"""
+        def task(command):
+            subprocess.run(["sh", "-ec", command], check=True)
+            return PROCESS.ask_parent("has_changed_existing_files")
+
+        print({{command: call_confined(task, command) for command in {list(commands)}}})
     """
-    output = account.run(*confined(source))
-    after = account.snapshot()
-    changed = {name for name in before | after if before.get(name) != after.get(name)}
-    assert changed == {f"../home{name}" for name in ("", "/data", "/data/raw", "/data/raw/x", "/data/link")}
-    assert (account.home / "data" / "link").read_text() == "7\n"
-    assert f"discarded a loader's changes to the existing {account.project}/weights.txt;" in output
+    assert account.run(*python(source)) == f"{commands}\n"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="requires root")
@@ -127,18 +131,19 @@ def test_no_process_outlives_a_timeout(account):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_an_interrupted_loader_leaves_nothing(account, number):
+def test_an_interrupted_task_leaves_nothing(account, number):
     before = account.snapshot()
     source = f"""
-        with keep_new_files():
-            {DAEMON}
-            Path("partial.zip").touch()
-            print("started")
-            time.sleep(300)
+        {DAEMON}
+        Path("partial.zip").touch()
+        print("started")
+        time.sleep(300)
     """
     with account.start(*confined(source)) as process:
         assert process.stdout.readline() == "started\n"
         assert len(account.list_processes()) > 1
+        account.run(*confined("pass"))
+        assert list((account.root / "tmp").rglob("partial.zip")), "the storage of a running task was deleted"
         process.send_signal(number)
         process.communicate(timeout=60)
     deadline = time.monotonic() + 60
@@ -146,6 +151,8 @@ def test_an_interrupted_loader_leaves_nothing(account, number):
         time.sleep(0.05)
     assert account.list_processes() == []
     assert account.snapshot() == before
+    account.run(*confined("pass"))
+    assert list((account.root / "tmp").iterdir()) == []
 
 
 def test_code_still_runs_without_namespaces(account):

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from testbed.confinement.context import note_unconfined
 from testbed.confinement.execution import call_outside, run_confined
 from testbed.network.script import ImportCaveat, ScriptNode, ScriptPort
 from testbed.spec.importers.mininet.effects import REDIRECTED_DIR
@@ -266,6 +267,8 @@ def _execute(path: Path, request: str) -> dict[str, Any]:
             cwd=path.resolve().parent, offline=True, max_written_bytes=MAX_WRITTEN_BYTES,
         )  # fmt: skip
         written = _collect_written(result.written, scratch)
+    if not result.is_confined:
+        note_unconfined(path)
     if result.timed_out:
         fix = """move slow code under 'if __name__ == "__main__":', after net.start()"""
         raise file_error(path, None, f"the file is still running after {TIMEOUT:g} s; {fix}.")

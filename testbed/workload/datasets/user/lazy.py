@@ -14,7 +14,6 @@ from typing import Any
 
 import numpy as np
 
-from testbed.confinement.context import keep_new_files
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import call_user_function, import_file
 from testbed.usercode.observation import ignore_data_files
@@ -187,7 +186,7 @@ def _open_validation(source: LazySource, key: str, value: Any) -> LazySource:
 def open_source(name: str) -> LazySource:
     """Import and call a loader with fixed seeds, so that random splits are the same in every process."""
     import_file.cache_clear()
-    with keep_new_files(), seed_global_rngs(0):
+    with seed_global_rngs(0):
         result = call_user_function(name, f"calling {name.rpartition(':')[2]}")
     if isinstance(result, (tuple, list)) and not _is_sample_list(result):
         result = dict(zip(("train", "test"), result, strict=True))

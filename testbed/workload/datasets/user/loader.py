@@ -21,14 +21,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from testbed.confinement.context import keep_new_files
-from testbed.confinement.execution import call_confined, call_outside, confine_user_code
+from testbed.confinement.context import is_confined
+from testbed.confinement.execution import call_outside
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import call_user_function
 from testbed.usercode.reference import Reference
+from testbed.usercode.workload_calls import call_workload_code, guards_imports
 from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.char_lm import read_characters
@@ -74,7 +75,7 @@ def get_labelled_info(name: str) -> DatasetInfo:
     if (record := cache.load_metadata(key)) is None or record["base"] != base:
         with cache.lock_dataset(key):
             if (record := cache.load_metadata(key)) is None or record["base"] != base:
-                arrays, metadata, _ = call_confined(inspect_lazy, name, scan_labels=True)
+                arrays, metadata, _ = call_workload_code([name], inspect_lazy, name, scan_labels=True)
                 record = {_METADATA: _store_metadata(metadata), "base": base}
                 cache.save_arrays(key, arrays, record)
     return _make_info(name, key, record)
@@ -101,7 +102,10 @@ def refresh_custom(name: str) -> None:
     """Rebuild the cached dataset if its loader or input files have changed."""
 
     def is_current() -> bool:
-        stamps = (_load_record(name) or {}).get("dependencies")
+        record = _load_record(name) or {}
+        if record.get("confined") and not guards_imports():  # the loader's writes were discarded
+            return False
+        stamps = record.get("dependencies")
         return stamps is not None and not call_outside(is_stale, stamps) and not has_untracked_modules(name, stamps)
 
     if not is_current():
@@ -111,7 +115,7 @@ def refresh_custom(name: str) -> None:
 
 
 def rebuild_custom(name: str) -> None:
-    """Rebuild the cached dataset unconditionally. As the user asked for this, the loader may change existing files."""
+    """Rebuild the cached dataset unconditionally. As the user asked for this, the loader is never confined."""
     with cache.lock_dataset(_make_cache_key(name)):
         _load_into_cache(name)
 
@@ -180,22 +184,15 @@ def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
 
 def _build(name: str) -> dict[str, Any]:
     """Cache a dataset, and return its record."""
-    record = call_outside(_load_confined, name)
-    # The loader's downloads have only now reached their real paths.
-    record["dependencies"] = call_outside(stamp_paths, list(record["dependencies"]))
-    cache.update_metadata(_make_cache_key(name), record)
-    return record
-
-
-@confine_user_code
-def _load_confined(name: str) -> dict[str, Any]:
-    return _load_into_cache(name)
+    return call_workload_code([name], _load_into_cache, name)
 
 
 def _load_into_cache(name: str) -> dict[str, Any]:
-    with keep_new_files(), track_dependencies(name) as dependencies:
+    with track_dependencies(name) as dependencies:
         source_hash = _hash_source(name)
         arrays, metadata, extra = _load_source(name)
+    if is_confined():  # the stamps must describe the real files
+        dependencies = call_outside(stamp_paths, list(dependencies))
     shared = {key: array for key, array in arrays.items() if not key.startswith("validation")}  # only trials use those
     content_hash = cache.hash_arrays(shared)
     extra += metadata.encoding  # it determines the scores
@@ -203,7 +200,7 @@ def _load_into_cache(name: str) -> dict[str, Any]:
         content_hash = hashlib.sha256(f"{content_hash}{extra}".encode()).hexdigest()  # names determine the placement
     record = {
         _METADATA: _store_metadata(metadata), _SOURCE_HASH: source_hash, _CONTENT_HASH: content_hash,
-        "dependencies": dependencies, "format": _get_format(name),
+        "dependencies": dependencies, "format": _get_format(name), "confined": is_confined(),
     }  # fmt: skip
     cache.save_arrays(_make_cache_key(name), arrays, record)
     return record

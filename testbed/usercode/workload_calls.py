@@ -1,0 +1,143 @@
+"""Calls of a workload's loader, model, loss and metrics outside a run.
+
+They are not confined, because a loader owns its files. The exception is a module whose mere import would change an
+existing file, such as a training script without a main guard. A confined trial import finds those.
+"""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any, ParamSpec, TypeVar
+
+from testbed.breakpoints import skip_breakpoints
+from testbed.confinement.context import PROCESS, announce_user_code, is_confined, note_unconfined
+from testbed.confinement.execution import (
+    ModuleResult,
+    call_confined,
+    call_outside,
+    call_unconfined,
+    find_refusal,
+    run_confined,
+    run_unconfined,
+)
+from testbed.confinement.ownership import list_nearby_paths
+from testbed.errors import UserError
+from testbed.usercode.errors import UserCodeError
+from testbed.usercode.file_references import get_file_stamp
+from testbed.usercode.loader import load_function, observe
+from testbed.usercode.manifest import Manifest
+from testbed.usercode.observation import ignore_data_files
+from testbed.usercode.reference import Reference
+from testbed.usercode.search import build_child_env
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_GUARDS_IMPORTS = ContextVar("guards_imports", default=True)
+_trial_results: dict[tuple[str, ...], bool] = {}
+"""Whether an import changed an existing file, by module and the digests of its sources."""
+
+
+@contextmanager
+def allow_import_changes() -> Iterator[None]:
+    """Confine no workload in the block. This is for commands that run it anyway."""
+    token = _GUARDS_IMPORTS.set(False)
+    try:
+        yield
+    finally:
+        _GUARDS_IMPORTS.reset(token)
+
+
+def guards_imports() -> bool:
+    """Return whether the caller is outside `allow_import_changes`."""
+    return _GUARDS_IMPORTS.get()
+
+
+def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
+    if is_confined():
+        return call_outside(call_workload_code, names, function, *args, **kwargs)
+    call = call_confined if _needs_confinement(names) else call_unconfined
+    return call(function, *args, **kwargs)
+
+
+def run_workload_module(names: Sequence[str], module: str, arguments: Sequence[str], timeout: float) -> ModuleResult:
+    """Do the same as `call_workload_code` for `python -m module`, and capture its output."""
+    if is_confined():
+        return call_outside(run_workload_module, names, module, arguments, timeout)
+    run = run_confined if _needs_confinement(names) else run_unconfined
+    return run(module, arguments, env=build_child_env(), timeout=timeout)
+
+
+def _needs_confinement(names: Iterable[str]) -> bool:
+    return guards_imports() and any(map(_import_changes_files, names))
+
+
+def _import_changes_files(name: str) -> bool:
+    file = Reference.parse(name).find_file()
+    if file is None or file.suffix != ".py":
+        return False
+    sources = Manifest.from_references({"code": name}).sources
+    key = (str(file), *(source.digest for source in sources))
+    if key not in _trial_results:
+        can_confine = not find_refusal()
+        if not can_confine and PROCESS.unconfined_files is not None:
+            _watch_import(name, file)
+        _trial_results[key] = can_confine and _try_import(name, file)
+    return _trial_results[key]
+
+
+def _try_import(name: str, file: Path) -> bool:
+    """Return whether an import changes an existing file, without letting it."""
+    try:
+        with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
+            return call_confined(_import_in_confinement, name, file)
+    except UserError:  # it ended Python, which a confined call reports
+        return True
+
+
+def _import_in_confinement(name: str, file: Path) -> bool:
+    assert PROCESS.ask_parent is not None
+    announce_user_code(file)
+    sys.stdin = io.StringIO()  # nobody would see a prompt
+    _map_arrays_read_only()
+    try:
+        _import(name)
+    except UserCodeError as error:
+        if "read-only" in str(error.__cause__).lower():  # a write to a mapped array, or to a file without an overlay
+            return True
+    return bool(PROCESS.ask_parent("has_changed_existing_files"))
+
+
+def _import(name: str) -> None:
+    with observe(), ignore_data_files(), skip_breakpoints():
+        load_function(name)
+
+
+def _map_arrays_read_only() -> None:
+    """Replace the default mode of `numpy.memmap`, "r+", for which an overlay would copy the whole file."""
+    import numpy as np
+
+    create = np.memmap.__new__
+
+    def map_array(cls: Any, filename: Any, dtype: Any = np.uint8, mode: Any = "r+", *args: Any, **options: Any) -> Any:
+        if mode in ("r+", "readwrite"):
+            mode = "r"
+        return create(cls, filename, dtype, mode, *args, **options)
+
+    np.memmap.__new__ = map_array  # type: ignore[assignment]
+
+
+def _watch_import(name: str, file: Path) -> None:
+    """Import a module that cannot be confined, and note whether it changed a file near it."""
+    paths = [path for path in list_nearby_paths([file, Path.cwd()]) if path.is_file() and path.suffix != ".pyc"]
+    stamps = list(map(get_file_stamp, paths))
+    with suppress(UserCodeError), redirect_stdout(io.StringIO()):  # the call that follows reports the error
+        _import(name)
+    if stamps != list(map(get_file_stamp, paths)):
+        note_unconfined(file)
