@@ -29,6 +29,8 @@ def partition_dataset(
     Raises:
         ValueError: If a worker would have no samples.
     """
+    if workload.parameters and len(sites) > len(data.train_labels):  # a plan's stand-in task only provides vectors
+        return [np.array([rank % len(data.train_labels)]) for rank in range(len(sites))]
     if placement := find_placement(workload, locations):
         return _place_samples(workload, data, placement, len(sites), seed)
     if workload.partition_by == "worker":

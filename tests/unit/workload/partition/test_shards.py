@@ -7,9 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from testbed.runner.loading import read_experiment
 from testbed.spec.run import Workload
 from testbed.workload.datasets.base import Dataset
 from testbed.workload.datasets.registry import load_dataset
+from testbed.workload.objective import Objective
 from testbed.workload.partition.class_counts import check_partition
 from testbed.workload.partition.shards import partition_dataset, split_by_group
 
@@ -60,3 +62,17 @@ def test_rejects_site_with_too_few_samples() -> None:
 def test_partition_feasibility(data: str, partition: object, num_parts: int, message: str) -> None:
     error = check_partition(data, partition, num_parts)  # type: ignore[arg-type]
     assert error == message if not message else message in error
+
+
+def test_a_plan_may_have_more_workers_than_its_stand_in_task_has_samples(tmp_path) -> None:
+    (tmp_path / "plan.yaml").write_text("""
+        network: {preset: star, workers: 1500, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}}
+        workload: {parameters: 1B, precision: bf16}
+        compute: {step: 2 s}
+        algorithms: [fedavg]
+    """)
+    (run,) = read_experiment(tmp_path / "plan.yaml").runs
+    objective = Objective.from_run(run)
+    assert len(objective.parts) == 1500 > len(objective.data.train_labels)
+    gradient, _ = objective.gradient(objective.initial, 1499, 0)
+    assert np.isfinite(gradient).all() and gradient.any()
