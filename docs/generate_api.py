@@ -10,7 +10,10 @@ import griffe
 
 PAGE = Path(__file__).with_name("api.md")
 PUBLIC = {
-    "testbed": ["run", "load", "load_or_run", "what_if", "Experiment", "Results", "WhatIf", "UserError"],
+    "testbed": [
+        "run", "load", "load_or_run", "what_if", "Experiment", "Results", "WhatIf", "UserError", "read_labelled_text",
+        "LabelledText",
+    ],
     "testbed.api": None,
     "testbed.record": None,
     "testbed.analysis.comparison": ["Comparison", "Curve"],
@@ -19,7 +22,7 @@ PUBLIC = {
     "testbed.analysis.measures.milestones": ["milestones"],
     "testbed.engines.sim.trial": ["trial", "Trial"],
     "testbed.runner.events": ["Listener"],
-}
+}  # fmt: skip
 """Public names by module. None selects the module's `__all__`."""
 MIXINS = {"testbed.scripting.plots.Plots"}
 """Internal base classes whose members are documented with their subclass."""

@@ -23,16 +23,22 @@ if TYPE_CHECKING:
     from testbed.scripting.results import Results
     from testbed.scripting.run import load, load_or_run, run
     from testbed.scripting.what_if import WhatIf, what_if
+    from testbed.workload.datasets.table_text import LabelledText, read_labelled_text
 
     __version__: str
 
-__all__ = ["Algorithm", "Experiment", "Node", "Results", "UserError", "WhatIf", "load", "load_or_run", "run", "what_if"]
+__all__ = [
+    "Algorithm", "Experiment", "LabelledText", "Node", "Results", "UserError", "WhatIf", "load", "load_or_run",
+    "read_labelled_text", "run", "what_if",
+]  # fmt: skip
 _LAZY_IMPORTS = {
     "Algorithm": "testbed.api", "Node": "testbed.api", "UserError": "testbed.errors",
     "Experiment": "testbed.scripting.experiment", "Results": "testbed.scripting.results",
     "load_or_run": "testbed.scripting.run",
     "load": "testbed.scripting.run", "run": "testbed.scripting.run",
     "WhatIf": "testbed.scripting.what_if", "what_if": "testbed.scripting.what_if",
+    "LabelledText": "testbed.workload.datasets.table_text",
+    "read_labelled_text": "testbed.workload.datasets.table_text",
 }  # fmt: skip
 
 compat.install(paths.ALGORITHMS)

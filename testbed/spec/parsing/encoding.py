@@ -85,15 +85,22 @@ def read_text(path: Path, hint: str = "") -> str:
 
 def decode_text(path: Path, data: bytes, hint: str = "") -> str:
     """Decode the content of the file at `path`; see `read_text`."""
-    if detected := _detect_format(data):
-        raise file_error(path, None, f"expected plain text, got {detected[0]}; {hint or detected[1]}.")
-    text = _decode(data)
-    if text is None or "\0" in text:
+    text = decode_verbatim(path, data, hint)
+    if "\0" in text:
         raise file_error(path, None, f"expected plain text, got binary data; {hint or _CSV_HINT}.")
     text = text.translate(_ZERO_WIDTH | _SPACES).removesuffix("\x1a")  # DOS end-of-file marker
     if text.lstrip()[:20].lower().startswith(_MARKUP):
         raise file_error(path, None, f"expected plain text, got HTML or XML; {hint or _CSV_HINT}.")
     return unicodedata.normalize("NFC", io.StringIO(text, newline=None).read())
+
+
+def decode_verbatim(path: Path, data: bytes, hint: str = "") -> str:
+    """Decode the content of a file, and remove only its byte order mark. See `read_text` for errors."""
+    if detected := _detect_format(data):
+        raise file_error(path, None, f"expected plain text, got {detected[0]}; {hint or detected[1]}.")
+    if (text := _decode(data)) is None:
+        raise file_error(path, None, f"expected plain text, got binary data; {hint or _CSV_HINT}.")
+    return text
 
 
 def _detect_format(data: bytes) -> tuple[str, str] | None:

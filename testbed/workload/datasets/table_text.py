@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import logging
 import os
+from collections.abc import Collection
 from dataclasses import dataclass
+from decimal import Decimal
+from functools import cache
 from pathlib import Path
+from typing import Any
 
-import numpy as np
-
-from testbed.spec.parsing.diagnostics import format_unknown
 from testbed.spec.table_reference import TABLE_SUFFIXES, TableReference
-from testbed.workload.datasets.base import Array, DatasetError
-from testbed.workload.datasets.labels import fold_name, merge_names
-from testbed.workload.datasets.user.cells import NO_NAME, Sheet, fold_category, read_sheet
+from testbed.workload.datasets.base import DatasetError
+from testbed.workload.datasets.labels import fold_name
+from testbed.workload.datasets.user.cells import fold_category
 from testbed.workload.datasets.user.lazy_inspection import TEST_FRACTION, select_test_rows
 from testbed.workload.datasets.user.table import list_table_files
+from testbed.workload.datasets.user.text_columns import read_text_columns
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
@@ -37,12 +42,17 @@ class LabelledText:
     """Training and test sets by site name, and the class names that all sites share."""
 
     train: dict[str, TextDataset]
+    """Each site's training set, a map-style dataset of (text, class index) pairs."""
     test: dict[str, TextDataset]
+    """Each site's test set, unless it has too few rows for one."""
     class_names: tuple[str, ...]
+    """The labels in sorted order, which is that of the class indices."""
 
 
 def read_labelled_text(files: str | Path, text: str, label: str) -> LabelledText:
-    """Read one table per site, and hold out 20% of each. Cells, classes and the split are as in `workload.data`.
+    """Read one CSV, TSV or Parquet file of texts and labels per site, and hold out 20% of each for testing.
+
+    Texts and labels are returned exactly as they are written, so `1.1` and `1.10` are two classes.
 
     Args:
         files: Pattern of the files, each of which is named after its site.
@@ -50,28 +60,56 @@ def read_labelled_text(files: str | Path, text: str, label: str) -> LabelledText
         label: Name of the label column.
 
     Raises:
-        DatasetError: If a file, a column or a value is missing, or the labels are not classes.
+        UserError: If a file, a column or a label is missing, or the labels are not classes.
     """
-    columns = {}
-    for site, file in _list_files(os.path.abspath(files)).items():
-        sheet = read_sheet(file, [label], notes=[])
-        columns[site] = (_read_column(sheet, text, frozenset([""])), _read_column(sheet, label, NO_NAME))
-    all_labels = [cell for _, labels in columns.values() for cell in labels]
-    names, indices = merge_names(all_labels, "the labels", [], fold_category)
-    if not 2 <= len(names) <= len(all_labels) / 2:
-        problem = f'the number of different labels in "{label}" is {len(names):,}, in {len(all_labels):,} rows'
+    notes: list[str] = []
+    paths = _list_files(os.path.abspath(files))
+    tables = {site: read_text_columns(file, text, label, notes) for site, file in paths.items()}
+    all_rows = [row for rows in tables.values() for row in rows]
+    names = _sort_labels({row.label for row in all_rows})
+    if not 2 <= len(names) <= len(all_rows) / 2:
+        problem = f'the number of different labels in "{label}" is {len(names):,}, in {len(all_rows):,} rows'
         raise DatasetError(f"{files}: {problem}; expected several classes with several rows each")
+    if pair := _find_similar_labels(names):
+        notes.append(f'{files}: the labels "{pair[0]}" and "{pair[1]}" are two classes; spell equal classes alike')
+    if empty := [row for row in all_rows if not row.text.strip()]:
+        notes.append(f"{empty[0].location} has an empty text (such rows: {len(empty):,}); fill it in or remove the row")
+    for note in notes:
+        _warn_once(note)
 
     class_to_idx = {name: index for index, name in enumerate(names)}
     data = LabelledText({}, {}, names)
-    for site, (texts, labels) in columns.items():
-        is_test = np.zeros(len(texts), bool)
-        is_test[select_test_rows(len(texts), TEST_FRACTION)] = True
-        for split, rows in ((data.train, ~is_test), (data.test, is_test)):
-            if rows.any():
-                targets = [indices[cell] for cell in labels[rows]]
-                split[site] = TextDataset(texts[rows].tolist(), targets, class_to_idx)
+    for site, rows in tables.items():
+        held_out = set(select_test_rows(len(rows), TEST_FRACTION).tolist())
+        for index, row in enumerate(rows):
+            split = data.test if index in held_out else data.train
+            dataset = split.setdefault(site, TextDataset([], [], class_to_idx))
+            dataset.texts.append(row.text)
+            dataset.targets.append(class_to_idx[row.label])
     return data
+
+
+@cache
+def _warn_once(message: str) -> None:
+    log.warning("%s", message)
+
+
+def _sort_labels(labels: Collection[str]) -> tuple[str, ...]:
+    """Sort labels by value if all are numbers, and otherwise by their characters."""
+    values: dict[str, Any] = {name: fold_category(name) for name in sorted(labels)}
+    if all(isinstance(value, Decimal) for value in values.values()):
+        return tuple(sorted(values, key=values.__getitem__))
+    return tuple(values)
+
+
+def _find_similar_labels(names: Collection[str]) -> tuple[str, str] | None:
+    """Return two labels that may mean one class, such as Sale and sale, or 1 and 1.0."""
+    spellings: dict[str, str] = {}
+    for name in names:
+        first = spellings.setdefault(fold_name(name).removesuffix(".0"), name)
+        if first != name:
+            return first, name
+    return None
 
 
 def _list_files(pattern: str) -> dict[str, str]:
@@ -81,16 +119,3 @@ def _list_files(pattern: str) -> dict[str, str]:
     if not files:
         raise DatasetError(f"no such file: {pattern}; check the path")
     return files
-
-
-def _read_column(sheet: Sheet, name: str, markers: frozenset[str]) -> Array:
-    """Return the cells of a column, none of which may be one of the `markers` of a missing value."""
-    headings = {fold_name(heading): heading for heading in sheet.frame.columns}
-    if fold_name(name) not in headings:
-        raise DatasetError(f"{sheet.file}: {format_unknown(name, 'a column', headings.values()).rstrip('.')}")
-    cells = sheet.read_names(headings[fold_name(name)], markers)
-    missing = np.flatnonzero(cells == "")
-    if len(missing):
-        problem = f'{sheet.locate(missing[0])}: column "{name}" has no value (incomplete rows: {len(missing):,})'
-        raise DatasetError(f"{problem}; fill it in or remove the row")
-    return cells

@@ -45,7 +45,7 @@ _CACHE_KEYS = {
     "std": "deviation",
 }  # fmt: skip
 """On-disk keys that differ from the names of their `Metadata` fields."""
-_FORMAT = 6
+_FORMAT = 7
 """Version of the cache format. Entries in other formats are rebuilt."""
 _TABLE_FORMAT = 5
 """The same for tables, whose entries also depend on how the header is found."""
