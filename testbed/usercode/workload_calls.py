@@ -32,6 +32,7 @@ from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.loader import load_function, observe
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.observation import ignore_data_files
+from testbed.usercode.output_settings import keep_output_settings
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import build_child_env
 
@@ -62,8 +63,10 @@ def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.
     """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
     if is_confined():
         return call_outside(call_workload_code, names, function, *args, **kwargs)
-    call = call_confined if _needs_confinement(names) else call_unconfined
-    return call(function, *args, **kwargs)
+    if _needs_confinement(names):
+        return call_confined(function, *args, **kwargs)
+    with keep_output_settings():
+        return call_unconfined(function, *args, **kwargs)
 
 
 def run_workload_module(names: Sequence[str], module: str, arguments: Sequence[str], timeout: float) -> ModuleResult:
@@ -137,7 +140,8 @@ def _watch_import(name: str, file: Path) -> None:
     """Import a module that cannot be confined, and note whether it changed a file near it."""
     paths = [path for path in list_nearby_paths([file, Path.cwd()]) if path.is_file() and path.suffix != ".pyc"]
     stamps = list(map(get_file_stamp, paths))
-    with suppress(UserCodeError), redirect_stdout(io.StringIO()):  # the call that follows reports the error
+    # The call that follows reports any error.
+    with suppress(UserCodeError), keep_output_settings(), redirect_stdout(io.StringIO()):
         _import(name)
     if stamps != list(map(get_file_stamp, paths)):
         note_unconfined(file)

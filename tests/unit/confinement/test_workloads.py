@@ -1,14 +1,17 @@
 """A workload's code owns its files, unless its mere import would change one during a check."""
 
+import logging
 import os
 import subprocess
 import sys
 from pathlib import Path
 
+import matplotlib
 import numpy as np
 import pytest
 
 from testbed.confinement.execution import find_refusal
+from testbed.workload.datasets.registry import get_dataset_info
 from tests.support.cli import run_cli, run_without_report
 from tests.support.orphans import ROOT
 
@@ -98,6 +101,31 @@ def test_a_factory_and_its_trial_step(on_import, is_kept):
     check(on_import, "workload.model=./parts.py:build")
     assert (Path("pretrained.txt").read_text() == "new") == is_kept
     assert Path("forward.txt").exists() == is_kept
+
+
+def test_a_loaders_settings_do_not_change_the_commands_output():
+    settings = """
+import logging.config, sys, matplotlib.style
+logging.config.dictConfig({"version": 1})
+logging.basicConfig(level=logging.DEBUG, force=True)
+matplotlib.style.use("dark_background")
+sys.stdout = None
+"""
+    Path("parts.py").write_text(PARTS.format(on_import=settings))
+    logger = logging.getLogger("testbed.example")
+
+    def describe():
+        return (
+            logger.disabled,
+            logging.root.level,
+            [*logging.root.handlers],
+            sys.stdout,
+            matplotlib.rcParams["text.color"],
+        )
+
+    before = describe()
+    assert get_dataset_info(f"{Path.cwd()}/parts.py:load").num_samples == 80
+    assert describe() == before
 
 
 def test_an_import_that_overwrites_is_confined_until_the_run():
