@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
 from contextvars import ContextVar
+from functools import partial
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
@@ -62,7 +63,7 @@ def guards_imports() -> bool:
 def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
     if is_confined():
-        return call_outside(call_workload_code, names, function, *args, **kwargs)
+        return call_outside(partial(call_workload_code, names, function, *args, **kwargs))
     if _needs_confinement(names):
         return call_confined(function, *args, **kwargs)
     with keep_output_settings():
