@@ -98,7 +98,7 @@ class Curve:
     median: FloatArray = field(default_factory=lambda: np.empty(0))
     """The line that figures draw, because times to target are medians too. Defaults to `mean`."""
     crossing: float = math.inf
-    """The median `x` at the target, as tables give it. Infinite if there is none or the algorithm is not ranked."""
+    """The median `x` at the target, as tables give it. Infinite if there is none, or for a control that loses."""
 
     def __post_init__(self) -> None:
         if not len(self.median):
@@ -375,6 +375,9 @@ class Comparison:
         return self._curves[x]
 
     def _get_crossing(self, label: str, x: str) -> float:
+        control = self.summary.winning_control
+        if control and control.algorithm == label and x == "time":
+            return control.time.value
         row = next((row for row in self.summary.ranked if row.algorithm == label), None)
         if row is None:
             return math.inf

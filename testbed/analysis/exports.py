@@ -16,17 +16,19 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
+from testbed.analysis.text.headline import format_headline, format_title
 from testbed.analysis.text.latex import format_latex_table
 from testbed.analysis.text.scores import describe_scores, name_score
-from testbed.analysis.text.sweep import format_sweep_rows
+from testbed.analysis.text.sweep import format_sweep_headline, format_sweep_rows
 from testbed.atomic_write import write_atomically
 from testbed.listing import format_count
-from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats
+from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats, sort_caveats
 from testbed.record.results import Results
 from testbed.spec.horizon import AVERAGE, CONSENSUS
 
 MAX_WARNING_WORDS = 20
-"""Number of words of warnings that the note of a LaTeX table has room for. Errors are always shown."""
+MAX_QUOTED_WARNINGS = 2
+"""Number of warnings that the note of a LaTeX table quotes, in order of consequence. Errors are always quoted."""
 
 
 def comparison_frame(results: Results | Comparison, baseline: str = "", targets: Sequence[float] = ()) -> pd.DataFrame:
@@ -104,6 +106,9 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
         frame = escape_formulas(frame.assign(display_name=frame["algorithm"].map(comparison.display_names)))
     write_atomically(paths[0], frame.to_csv(index=False))
     num_seeds = max((row.num_seeds for row in comparison.ranking.values()), default=0)
+    verdict = ""
+    if comparison.costs:
+        verdict = format_headline(comparison.summary, brief=True, advice=False)
     legend = []
     if num_seeds > 1:
         legend.append(f"Medians with {describe_interval(num_seeds)}; speedups with {RATIO_INTERVAL_NAME}.")
@@ -115,7 +120,7 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
     base = comparison.baseline
     headings = [heading.replace(f"over {base}", f"over {names.get(base, base)}", 1) for heading in table.columns]
     rows = [[names[label], *cells] for label, *cells in table.itertuples(index=False)]
-    write_atomically(paths[1], _format_markdown([headings, *rows], legend, comparison.caveats))
+    write_atomically(paths[1], _format_markdown([headings, *rows], legend, comparison.caveats, verdict))
     write_atomically(paths[2], _format_latex_comparison(comparison))
     return paths
 
@@ -125,27 +130,33 @@ def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
     legend = [f"Median time to {sweep.goal}. The speedup is that of the fastest algorithm over the second fastest."]
     legend += filter(None, dict.fromkeys(name_score(summary) for _, summary in sweep.configs))
     rows = format_sweep_rows(sweep)
-    markdown = write_atomically(folder / "sweep.md", _format_markdown(rows, legend, sweep.caveats))
-    remarks, comments = _split_caveats(sweep.caveats, markdown.name)
-    table = format_latex_table(rows, len(sweep.axes), " ".join(legend + remarks))
+    verdict = format_sweep_headline(sweep, brief=True)
+    markdown = write_atomically(folder / "sweep.md", _format_markdown(rows, legend, sweep.caveats, verdict))
+    remarks, comments = _split_caveats(sweep.caveats, markdown.name, verdict)
+    table = format_latex_table(rows, len(sweep.axes), " ".join([verdict, *legend, *remarks]))
     return [markdown, write_atomically(folder / "sweep.tex", comments + table)]
 
 
-def _format_markdown(rows: Sequence[Sequence[str]], legend: Sequence[str], caveats: Collection[Caveat]) -> str:
+def _format_markdown(
+    rows: Sequence[Sequence[str]], legend: Sequence[str], caveats: Collection[Caveat], verdict: str
+) -> str:
     headings, *body = rows
-    notes = " ".join([*legend, *(f"{caveat}." for caveat in select_quoted_caveats(caveats))])
+    remarks = [f"{caveat}." for caveat in select_quoted_caveats(caveats, verdict)]
+    notes = " ".join([verdict, *legend, *remarks]).strip()
     return format_text_table(headings, body) + (f"\n{escape_markdown(notes)}\n" if notes else "")
 
 
 def _format_latex_comparison(comparison: Comparison) -> str:
-    remarks, comments = _split_caveats(comparison.caveats, "comparison.md")
     if not comparison.costs:
+        remarks, comments = _split_caveats(comparison.caveats, "comparison.md")
         return comments + format_latex_table([["Algorithm"]], 1, " ".join(remarks))
     summary = comparison.summary
+    verdict = format_title(summary)
+    remarks, comments = _split_caveats(comparison.caveats, "comparison.md", verdict)
     layout = ResultLayout(_list_rows(comparison, comparison.ranking), View.PAPER, summary.goal, is_narrow=True)
     table = tabulate_results(layout)
     rows = [table.headings, *([cell.text for cell in row] for row in table.rows)]
-    note = " ".join(_describe_narrow_table(summary) + remarks)
+    note = " ".join([f"{verdict}.", *_describe_narrow_table(summary), *remarks])
     return comments + format_latex_table(rows, 1, note, bold=table.highlighted, wrap=True)
 
 
@@ -167,30 +178,28 @@ def _describe_narrow_table(summary: Summary) -> list[str]:
         elif describe_interval(counts[0]) == describe_interval(1):
             intervals = describe_interval(counts[-1])
         sentences.append(f"Medians of {seeds} seeds [{intervals}].")
-    if len(summary.ranked) > 1 and summary.winners:
+    if len(summary.ranked) > 1 and summary.fastest:
         sentences.append(f"Baseline: {summary.get_name(summary.baseline)}.")
+    if summary.winning_control:
+        sentences.append("Bold: the control.")
+    elif len(summary.ranked) > 1 and summary.winners:
         sentences.append(f"Bold: fastest ({summary.verdict}).")
     if summary.scale_errors:
         sentences.append("Traffic is reported at full size.")
     return sentences
 
 
-def _split_caveats(caveats: Collection[Caveat], full_table: str) -> tuple[list[str], str]:
+def _split_caveats(caveats: Collection[Caveat], full_table: str, verdict: str = "") -> tuple[list[str], str]:
     """Return sentences for the note of a LaTeX table, and comments with the caveats that the note has no room for."""
-    sentences = []
-    if any(caveat.kind == "simulation" for caveat in caveats):
-        sentences.append("Times are simulated.")
-    omitted = []
-    room = MAX_WARNING_WORDS
-    for caveat in select_quoted_caveats(caveats):
-        length = len(caveat.text.split())
-        if caveat.severity == "error" or (caveat.severity == "warning" and length <= room):
-            sentences.append(f"{caveat.text}.")
-            room -= length
-        else:
-            omitted.append(caveat)
+    caveats = select_quoted_caveats(sort_caveats(caveats), verdict)
+    quoted = select_caveats(caveats, ["error"]) + select_caveats(caveats, ["warning"])[:MAX_QUOTED_WARNINGS]
+    omitted = [caveat for caveat in caveats if caveat not in quoted]
+    sentences = [f"{caveat.text}." for caveat in quoted]
+    simulation = [caveat for caveat in caveats if caveat.kind == "simulation"]
+    if simulation and not any(caveat in quoted for caveat in simulation):
+        sentences.insert(0, "Times are simulated.")
     if warnings := select_caveats(omitted):
-        sentences.append(f"See {full_table} for {format_count(len(warnings), 'warning')}.")
+        sentences.append(f"See {full_table} for {format_count(len(warnings), 'more warning')}.")
     return sentences, "".join(f"% {' '.join(caveat.text.split())}.\n" for caveat in omitted)
 
 

@@ -67,7 +67,9 @@ class ResultRow:
 
     @property
     def is_leader(self) -> bool:
-        """Whether the algorithm has rivals, and is the fastest or ties with it."""
+        """Whether the row has rivals, and is the fastest or ties with it."""
+        if self.summary.winning_control:
+            return self.result is self.summary.winning_control
         return len(self.summary.ranked) > 1 and self.result in self.summary.winners
 
 

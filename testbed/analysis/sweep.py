@@ -38,7 +38,7 @@ ENERGY_COLUMNS = ("joules", "joules_low", "joules_high")
 SCORE_COLUMNS = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
 """Scoring columns. All but the first are empty unless the algorithm is decentralised."""
 VERDICT_COLUMNS = ("outcome", "verdict")
-"""The time to target as tables show it, and the verdict in the rows of the fastest algorithm and its ties."""
+"""The time to target as tables show it, and the verdict in the rows of the winners or the winning control."""
 DEGRADED_COLUMN = "degraded"
 """The column with the number of degraded runs."""
 FAILURE_COLUMNS = (
@@ -195,8 +195,8 @@ class SweepSummary:
                 extra |= _build_timing_columns(result.timing) if result.timing else {}
                 extra |= result.cost.to_columns() if result.cost else {}
                 extra["outcome"] = format_outcome(result)
-                extra["verdict"] = summary.verdict.value if result in summary.winners else ""
-                if summary.stopped_rivals and result in summary.leaders:
+                extra["verdict"] = summary.verdict.value if result in summary.winning_rows else ""
+                if not summary.winning_rows and result in summary.leaders:
                     extra["verdict"] = summary.verdict.value
                 extra["caveats"] = format_cell((*summary.caveats, *self.own_caveats), result.algorithm)
                 extra |= {alias: values[axis] for axis, alias in self.axis_aliases.items()}

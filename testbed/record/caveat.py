@@ -30,7 +30,7 @@ def select_caveats(
     for caveat in caveats:
         if label and caveat.subject and label not in caveat.subject:
             continue
-        if caveat.severity in severities and str(caveat) not in headline:
+        if caveat.severity in severities and caveat.text not in headline:
             selected.append(caveat)
     return selected
 
@@ -84,16 +84,25 @@ def _get_priority(caveat: Caveat) -> tuple[int, Consequence]:
     return SEVERITIES.index(caveat.severity), get_kind(caveat.kind).consequence
 
 
+def is_urgent(caveat: Caveat) -> bool:
+    """Return whether a user should stop for a caveat and correct the settings, rather than wait for the result."""
+    kind = get_kind(caveat.kind)
+    if caveat.severity == "error":
+        return True
+    if kind.is_urgent is None:
+        return caveat.severity == "warning" and kind.consequence is Consequence.VERDICT
+    return kind.is_urgent
+
+
 def limit_problems(caveats: Iterable[Caveat], max_shown: int) -> tuple[list[Caveat], int]:
     """Return the errors and warnings that a brief output shows, and the number that it omits.
 
-    Those that could change the verdict are shown even if there are more than `max_shown`.
+    Only warnings of a countable kind are omitted, once there are `max_shown`.
     """
     problems = sort_caveats(select_caveats(caveats))
     shown: list[Caveat] = []
     for caveat in problems:
-        kind = get_kind(caveat.kind)
-        is_essential = caveat.severity == "error" or kind.consequence < Consequence.MINOR or kind.is_result
+        is_essential = caveat.severity == "error" or not get_kind(caveat.kind).is_countable
         if is_essential or len(shown) < max_shown:
             shown.append(caveat)
     return shown, len(problems) - len(shown)

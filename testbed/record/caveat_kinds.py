@@ -7,7 +7,7 @@ from enum import Enum, IntEnum
 
 
 class Consequence(IntEnum):
-    """What a warning puts in doubt, most important first. Only minor warnings may be counted instead of shown."""
+    """What a warning puts in doubt, most important first."""
 
     VERDICT = 1
     """The comparison is unfair or incomplete, or its target is misleading."""
@@ -38,6 +38,13 @@ class CaveatKind:
     """Whether a sweep shows the last affected configuration instead of the first."""
     is_result: bool = False
     """Whether the caveat is part of the result, so that the terminal shows even a note."""
+    asks_for_action: bool = False
+    """Whether the terminal shows a note of this kind if it has an action."""
+    is_urgent: bool | None = None
+    """Whether a user should stop and correct the settings, so that it is shown before training. By default, this
+    holds for warnings that put the verdict in doubt."""
+    is_countable: bool = False
+    """Whether the terminal may count surplus warnings of this kind instead of showing them."""
     affects_training: bool = False
     """Whether the caveat may explain why nothing was learned."""
     is_captioned: bool = True
@@ -57,7 +64,7 @@ KINDS = {
     "degraded": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
     "subsample": CaveatKind(Consequence.TIMES),
     "analysis": CaveatKind(Consequence.TIMES, affects_training=True),  # a failed check could have found anything
-    "algorithm": CaveatKind(Consequence.MINOR, affects_training=True),
+    "algorithm": CaveatKind(Consequence.MINOR, is_countable=True, affects_training=True),
     "saved": CaveatKind(Consequence.MINOR),
     # Incidents
     "stall": _INCIDENT,
@@ -71,25 +78,26 @@ KINDS = {
     # Fairness
     "fair": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
     "limit": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
-    "optimiser": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT, is_result=True),
+    "optimiser": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "weighting": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "score": CaveatKind(Consequence.VERDICT),
     "handicap": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "graph": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
-    "untuned": CaveatKind(Consequence.VERDICT),
+    "untuned": CaveatKind(Consequence.VERDICT, is_urgent=False),
+    "search edge": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION, affects_training=True),
     "tuning": CaveatKind(Consequence.VERDICT),
     "pacing": CaveatKind(Consequence.VERDICT),
     "contention": CaveatKind(Consequence.VERDICT),
-    "traits": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, is_captioned=False),
+    "traits": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, asks_for_action=True, is_captioned=False),
     "order": CaveatKind(Consequence.MINOR),
     "knowledge": CaveatKind(Consequence.MINOR),
     # Learning
     "learning": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
     "data": CaveatKind(Consequence.VERDICT, affects_training=True),
     "target": CaveatKind(Consequence.VERDICT, affects_training=True),
-    "control": CaveatKind(Consequence.VERDICT, Merge.RECOMPUTED, is_result=True),
+    "control": CaveatKind(Consequence.VERDICT, Merge.RECOMPUTED),
     "privacy": CaveatKind(Consequence.MINOR, Merge.BY_SUBJECT, is_result=True, affects_training=True),
-    "sites": CaveatKind(Consequence.MINOR, Merge.BY_SUBJECT, is_result=True),
+    "sites": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, asks_for_action=True),
     # Network
     "events": CaveatKind(Consequence.VERDICT),
     # Axes usually ascend, and the fastest or longest path needs the largest buffers.
@@ -97,11 +105,11 @@ KINDS = {
     "queue": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),
     "loss": CaveatKind(Consequence.TIMES),
     "routes": CaveatKind(Consequence.TIMES),
-    "source": CaveatKind(Consequence.TIMES),
-    "script": CaveatKind(Consequence.TIMES),
-    "controller": CaveatKind(Consequence.TIMES),
+    "source": CaveatKind(Consequence.TIMES, is_urgent=True),
+    "script": CaveatKind(Consequence.TIMES, is_urgent=True),
+    "controller": CaveatKind(Consequence.TIMES, is_urgent=True),
     # Simulation and timing
-    "simulation": CaveatKind(Consequence.TIMES, is_result=True),
+    "simulation": CaveatKind(Consequence.TIMES, is_result=True, is_urgent=True),
     "scaling": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
     "payload": CaveatKind(Consequence.TIMES),
     "oversized": CaveatKind(Consequence.TIMES, Merge.BY_SUBJECT),
@@ -111,11 +119,13 @@ KINDS = {
     "options": CaveatKind(Consequence.VERDICT, affects_training=True),
     "schedule": CaveatKind(Consequence.VERDICT, affects_training=True),
     "overridden": CaveatKind(Consequence.VERDICT, affects_training=True),
-    "failures": CaveatKind(Consequence.TIMES),
-    "unsupported": CaveatKind(Consequence.TIMES),
+    "failures": CaveatKind(Consequence.TIMES, is_urgent=True),
+    "unsupported": CaveatKind(Consequence.TIMES, is_urgent=True),
     "model": CaveatKind(Consequence.MINOR, affects_training=True),
-    "unused": CaveatKind(Consequence.MINOR),
-    "input": CaveatKind(Consequence.MINOR, is_captioned=False),
+    "unused": CaveatKind(Consequence.MINOR, is_urgent=True),
+    "input": CaveatKind(Consequence.MINOR, asks_for_action=True, is_captioned=False),
+    "seeds": CaveatKind(Consequence.MINOR, is_result=True, is_urgent=True, is_captioned=False),
+    "duration": CaveatKind(Consequence.MINOR, is_urgent=True, is_captioned=False),
     "container": CaveatKind(Consequence.MINOR, is_captioned=False),
     "stand-in": CaveatKind(Consequence.MINOR),
     "measured": CaveatKind(Consequence.MINOR),
@@ -125,4 +135,4 @@ KINDS = {
 
 def get_kind(name: str) -> CaveatKind:
     """Return how a kind is treated. Warnings of an unlisted kind are always shown."""
-    return KINDS.get(name, CaveatKind(Consequence.TIMES))
+    return KINDS.get(name, CaveatKind(Consequence.TIMES, is_urgent=True))

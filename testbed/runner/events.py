@@ -30,6 +30,9 @@ class Batch:
 class Listener:
     """Observer of an experiment. All methods are no-ops by default; override them as needed."""
 
+    prints_result = False
+    """Whether `compared` shows the warnings, so that only those that call for a restart are logged before training."""
+
     def running(self, batch: Batch) -> AbstractContextManager[ProgressCallback]:
         """Handle the start of a batch. Tuning trials and the main runs are separate batches.
 

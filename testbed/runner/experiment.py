@@ -150,9 +150,10 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
     ):
         with ExitStack() as locks:
             plan = plan.lock(locks)  # the last possible refusal, which no warning should precede
-            findings = _warn_about_settings(plan, options)
+            result_follows = options.report and listener.prints_result
+            findings = _warn_about_settings(plan, options, result_follows)
             plan = _tune(plan, locks, executor, options, listener)
-            _record_plan(plan, findings, options)
+            _record_plan(plan, findings, options, result_follows)
             num_failed = _execute_runs(plan, plan.runs, executor, options, listener)
             if plan.runs and sweep.has_auto_seeds:
                 plan, num_failed_later = _execute_added_seeds(plan, executor, options, listener)
@@ -220,8 +221,11 @@ def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[Ex
     return plan, kernel
 
 
-def _warn_about_settings(plan: ExperimentPlan, options: ExecutionOptions) -> Findings:
-    """Log every caveat that is known before training, and return those that must be stored with the results."""
+def _warn_about_settings(plan: ExperimentPlan, options: ExecutionOptions, result_follows: bool) -> Findings:
+    """Log the caveats that are known before training, and return those that must be stored with the results.
+
+    If the printed result follows with all of them, only those for which a user should stop are logged.
+    """
     from testbed.runner.validation.scale_check import preview_scale_warning
     from testbed.runner.validation.settings_checks import (
         check_reading,
@@ -234,11 +238,13 @@ def _warn_about_settings(plan: ExperimentPlan, options: ExecutionOptions) -> Fin
         return {}
     sweep = plan.untuned
     findings = find_settings_caveats(sweep)
-    if not plan.specs:  # the result follows at once, with its warnings but without these notes
-        for note in dict.fromkeys(check_reading(sweep)):
-            log.warning("%s", note)
+    if not plan.specs:  # there is nothing to stop
+        if not result_follows:
+            for note in dict.fromkeys(check_reading(sweep)):
+                log.warning("%s", note)
         return findings
-    log_caveats(sweep, findings, preview_caveats(sweep, compares=options.previews_comparison))
+    previews = preview_caveats(sweep, compares=options.previews_comparison)
+    log_caveats(sweep, findings, previews, urgent_only=result_follows)
     if warning := preview_scale_warning(sweep, plan.results):
         log.warning("%s.", warning)
     return findings
@@ -263,11 +269,11 @@ def _tune(
             raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
 
 
-def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOptions) -> None:
+def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOptions, result_follows: bool) -> None:
     """Store the tuned settings, the seeds, the caveats, the experiment's source and the command with the results."""
     from testbed.runner.validation.settings_checks import store_caveats
 
-    record_tuning(plan.sweep, plan.searches, plan.results)
+    record_tuning(plan.sweep, plan.searches, plan.results, quiet=result_follows)
     record_seeds(plan.sweep, plan.results)
     store_caveats(findings, plan.results)
     update_source(plan.untuned, plan.results)

@@ -26,7 +26,7 @@ def build_lead_frame(comparison: Comparison) -> pd.DataFrame:
     """Return the speedup of the fastest algorithm over each other one; empty if all miss the target."""
     summary = comparison.summary
     rows = []
-    for other in summary.ranked[1:] if summary.winners else ():
+    for other in summary.ranked[1:] if summary.fastest else ():
         first = summary.ranked[0]
         speedup = compute_speedup(first, other)
         factor = speedup.factor if speedup else math.nan

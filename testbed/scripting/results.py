@@ -5,7 +5,7 @@ from __future__ import annotations
 import html
 import math
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from io import BytesIO
 from operator import attrgetter
@@ -34,7 +34,8 @@ from testbed.scripting.frames import build_lead_frame, build_time_frame
 from testbed.scripting.plots import Plots
 from testbed.scripting.what_if import WhatIf, what_if
 from testbed.spec.metric import METRICS
-from testbed.terminal.console import render_blocks
+from testbed.spec.sections.target import format_target_option
+from testbed.terminal.console import PLAIN_WIDTH, render_blocks
 from testbed.terminal.listener import format_result
 
 if TYPE_CHECKING:
@@ -305,7 +306,7 @@ class Results(Plots):
 
     @property
     def answer(self) -> str:
-        """Headline result: the fastest algorithm, its speedup and the uncertainty."""
+        """The verdict, such as the fastest algorithm, with its speedup and the uncertainty."""
         return self._comparison.headline
 
     @property
@@ -331,11 +332,11 @@ class Results(Plots):
         analysis = self._get_only_analysis()
         return suggest_easier_target(analysis.steps, analysis.summary.metric, analysis.summary.target)
 
-    def with_target(self, target: str | float) -> Results:
+    def with_target(self, target: str | float | Mapping[str, str | float]) -> Results:
         """Compare the same runs at another target. Nothing is run or written.
 
         Args:
-            target: A value such as "75%", 0.75 or "loss 0.5".
+            target: A value such as "75%", 0.75, "loss 0.5" or, as in a file, `{"auc": 0.8}`.
 
         Returns:
             The results at that target.
@@ -343,7 +344,11 @@ class Results(Plots):
         Raises:
             UserError: If the target is invalid, or harder than one at which the runs stopped.
         """
-        return Results(retarget_comparison(self._comparison, str(target), "target"))
+        try:
+            option = format_target_option(target)
+        except ValueError as error:
+            raise UserError(f"target: {error}") from None
+        return Results(retarget_comparison(self._comparison, option, "target"))
 
     def what_if(self, file: Path | str, algorithm: str | None = None, **options: Any) -> WhatIf:
         """Call `testbed.what_if` for one algorithm of one configuration. This starts new runs, to the file's target.
@@ -396,14 +401,10 @@ class Results(Plots):
             raise
 
     def __str__(self) -> str:
-        blocks, names = (
-            [*format_result(self._comparison, max_caveats=sys.maxsize)],
-            self._comparison.sweep.display_names,
-        )
+        blocks = [*format_result(self._comparison, max_caveats=sys.maxsize, width=PLAIN_WIDTH)]
+        names = self._comparison.sweep.display_names
         if self._comparison.advice:
             blocks.append(self._comparison.advice)
-        if self._comparison.sweep.sim_caveat:
-            blocks.append("Times are simulated.")
         if labels := [label for label, name in names.items() if label != name]:
             blocks.append(f"Labels in data frames: {', '.join(labels)}.")
         return render_blocks(blocks)
@@ -419,7 +420,7 @@ class Results(Plots):
             figure.savefig(buffer, format="png", dpi=110)
             source = b64encode(buffer.getvalue()).decode()
             image = f'<img alt="{html.escape(self.answer)}" src="data:image/png;base64,{source}">'
-        headline, *details = format_result(self._comparison, max_caveats=sys.maxsize)
+        headline, *details = format_result(self._comparison, max_caveats=sys.maxsize, width=PLAIN_WIDTH)
         return (
             f"<p><strong>{html.escape(str(headline))}</strong></p>"
             f'<pre style="line-height: 1.2; white-space: pre-wrap">{html.escape(render_blocks(details))}</pre>{image}'

@@ -1,8 +1,8 @@
-"""The result of a run as the terminal shows it: the headline, one table, the bottlenecks and the main caveats."""
+"""The result of a run as the terminal shows it: the headline, one table, and the caveats that need attention."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from rich.table import Table
@@ -10,6 +10,7 @@ from rich.text import Text
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.quantities import MISSING
 from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
@@ -18,40 +19,46 @@ from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import list_job_rows
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.analysis.text.tuning import describe_selection
 from testbed.listing import format_count
 from testbed.record.caveat import Caveat, limit_problems, select_caveats
 from testbed.record.caveat_kinds import get_kind
 from testbed.spec.horizon import AVERAGE
 from testbed.terminal.comparison_table import build_comparison_table, build_outage_table, build_score_table
-from testbed.terminal.console import CONSOLE, Block, create_table
+from testbed.terminal.console import Block, create_table, get_result_width, measure_width
 from testbed.terminal.cost_table import format_costs
 from testbed.terminal.sweep_table import build_epoch_table, fit_sweep_tables
 
 MAX_CAVEATS = 3
-"""Number of errors and warnings beyond which minor ones are only counted, without `--verbose`."""
+"""Number of errors and warnings beyond which those that algorithms raise are only counted, without `--verbose`."""
 MAX_EXPLAINED = 6
-"""Number of algorithms above which only the fastest and the slowest are explained without `--verbose`."""
+CAUSE_HEADING = "Limited by"
 
 
-def format_answer(comparison: Comparison, verbose: bool = False, max_caveats: int = MAX_CAVEATS) -> Iterator[Block]:
-    """Yield the paragraphs and tables of an experiment's result. `verbose` adds all statistics and caveats."""
+def format_answer(
+    comparison: Comparison, verbose: bool = False, max_caveats: int = MAX_CAVEATS, width: int = 0
+) -> Iterator[Block]:
+    """Yield the paragraphs and tables of an experiment's result, for `width` columns or else the terminal's.
+
+    `verbose` adds a sentence on each bottleneck, and all statistics and notes.
+    """
     summary = comparison.summary
     headline = format_headline(summary, brief=True)
     yield headline
-    yield build_answer_table(summary)
+    yield from _fit_answer_tables(comparison, width or get_result_width())
     caveats = [item for item in summary.caveats if item.text not in headline]
     if summary.learned_nothing and not verbose:  # warnings about the ranking do not matter yet
-        causes = [item for item in caveats if item.severity == "error" or get_kind(item.kind).affects_training]
-        yield from _format_caveats(causes, verbose, max_caveats)
+        relevant = [item for item in caveats if _matters_without_learning(item)]
+        num_hidden = len(select_caveats(caveats)) - len(select_caveats(relevant))
+        yield from _format_caveats(relevant, verbose, max_caveats, num_hidden)
         return
     yield from format_costs([({}, summary)])
-    labels = list(comparison.bottlenecks)
-    if len(labels) > MAX_EXPLAINED and not verbose:
-        labels = [*labels[:2], labels[-1]]
-    lines = [scores] if (scores := describe_scores(summary)) else []
-    lines += [describe_bottleneck(comparison, label) for label in labels]
-    if lines := lines + [f"{line}." for line in summary.program_usage]:
-        yield "\n".join(lines)
+    lines = [describe_scores(summary), describe_selection([comparison.results], summary.display_names)]
+    if verbose:
+        lines += [describe_bottleneck(comparison, label) for label in comparison.bottlenecks]
+    lines += [f"{line}." for line in summary.program_usage]
+    if any(lines):
+        yield "\n".join(filter(None, lines))
     if verbose and not comparison.results.lacks_dataset:  # these tables are about scores
         named = replace(summary.with_display_names(), caveats=(), program_usage=())
         yield from filter(None, (build_comparison_table(named), build_score_table(named), build_outage_table(named)))
@@ -60,39 +67,83 @@ def format_answer(comparison: Comparison, verbose: bool = False, max_caveats: in
     yield from _format_caveats(caveats, verbose, max_caveats)
 
 
-def format_sweep_answer(sweep: SweepSummary, verbose: bool = False, max_caveats: int = MAX_CAVEATS) -> Iterator[Block]:
-    """Yield the paragraphs and tables of a sweep's result. `verbose` adds the times per epoch and all caveats."""
-    yield format_sweep_headline(sweep, brief=True)
-    yield from fit_sweep_tables(sweep, CONSOLE.width)
+def format_sweep_answer(
+    sweep: SweepSummary, verbose: bool = False, max_caveats: int = MAX_CAVEATS, width: int = 0, selection: str = ""
+) -> Iterator[Block]:
+    """Yield the paragraphs and tables of a sweep's result. `selection` states the settings that tuning selected.
+
+    `verbose` adds the times per epoch and all notes.
+    """
+    headline = format_sweep_headline(sweep, brief=True)
+    yield headline
+    yield from fit_sweep_tables(sweep, width or get_result_width())
     has_ddp = any(row.ddp for row in list_job_rows(sweep.configs))
     if sweep.has_costs or sweep.bandwidth_curves or has_ddp:  # otherwise, the table above has the step times
         yield from format_costs(sweep.configs)
     averaged = (summary for _, summary in sweep.configs if summary.score == AVERAGE)
-    yield from filter(None, dict.fromkeys(map(name_score, averaged)))
+    if lines := list(filter(None, [*dict.fromkeys(map(name_score, averaged)), selection])):
+        yield "\n".join(lines)
     timed = (summary for _, summary in sweep.configs if summary.is_timing_only)
     yield from dict.fromkeys(f"{line}." for summary in timed for line in summary.program_usage)
     yield from filter(None, [build_epoch_table(sweep)] if verbose else [])
-    yield from _format_caveats(sweep.caveats, verbose, max_caveats)
+    yield from _format_caveats([item for item in sweep.caveats if item.text not in headline], verbose, max_caveats)
 
 
-def build_answer_table(summary: Summary) -> Table:
-    """Build a table with one line per algorithm and one value per cell. Columns without information are omitted."""
+def build_answer_table(summary: Summary, causes: Mapping[str, str] | None = None) -> Table:
+    """Build a table with one line per algorithm and one value per cell. Columns without information are omitted.
+
+    `causes` has the phrases of a last column, by label.
+    """
     rows = [ResultRow(summary, result) for result in summary.algorithms]
     content = tabulate_results(ResultLayout(rows, View.BRIEF, summary.goal))
     table = create_table(content.headings[:1], content.headings[1:])
+    if causes:
+        table.add_column(Text(CAUSE_HEADING))
     for index, row in enumerate(content.rows):
-        style = "bold" if index in content.highlighted else ""
-        table.add_row(*(Text(cell.text) for cell in row), style=style)
+        cells = [cell.text for cell in row]
+        if causes:
+            cells.append(causes.get(summary.algorithms[index].algorithm, MISSING))
+        table.add_row(*map(Text, cells), style="bold" if index in content.highlighted else "")
     return table
 
 
-def _format_caveats(caveats: Sequence[Caveat], verbose: bool, max_shown: int) -> Iterator[str]:
-    """Yield a paragraph with the most important caveats and a count of the others, if there are any."""
+def _fit_answer_tables(comparison: Comparison, width: int) -> list[Table]:
+    """Return the result table with a column of causes. If that is too wide, the causes get a table of their own."""
+    summary = comparison.summary
+    causes = _name_causes(comparison, amounts=True)
+    if not causes:
+        return [build_answer_table(summary)]
+    for phrases in (causes, _name_causes(comparison, amounts=False)):
+        table = build_answer_table(summary, phrases)
+        if measure_width(table) <= width:
+            return [table]
+    separate = create_table(["Algorithm", CAUSE_HEADING], [])
+    for label, phrase in causes.items():
+        separate.add_row(Text(summary.get_name(label)), Text(phrase))
+    return [build_answer_table(summary), separate]
+
+
+def _name_causes(comparison: Comparison, amounts: bool) -> dict[str, str]:
+    phrases = {label: describe_bottleneck(comparison, label, True, amounts) for label in comparison.bottlenecks}
+    return {label: phrase for label, phrase in phrases.items() if phrase}
+
+
+def _matters_without_learning(caveat: Caveat) -> bool:
+    kind = get_kind(caveat.kind)
+    return caveat.severity == "error" or kind.affects_training or kind.is_result
+
+
+def _format_caveats(caveats: Sequence[Caveat], verbose: bool, max_shown: int, num_hidden: int = 0) -> Iterator[str]:
+    """Yield a paragraph with the errors, the warnings and the notes that matter here, if there are any.
+
+    `num_hidden` is the number of further warnings, which are only counted.
+    """
     if verbose:
         max_shown = len(caveats)
     shown, num_omitted = limit_problems(caveats, max_shown)
     for note in select_caveats(caveats, ["note"]):
-        if verbose or get_kind(note.kind).is_result:
+        kind = get_kind(note.kind)
+        if verbose or kind.is_result or (note.action and kind.asks_for_action):
             shown.append(note)
 
     lines = []
@@ -102,7 +153,7 @@ def _format_caveats(caveats: Sequence[Caveat], verbose: bool, max_shown: int) ->
             texts = caveat.details
         for text in texts:
             lines.append(f"{capitalise(caveat.severity)}: {text.removesuffix('.')}.")
-    if num_omitted:
-        lines.append(f"{format_count(num_omitted, 'more warning')}; see the report or add --verbose.")
+    if count := num_omitted + num_hidden:
+        lines.append(f"{format_count(count, 'more warning')}; see the report or add --verbose.")
     if lines:
-        yield "\n".join(lines)
+        yield "\n".join(dict.fromkeys(lines))

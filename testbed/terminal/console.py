@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import sys
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 Block: TypeAlias = str | Table
 """A paragraph of plain text, or a table."""
 CONSOLE = Console()
+PLAIN_WIDTH = 100
+"""Width in columns of a result that is not shown on a terminal."""
 LogLevel = StrEnum("LogLevel", ["debug", "info", "warning", "error"])
 
 
@@ -32,9 +35,17 @@ def echo_unwrapped(text: str) -> None:
     CONSOLE.print(text, markup=False, highlight=False, soft_wrap=True)
 
 
-def show(content: RenderableType) -> None:
+def get_result_width() -> int:
+    """Return the number of columns for a result: those of the terminal, or else `COLUMNS` or `PLAIN_WIDTH`."""
+    console = Console()
+    if console.is_terminal or "COLUMNS" in os.environ:
+        return console.width
+    return PLAIN_WIDTH
+
+
+def show(content: RenderableType, width: int | None = None) -> None:
     """Print a Rich renderable, as plain text if stdout is not a terminal."""
-    console = Console()  # picks up the current terminal width
+    console = Console(width=width)  # by default, it picks up the current terminal width
     if console.is_terminal:
         console.print(content, highlight=False)
     else:
@@ -49,6 +60,11 @@ def create_table(labels: Sequence[str], values: Sequence[str]) -> Table:
     return table
 
 
+def measure_width(table: Table) -> int:
+    """Return the number of columns in which a table fits without wrapping."""
+    return Console(width=sys.maxsize).measure(table).maximum
+
+
 def show_blocks(blocks: Iterable[Block]) -> None:
     """Print paragraphs and tables, each after an empty line."""
     for block in blocks:
@@ -56,7 +72,7 @@ def show_blocks(blocks: Iterable[Block]) -> None:
         if isinstance(block, str):
             echo(block)
         else:
-            show(block)
+            show(block, get_result_width())
 
 
 def render_blocks(blocks: Iterable[Block]) -> str:
@@ -64,7 +80,7 @@ def render_blocks(blocks: Iterable[Block]) -> str:
     return "\n\n".join(block if isinstance(block, str) else render_plain(block) for block in blocks)
 
 
-def render_plain(content: RenderableType, width: int = 100) -> str:
+def render_plain(content: RenderableType, width: int = PLAIN_WIDTH) -> str:
     """Render content as plain text of at most `width` columns, without trailing whitespace."""
     stream = StringIO()
     console = Console(file=stream, width=width, color_system=None, force_terminal=False, force_jupyter=False)

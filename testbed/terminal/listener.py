@@ -49,10 +49,12 @@ def create_view(batch: Batch, console: Console) -> LiveView:
 
 def format_result(comparison: DirectoryComparison, verbose: bool = False, **options: int) -> Iterator[Block]:
     """Yield the paragraphs and tables that state the result of an experiment or a sweep."""
+    from testbed.analysis.text.tuning import describe_selection
     from testbed.terminal.answer import format_answer, format_sweep_answer
 
     if isinstance(comparison, SweepComparison):
-        return format_sweep_answer(comparison.sweep, verbose, **options)
+        selection = describe_selection([results for _, results in comparison.configs], comparison.sweep.display_names)
+        return format_sweep_answer(comparison.sweep, verbose, selection=selection, **options)
     return format_answer(comparison.analysis, verbose, **options)
 
 
@@ -86,6 +88,8 @@ class TerminalListener(ProgressListener):
 
     With `verbose`, it prints all statistics, caveats and paths.
     """
+
+    prints_result = True
 
     def __init__(self, console: Console = CONSOLE, verbose: bool = False) -> None:
         super().__init__(console)

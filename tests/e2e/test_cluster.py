@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import user_project
-from tests.support.cli import UNTUNED, run_cli, run_without_report
+from tests.support.cli import run_cli, run_without_report
 from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.orphans import ROOT, wait_until
 
@@ -112,7 +112,6 @@ def test_sweep_survives_killed_worker(project: Path, tmp_path: Path) -> None:
         assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
         victim = list_blocked_pids(project)[0]
         cluster.find_worker(victim).kill()
-        assert client.read_stderr_line() == UNTUNED
         assert "lost Dask worker tcp://127.0.0.1:" in client.read_stderr_line()
         assert wait_until(lambda: not Path(f"/proc/{victim}").exists(), 60)
         (project / "gate").unlink()
@@ -124,7 +123,7 @@ def test_sweep_survives_killed_worker(project: Path, tmp_path: Path) -> None:
     cluster_outputs = read_outputs(project / "results")
     shutil.rmtree(project / "results")
     local = run_without_report(project, "x.yaml")
-    assert (local.returncode, local.stderr) == (0, UNTUNED)
+    assert (local.returncode, local.stderr) == (0, "")
     assert read_outputs(project / "results") == cluster_outputs
 
 
@@ -133,7 +132,7 @@ def test_interrupt_stops_remote_runs(project: Path, cluster: DaskCluster) -> Non
     assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     first.interrupt()
     code, _, stderr = first.wait()
-    assert (code, stderr) == (130, UNTUNED + "interrupted; finished runs are kept. Rerun the command to resume\n")
+    assert (code, stderr) == (130, "interrupted; finished runs are kept. Rerun the command to resume\n")
     assert wait_until(lambda: not cluster.list_tasks() and not cluster.workdirs, 30)
     assert not any(Path(f"/proc/{pid}").exists() for pid in list_blocked_pids(project))
     failed = [path.read_text() for path in (project / "results").glob("**/FAILED")]
@@ -141,7 +140,7 @@ def test_interrupt_stops_remote_runs(project: Path, cluster: DaskCluster) -> Non
 
     (project / "gate").unlink()
     code, _, stderr = ClusterCommand(project, cluster.address).wait()
-    assert (code, stderr) == (0, UNTUNED)
+    assert (code, stderr) == (0, "")
     assert len(list((project / "results").glob("**/seed=*/DONE"))) == 4
 
 
@@ -150,7 +149,6 @@ def test_excludes_mismatched_worker(project: Path, cluster: DaskCluster, modifie
     client = ClusterCommand(project, cluster.address)
     assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
     cluster.add_worker(modified_source)
-    assert client.read_stderr_line() == UNTUNED
     assert "testbed/engines/sim/tcp/cwnd.py differs on the worker" in client.read_stderr_line()
     (project / "gate").unlink()
     code, stdout, stderr = client.wait()

@@ -22,13 +22,10 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir, lock_experiment
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, RunSpec
-from tests.support.cli import UNTUNED
 from tests.support.small_runs import make_small_run
 
 ROOT = Path(__file__).resolve().parents[2]
-WARNINGS = (
-    "The untrained model meets the target (test accuracy 17.5%); use a harder target or another metric\n" + UNTUNED
-)
+WARNINGS = "The untrained model meets the target (test accuracy 17.5%); use a harder target or another metric\n"
 INTERRUPTED = "interrupted; finished runs are kept. Rerun the command to resume\n"
 
 BLOCKING_ALGORITHM = '''\

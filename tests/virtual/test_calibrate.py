@@ -11,7 +11,7 @@ import pytest
 
 from testbed.record.annotations.calibration import Calibration, read_calibration
 from testbed.record.run_dir import RunDir
-from tests.support.cli import UNTUNED, run_cli
+from tests.support.cli import run_cli
 
 pytestmark = pytest.mark.exhaustive
 
@@ -114,8 +114,7 @@ def test_later_sim_run_reports_calibration(process: CompletedProcess[str], workd
     """The calibration also applies to other seeds, and the first seed is not rerun."""
     mtime = (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns
     result = run_cli(workdir, "run", "x.yaml", "--engine", "sim", COLUMNS="200")
-    (warning,) = result.stderr.splitlines()
-    assert result.returncode == 0 and warning.startswith(UNTUNED.strip())
+    assert (result.returncode, result.stderr) == (0, "")
     assert "Note: Simulated times. Compared with emulation" in result.stdout
     assert "Compared with emulation (seed 3)" in (workdir / "results" / "x-sim" / "report.html").read_text()
     assert (workdir / "results" / "x-sim" / "ssgd" / "seed=3" / "DONE").stat().st_mtime_ns == mtime

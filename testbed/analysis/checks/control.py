@@ -10,11 +10,15 @@ import pandas as pd
 
 from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.quantities import format_time
-from testbed.listing import join_truncated
+from testbed.analysis.text.outcomes import describe_winning_control
+from testbed.listing import join_names, join_truncated
 from testbed.record.caveat import Caveat
-from testbed.spec.horizon import WORKERS
+from testbed.record.results import Results
+from testbed.spec.horizon import TIME_RTOL, WORKERS
 from testbed.spec.metric import METRICS
+from testbed.spec.run import RunSpec
 
 CONTROL_PROBLEM = "the target shows no benefit of communicating during training"
 CONTROL_ACTION = "use a harder target"
@@ -38,6 +42,9 @@ def check_control(comparison: Ranked) -> Iterator[Caveat]:
 def describe_control(rows: Iterable[AlgorithmSummary], goal: str) -> Iterator[Caveat]:
     """Yield a caveat if a control reached the target, which `goal` describes. It is a warning unless it was slower."""
     rows = list(rows)
+    if winner := find_winning_control(rows):
+        yield Caveat("control", "warning", describe_winning_control(winner, goal), action=CONTROL_ACTION)
+        return
     control = next((row for row in rows if row.is_control and row.num_reached), None)
     if control is None:
         return
@@ -66,7 +73,7 @@ def _describe_outcome(control: AlgorithmSummary) -> str:
 
 
 def check_sites(comparison: Ranked) -> Iterator[Caveat]:
-    """Report what each site with data of its own achieves alone, and what the fastest algorithm achieves."""
+    """Compare each site that trains alone on data of its own with the fastest algorithm, at the same time."""
     results = comparison.results
     if not results.controls:
         return
@@ -74,15 +81,55 @@ def check_sites(comparison: Ranked) -> Iterator[Caveat]:
     best = next((row for row in comparison.ranking.values() if row.is_ranked), None)
     if run.workload.partition != "natural" or best is None or best.final is None:
         return
-    metric = METRICS[run.horizon.metric]
+    control = results.controls[0]
     rows = results.metrics
-    rows = rows[
-        (rows["algorithm"] == results.controls[0]) & rows["node"].isin(run.network.workers) & (rows["time"] > 0)
-    ]
-    last = rows.sort_values("time").drop_duplicates(["seed", "node"], keep="last")
-    sites = pd.Series([run.network.get_site(worker).name for worker in last["node"]], last.index)
-    alone = metric.extract(last).groupby(sites).mean().dropna()
-    if items := [f"{site} {metric.format_value(score, 1)}" for site, score in alone.items()]:
-        name = comparison.display_names.get(best.algorithm, best.algorithm)
-        text = f"Final {metric.label} of each site training alone: {join_truncated(items, MAX_SITES)}"
-        yield Caveat("sites", "note", f"{text}; together, with {name}: {metric.format_value(best.final.value, 1)}")
+    rows = rows[(rows["algorithm"] == control) & rows["node"].isin(run.network.workers) & (rows["time"] > 0)]
+    if rows.empty:
+        return
+    name = comparison.display_names.get(best.algorithm, best.algorithm)
+    time = _find_common_time(results, rows, best.algorithm)
+    if time is None:
+        yield from _describe_unequal_runs(run, name)
+        return
+
+    metric = METRICS[run.horizon.metric]
+    rows = rows[rows["time"] == time]
+    sites = pd.Series([run.network.get_site(worker).name for worker in rows["node"]], rows.index)
+    alone = metric.extract(rows).groupby(sites).mean().dropna()
+    steps = comparison.steps
+    steps = steps[(steps["algorithm"] == best.algorithm) & (steps["time"] <= time)]
+    if alone.empty or steps.empty:
+        return
+    together = metric.format_value(steps.groupby("seed")["score"].last().mean(), 1)
+    items = [f"{site} {metric.format_value(score, 1)}" for site, score in alone.items()]
+    text = f"After {format_time(time)}, the {metric.label} of each site training alone"
+    yield Caveat("sites", "note", f"{text}: {join_truncated(items, MAX_SITES)}; together, with {name}: {together}")
+
+
+def _find_common_time(results: Results, alone: pd.DataFrame, label: str) -> float | None:
+    """Return the last time at which the control's workers were evaluated in every seed, while `label` still ran.
+
+    There is none if the control ended first in any seed, because that would favour the algorithm.
+    """
+    horizon = results.horizon
+    control = results.controls[0]
+    ends = {key: results.ends.get(key, horizon.time) for key in results.specs}
+    own_ends = {seed: end for (name, seed), end in ends.items() if name == label}
+    for seed in alone["seed"].unique():
+        own_end = own_ends.get(seed, min(own_ends.values()))
+        if ends[control, seed] + horizon.evaluate_every <= own_end:
+            return None
+    num_seeds = alone.groupby("time")["seed"].nunique()
+    times = num_seeds.index[num_seeds == alone["seed"].nunique()]
+    last = min(own_ends.values()) * (1 + TIME_RTOL)
+    return max((float(time) for time in times if time <= last), default=None)
+
+
+def _describe_unequal_runs(run: RunSpec, name: str) -> Iterator[Caveat]:
+    """Say which limits prevent a comparison of the sites with an algorithm."""
+    limits = {"until_target": run.stops_at_target, "rounds": run.max_rounds, "samples": run.max_samples}
+    if keys := [f"horizon.{key}" for key, is_set in limits.items() if is_set]:
+        text = (
+            f"The scores of the sites training alone are omitted, because the control and {name} ran for unequal times"
+        )
+        yield Caveat("sites", "note", text, action=f"to get them in the report, remove {join_names(keys)}")

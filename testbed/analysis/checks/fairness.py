@@ -23,8 +23,9 @@ from testbed.analysis.measures.validity.weighting import (
     compute_sample_fractions,
 )
 from testbed.analysis.quantities import format_time
-from testbed.analysis.text.tuning import count_configurations, list_searched
+from testbed.analysis.text.tuning import count_configurations, list_edges, list_searched
 from testbed.listing import format_count, join_truncated
+from testbed.record.annotations.search_edges import describe_edges
 from testbed.record.caveat import Caveat
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
@@ -84,8 +85,9 @@ def check_limits(comparison: Checked) -> Iterator[Caveat]:
 
 
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:
-    """Find untuned algorithms, and those for which tuning tried at most half as many configurations as for another."""
+    """Find algorithms that are untuned, best at the edge of a search, or had at most half the trials of another."""
     yield from compare_tuning(build_lineup(comparison))
+    yield from describe_edges(list_edges(comparison.results), comparison.display_names)
     counts = count_configurations(comparison.results)
     most = max(counts, key=counts.__getitem__, default="")
     labels = tuple(label for label, count in counts.items() if 2 * count <= counts[most])

@@ -11,6 +11,7 @@ from pathlib import Path
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.failures.resilience import Incidents
+from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.text.formatting import capitalise, format_signed_percent
 from testbed.network.plan import MAX_SITES
 from testbed.record.annotations.calibration import Calibration
@@ -212,7 +213,7 @@ def _find_simulated_run(results: Results) -> RunSpec | None:
 
 
 def _list_contenders(comparison: Checked) -> list[AlgorithmSummary]:
-    """Return the ranked algorithms, fastest first, except those that diverged or stalled before the target."""
+    """Return a winning control and the ranked algorithms, except those that diverged or stalled before the target."""
     if len(comparison.results.algorithms) < 2:  # the figure of a single run needs no ranking
         return []
     contenders = []
@@ -221,4 +222,6 @@ def _list_contenders(comparison: Checked) -> list[AlgorithmSummary]:
         has_failed = not row.num_reached and (incidents.divergences or incidents.stalls)
         if row.is_ranked and not has_failed:
             contenders.append(row)
+    if not comparison.results.lacks_dataset and (control := find_winning_control(comparison.ranking.values())):
+        contenders.insert(0, control)
     return contenders

@@ -98,7 +98,7 @@ def _merge_controls(configs: Sequence[tuple[Mapping[str, str], Summary]], goal: 
         if select_caveats(describe_control(summary.algorithms, goal)):
             num_solved += 1
     if num_solved:
-        text = f"The control reaches {goal} without communicating in {num_solved} of {len(configs)} configurations"
+        text = f"No algorithm is clearly faster than the control in {num_solved} of {len(configs)} configurations"
         yield Caveat("control", "warning", f"{text}, where {CONTROL_PROBLEM}", action=CONTROL_ACTION)
 
 

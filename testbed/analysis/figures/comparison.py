@@ -36,13 +36,13 @@ from testbed.analysis.figures.drawing.styles import BLACK, GREY, LOG_SCALE_RATIO
 from testbed.analysis.figures.drawing.target_markers import mark_crossings
 from testbed.analysis.figures.network_panel import draw_network
 from testbed.analysis.figures.outages import draw_downtime, mark_stalls
-from testbed.analysis.figures.ranking_panel import draw_ranking, list_rows, measure_names
+from testbed.analysis.figures.ranking_panel import draw_ranking, list_rows, measure_names, shows_times
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.text.caption import describe_replica_scores, format_paper_caption
+from testbed.analysis.text.caption import count_seeds, describe_replica_scores, format_paper_caption, name_common_task
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline, format_title
-from testbed.analysis.text.scores import describe_winner_score
+from testbed.analysis.text.scores import describe_held_winner, describe_winner_score, name_scored_model
 from testbed.atomic_write import write_atomically
 from testbed.network.scaling import scale_network
 from testbed.record.results import Results
@@ -66,6 +66,8 @@ NUM_HIGHLIGHTED = 5
 """Number of leading algorithms that have a coloured curve if there are more than `MAX_DETAILED`."""
 MAX_SPARSE_POINTS = 12
 """Number of evaluations per run up to which the score axis includes all of them."""
+MAX_LABEL_CHARS = 40
+"""Length up to which the label of the score axis includes the model and the data."""
 PREVIEW_TITLE = "Preview (simulated, one seed): not the result of the experiment"
 """Title of the figure that set-up draws before the emulated runs."""
 
@@ -123,13 +125,13 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     height = max(PANEL_HEIGHT, LABEL_HEIGHT * sum(row.height for row in rows))
     total = TOP_MARGIN + height + BOTTOM_MARGIN
     has_seeds = any(result.num_seeds > 1 for result in summary.algorithms)
-    statistic = "median" if any(result.num_reached for result in summary.ranked) else "mean"
+    statistic = "median" if shows_times(summary) else "mean"
     remarks = [describe_winner_score(summary), _describe_early_target(comparison)]
-    key = ". ".join(filter(None, [*remarks, _format_key(summary, statistic)]))
+    footnote = ". ".join(filter(None, [_describe_lines(comparison, statistic), _describe_early_target(comparison)]))
     finding = f"{format_headline(summary, brief=True, advice=False)} {describe_bottleneck(comparison, slowest)}"
     culprit = _find_culprit(comparison, slowest)
     title = format_title(summary)
-    fig = create_screen_figure(comparison, title, total, (), WIDTH, FONT_SCALE, key=key)
+    fig = create_screen_figure(comparison, title, total, (), WIDTH, FONT_SCALE, footnote=footnote)
     fig.figure.set_layout_engine("none")  # labels are placed for fixed panel sizes
 
     def add_panel(left: float, right: float, size: float = height) -> Axes:
@@ -147,6 +149,7 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     unit = draw_network(network_axes, network, culprit, "links change over time" if run.events else "")
     faint = [result.algorithm for result in summary.ranked[NUM_HIGHLIGHTED:-1]] if len(rows) > MAX_DETAILED else []
     _draw_time(curve_axes, comparison, styles, faint)
+    _name_task(curve_axes, results)
     _set_title(network_axes, f"Network ({unit})" if unit else "Network")
     _set_title(curve_axes, "Convergence")
     _set_title(ranking_axes, draw_ranking(ranking_axes, rows, summary, styles, LABEL_WIDTH))
@@ -159,12 +162,13 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
         + (", each next to the sending site" if unit and is_asymmetric else "")
         + (f"; red marks the bottleneck of {styles[slowest].name}" if culprit else ""),
         f"Centre: {summary.metric.label} against time" + (" (median and range over seeds)" if has_seeds else "")
-        + ("; markers show the time to target" if summary.leaders else "")
+        + ("; markers show the time to target" if summary.leaders or summary.winning_control else "")
         + (f"; grey lines are the other {len(faint)} algorithms" if faint else "")
         + ("; crosses mark stalled runs" if summary.stalls else ""),
         describe_off_scale(comparison.steps, curve_axes.get_ylim(), summary.metric, summary.display_names),
         f"Right: {'time to target' if statistic == 'median' else 'final score'}"
         + (f" (bars show the {statistic} and dots the seeds)" if has_seeds else ""),
+        "Hollow arrowheads mark seeds that miss the target" if _has_missed_seeds(summary) else "",
         describe_replica_scores(results),
         *remarks,
     ]  # fmt: skip
@@ -191,18 +195,34 @@ def plot_plain_curves(comparison: Comparison) -> Figure:
     return figure
 
 
-def _format_key(summary: Summary, statistic: str) -> str:
-    """Explain the symbols that the figure uses. `statistic` is that of the bars."""
-    parts = []
-    if any(row.num_seeds > 1 for row in summary.algorithms):
-        parts.append("lines and bars: median" if statistic == "median" else "lines: median; bars: mean")
-        parts.append("dots: seeds")
-    if statistic == "median" and any(row.num_reached < row.num_seeds > 1 for row in summary.ranked):
-        parts.append("\N{WHITE RIGHT-POINTING TRIANGLE}: seeds that miss the target")
-    if summary.leaders:
-        suffix = f" and held for {summary.sustain} evaluations" if summary.sustain > 1 else ""
-        parts.append(f"markers: target reached{suffix}")
-    return capitalise("; ".join(parts))
+def _describe_lines(comparison: Comparison, statistic: str) -> str:
+    """Say in one sentence what the lines and the bars show. `statistic` is that of the bars."""
+    summary = comparison.summary
+    seeds = count_seeds([comparison])
+    if any(ENGINES[run.engine].simulated for run in comparison.results.specs.values()):
+        seeds = f"{seeds} (simulated)"
+    if all(row.num_seeds == 1 for row in summary.algorithms):
+        text = f"Lines and bars show {seeds}"
+    elif statistic == "median":
+        text = f"Lines and bars show the median of {seeds}"
+    else:
+        text = f"Lines show the median and bars the mean of {seeds}"
+    if model := name_scored_model(summary):
+        text += f" for {model}"
+    return "; ".join(filter(None, [text, describe_held_winner(summary)]))
+
+
+def _has_missed_seeds(summary: Summary) -> bool:
+    return shows_times(summary) and any(row.num_reached < row.num_seeds > 1 for row in summary.ranked)
+
+
+def _name_task(axes: Axes, results: Results) -> None:
+    """Add the model and the data to the label of the score axis, if they fit."""
+    workloads = [run.workload for run in results.specs.values() if not run.algorithm.programs]
+    task = name_common_task(workloads, with_partition=False)
+    label = f"{axes.get_ylabel()} ({task})"
+    if task and len(label) <= MAX_LABEL_CHARS:
+        axes.set_ylabel(label, fontsize=10.5)
 
 
 def _describe_early_target(comparison: Comparison) -> str:
@@ -252,7 +272,8 @@ def _draw_time(axes: Axes, comparison: Comparison, styles: dict[str, Style], fai
     curves = comparison.get_curves("time")
     end = max(summary.end_times.get(row.algorithm, summary.horizon) for row in summary.ranked or summary.algorithms)
     end = end or summary.horizon
-    first = min((row.time.value for row in summary.ranked if row.time.value > 0), default=math.inf)
+    times = [row.time.value for row in (*summary.ranked, *summary.winning_rows)]
+    first = min((time for time in times if time > 0), default=math.inf)
     axes.set_xlim(0, end)
     axes.set_xlabel(get_time_label(results), fontsize=10.5)
     if end > LOG_SCALE_RATIO * first:

@@ -27,6 +27,7 @@ from testbed.record.results import Results
 NAME_SIZE, NOTE_SIZE = 10.0, 9.0
 """Font sizes in points."""
 NOTE_COLOUR = "#4D4D4D"
+CONTROL_NOTE = "control: no communication"
 MAX_BAR_HEIGHT = 24.0
 """Maximum thickness of a bar in points."""
 SEED_HEIGHT = 7.0
@@ -49,7 +50,7 @@ class Row:
     """Phrases to write below the bar."""
     is_compact: bool = False
     is_control: bool = False
-    """Whether the row only names the curve of a control, which has no bar."""
+    """Whether the row only names the curve of a control that misses the target."""
     bound: float = math.inf
     """Lower bound on an infinite `value`."""
 
@@ -60,7 +61,7 @@ class Row:
 
 
 def list_rows(comparison: Comparison, max_detailed: int) -> list[Row]:
-    """Return a row for each algorithm, fastest first, and then for each control.
+    """Return a row for each algorithm, fastest first. A control comes last unless it wins.
 
     The bars are final scores if no run reached the target. With more than `max_detailed` algorithms, only the first and
     the last have a note.
@@ -68,7 +69,7 @@ def list_rows(comparison: Comparison, max_detailed: int) -> list[Row]:
     results, summary = comparison.results, comparison.summary
     ranked, rows = summary.ranked or summary.algorithms, []
     for result in ranked:
-        row = _describe_time(result, summary) if _shows_times(summary) else _describe_score(result, comparison)
+        row = _describe_time(result, summary) if shows_times(summary) else _describe_score(result, comparison)
         cause = describe_bottleneck(comparison, result.algorithm, brief=True)
         stalls, lost = format_short_stalls(result.incidents), _describe_lost_runs(results, result.algorithm)
         notes = [stalls, *row.notes, lost, f"limited by {cause}" if cause and not result.incidents.stalls else ""]
@@ -80,13 +81,21 @@ def list_rows(comparison: Comparison, max_detailed: int) -> list[Row]:
     for label in absent:
         rows.append(Row(label, _describe_lost_runs(results, label), is_compact=len(ranked) > max_detailed))
     for result in summary.algorithms:
-        if result.is_control and summary.ranked:
-            rows.append(Row(result.algorithm, "control: no communication", is_compact=True, is_control=True))
+        if not (result.is_control and summary.ranked):
+            continue
+        if result is summary.winning_control:
+            note = f"control: {summary.verdict}"
+            rows.insert(0, replace(_describe_time(result, summary), notes=(note,)))
+        elif shows_times(summary) and math.isfinite(result.time.value):
+            rows.append(replace(_describe_time(result, summary), notes=(CONTROL_NOTE,)))
+        else:
+            rows.append(Row(result.algorithm, CONTROL_NOTE, is_compact=True, is_control=True))
     return rows
 
 
-def _shows_times(summary: Summary) -> bool:
-    return any(result.num_reached for result in summary.ranked)
+def shows_times(summary: Summary) -> bool:
+    """Return whether the bars are times to target rather than final scores."""
+    return bool(summary.winning_control) or any(result.num_reached for result in summary.ranked)
 
 
 def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
@@ -176,7 +185,7 @@ def draw_ranking(
     ticks = np.asarray(MaxNLocator(5, steps=[1, 2, 5, 10]).tick_values(*axes.get_xlim()))
     ticks = ticks[(ticks >= low) & (ticks <= low + 0.94 * extent)]  # a label at the very end would touch the edge
     axes.set_xticks(ticks)
-    if _shows_times(summary):
+    if shows_times(summary):
         axes.set_xlabel(format_time_label(summary), fontsize=10.5)
         return "Time to target"
     if summary.metric.is_percentage:

@@ -15,6 +15,7 @@ from testbed.analysis.measures.algorithm_summary import (
 )
 from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
 from testbed.analysis.measures.failures.stalls import Stall
+from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.measures.inference.significance import (
     is_practical_tie,
     is_significantly_faster,
@@ -22,12 +23,12 @@ from testbed.analysis.measures.inference.significance import (
 from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
-from testbed.spec.horizon import AVERAGE, CONSENSUS
+from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 from testbed.spec.metric import STEP_TIME, Metric
 
 
 class Verdict(StrEnum):
-    """What a comparison says about its fastest algorithm. The values are the words that outputs use."""
+    """The answer of a comparison. The values are the words that outputs use."""
 
     SIGNIFICANT = "significant lead"
     UNCERTAIN = "uncertain lead"
@@ -35,6 +36,9 @@ class Verdict(StrEnum):
     MISSED = "target missed"
     UNOPPOSED = "no rival"
     UNDECIDED = "undecided"
+    NO_COMMUNICATION = "no communication needed"
+    ONE_AVERAGE = "one final average suffices"
+    NOT_LEARNED = "nothing learned"
 
 
 @dataclass(frozen=True)
@@ -128,7 +132,28 @@ class Summary:
         return [row for row in self.ranked if row.is_stopped_before(self.leaders[0].time.value)]
 
     @cached_property
+    def winning_control(self) -> AlgorithmSummary | None:
+        """The control, if it is at least as fast as every algorithm."""
+        if self.is_timing_only or self.learned_nothing:
+            return None
+        return find_winning_control(self.algorithms)
+
+    @property
     def winners(self) -> list[AlgorithmSummary]:
+        """The algorithms that outputs may call first: `fastest`, unless the control wins or nothing was learned."""
+        if self.winning_control or self.learned_nothing:
+            return []
+        return self.fastest
+
+    @property
+    def winning_rows(self) -> list[AlgorithmSummary]:
+        """The rows that carry the verdict in tables and charts: the winners, or else the winning control."""
+        if self.winning_control:
+            return [self.winning_control]
+        return self.winners
+
+    @cached_property
+    def fastest(self) -> list[AlgorithmSummary]:
         """The fastest algorithm and those that tie with it; empty if all miss the target or a rival was stopped.
 
         With fixed seeds, the following leaders tie if their range over seeds overlaps its own. Any other leader is
@@ -155,7 +180,11 @@ class Summary:
 
     @property
     def verdict(self) -> Verdict:
-        """The verdict on `winners`, which every output states."""
+        """The verdict, which every output states. A finding that overturns the ranking takes precedence over it."""
+        if self.learned_nothing:
+            return Verdict.NOT_LEARNED
+        if control := self.winning_control:
+            return judge_control(control)
         if self.stopped_rivals:
             return Verdict.UNDECIDED
         if not self.winners:
@@ -283,6 +312,13 @@ class Summary:
         if self.is_timing_only:
             return self.goal
         return self.metric.format_value(self.target)
+
+
+def judge_control(control: AlgorithmSummary) -> Verdict:
+    """Return the verdict for a winning control. It needs an average if its workers' own models take longer."""
+    if control.scores and control.scores[WORKERS].time > control.time.value:
+        return Verdict.ONE_AVERAGE
+    return Verdict.NO_COMMUNICATION
 
 
 def find_leaders(summary: Summary) -> list[AlgorithmSummary]:

@@ -45,7 +45,7 @@ ENGINE_CAPTIONS = {
     "live": "wall-clock time: emulated network, Linux TCP",
 }
 MAX_FOOTNOTE_CHARS = 400
-"""Length of the longest warning that a footnote quotes."""
+"""Number of characters of a warning that a footnote quotes."""
 MAX_WARNINGS = 12
 """Maximum number of errors and warnings in a figure, a caption or the dashboard."""
 _NUMBERS = re.compile(r"(?<![\w.-])(\d+(?:,\d{3})*(?:\.\d+)?(?:e-\d+)?(?:\N{EN DASH}\d+(?:\.\d+)?)?)")
@@ -70,12 +70,12 @@ def describe_seeds(*comparisons: Comparison) -> str:
             by_name.setdefault(item.display_names.get(label, label), set()).add(seed)
     seeds = set[int]().union(*by_name.values())
     if any(item.results.stopping_rule for item in comparisons):
-        return f"{_count_seeds(comparisons)} per algorithm, chosen by a sequential test"
+        return f"{count_seeds(comparisons)} per algorithm, chosen by a sequential test"
     fewer = [f"{name}: {format_seeds(own)}" for name, own in by_name.items() if own != seeds]
     return add_remarks(format_seeds(seeds), fewer)
 
 
-def _count_seeds(comparisons: Sequence[Comparison]) -> str:
+def count_seeds(comparisons: Sequence[Comparison]) -> str:
     """Format the number of seeds of the ranked algorithms, or else of the controls: "6 seeds", "4 to 12 seeds"."""
     counts: list[int] = []
     for item in comparisons:
@@ -124,7 +124,7 @@ def format_setup_line(configs: Sequence[Results], by_size: bool = False) -> str:
     tasks = dict.fromkeys(_name_task(run, by_size) for run in runs)
     network = _merge(name_network(run.network) for run in runs)
     engine = "simulated" if ENGINES[runs[0].engine].simulated else "emulated"
-    return f"{join_truncated(list(tasks))}; {network}; {_count_seeds(finished)}, {engine}"
+    return f"{join_truncated(list(tasks))}; {network}; {count_seeds(finished)}, {engine}"
 
 
 def _name_task(run: RunSpec, by_size: bool) -> str:
@@ -377,11 +377,13 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
     return " ".join(f"{sentence.strip().rstrip('.')}." for sentence in sentences if sentence.strip())
 
 
-def format_footnote(comparison: Comparison, key: str, width: int) -> tuple[str, bool]:
+def format_footnote(
+    comparison: Comparison, key: str, width: int, *, title: str = "", description: str = ""
+) -> tuple[str, bool]:
     """Return a footnote for lines of about `width` characters, and whether it reports an error.
 
-    It has the most severe problem in full, a count of the others, `key`, and the task if it fits on the last line.
-    A problem that is longer than `MAX_FOOTNOTE_CHARS` is only counted.
+    It has the most severe problem that `title` does not state, and a count of the others. `description` follows, or
+    else `key`, the seeds, and the task if it fits on the last line.
     """
     configs = [comparison]
     compares_sizes = comparison.results.lacks_dataset
@@ -390,9 +392,12 @@ def format_footnote(comparison: Comparison, key: str, width: int) -> tuple[str, 
         compares_sizes = compares_sizes or bool(comparison.sweep.bandwidth_curves)
     runs = [run for item in configs for run in item.results.specs.values()]
     workloads = [run.workload for run in runs if not run.algorithm.programs]
-    problems = [caveat for caveat in select_caveats(comparison.caveats) if caveat.kind != "simulation"]
+    problems = [item for item in select_caveats(comparison.caveats, headline=title) if item.kind != "simulation"]
+    has_error = bool(problems) and problems[0].severity == "error"
+    if description:
+        return ". ".join([*_summarise_problems(problems), description]) + ".", has_error
 
-    seeds = _count_seeds(configs)
+    seeds = count_seeds(configs)
     if any(ENGINES[run.engine].simulated for run in runs):
         seeds = f"Simulated, {seeds}"
     text = ". ".join(filter(None, [*_summarise_problems(problems), key, seeds]))
@@ -401,31 +406,33 @@ def format_footnote(comparison: Comparison, key: str, width: int) -> tuple[str, 
     if is_size_only:
         task = " or ".join(dict.fromkeys(map(describe_model_size, workloads)))
     else:
-        task = _name_common_task(workloads)
+        task = name_common_task(workloads)
     fits = len(textwrap.wrap(f"{text}, {task}.", width)) <= len(textwrap.wrap(f"{text}.", width))
     if task and (fits or is_size_only):  # such a figure means nothing without the size
         text += f", {task}"
-    return f"{text}.", bool(problems) and problems[0].severity == "error"
+    return f"{text}.", has_error
 
 
 def _summarise_problems(problems: Sequence[Caveat]) -> list[str]:
-    """Quote the first problem if it is short enough, and count the others."""
+    """Quote the first problem, and count the others."""
     if not problems:
         return []
     first, *others = problems
-    if len(first.text) > MAX_FOOTNOTE_CHARS:
+    text = first.text
+    if len(text) > MAX_FOOTNOTE_CHARS:
         return [f"{format_count(len(problems), 'warning')} in the caption"]
     if others:
-        return [first.text, f"{format_count(len(others), 'more warning')} in the caption"]
-    return [first.text]
+        return [text, f"{format_count(len(others), 'more warning')} in the caption"]
+    return [text]
 
 
-def _name_common_task(workloads: Sequence[Workload]) -> str:
+def name_common_task(workloads: Sequence[Workload], *, with_partition: bool = True) -> str:
     """Name the model with its data, and the partition, as far as all workloads share them."""
     tasks = {f"{strip_directory(item.model)} on {strip_directory(item.data)}" for item in workloads}
     partitions = {describe_partition(item.partition, item.partition_by) for item in workloads}
     parts: list[str] = []
-    for texts in (tasks, partitions):
-        if len(texts) == 1:
-            parts += texts
+    if len(tasks) == 1:
+        parts += tasks
+    if with_partition and len(partitions) == 1:
+        parts += partitions
     return ", ".join(parts)

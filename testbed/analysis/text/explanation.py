@@ -35,12 +35,15 @@ _NAMES = {
 }
 
 
-def describe_bottleneck(comparison: Comparison, label: str, brief: bool = False) -> str:
-    """Name an algorithm's bottleneck in a sentence or, if `brief`, a phrase. Return "" if it has none."""
-    return comparison.guard.call("the explanation", _describe_bottleneck, comparison, label, brief) or ""
+def describe_bottleneck(comparison: Comparison, label: str, brief: bool = False, amounts: bool = True) -> str:
+    """Name an algorithm's bottleneck in a sentence or, if `brief`, a phrase. Return "" if it has none.
+
+    Without `amounts`, a phrase omits the bandwidth, the round trip or the loss rate.
+    """
+    return comparison.guard.call("the explanation", _describe_bottleneck, comparison, label, brief, amounts) or ""
 
 
-def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str:
+def _describe_bottleneck(comparison: Comparison, label: str, brief: bool, amounts: bool) -> str:
     if (item := comparison.bottlenecks.get(label)) is None:
         return ""
     if item.cause == "failure":
@@ -49,7 +52,7 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str
         if brief:
             return phrase if len(hosts) == 1 else "outages"
         return f"{comparison.display_names.get(label, label)} loses {item.fraction:.0%} of its time to {phrase}."
-    text = _describe_limit(comparison, label, item, brief)
+    text = _describe_limit(comparison, label, item, brief, amounts)
     if brief or not item.downtimes:
         return text
     (host, fraction), *others = item.downtimes
@@ -58,13 +61,13 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool) -> str
     return f"{text} Also, {host} is down for {fraction:.0%} of the time."
 
 
-def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief: bool) -> str:
+def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief: bool, amounts: bool) -> str:
     name = comparison.display_names.get(label, label)
     results = comparison.results
     if item.candidates:
-        return _describe_candidates(results, name, item, brief)
+        return _describe_candidates(results, name, item, brief, amounts)
     if item.pace:
-        phrase, cause = _name_cause(results, item.pace)
+        phrase, cause = _name_cause(results, item.pace, amounts)
         text = f"{name} keeps computing, but its rounds wait for {cause}."
         if item.cause == "overlap":
             phrase = f"compute or {phrase}"
@@ -85,7 +88,7 @@ def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief:
     waits = f"{name} {_describe_waiting(comparison, label, item)}"
     if item.cause in ("idle", "timeout") and has_failures(results):
         return "failures or timeouts" if brief else f"{waits} for failures or timeouts."
-    phrase, cause = _name_cause(results, item)
+    phrase, cause = _name_cause(results, item, amounts)
     if brief:
         return phrase
     if item.cause == "bandwidth" and not item.is_dominant:
@@ -102,11 +105,11 @@ def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief:
     return f"{waits} for {cause}."
 
 
-def _describe_candidates(results: Results, name: str, item: Bottleneck, brief: bool) -> str:
+def _describe_candidates(results: Results, name: str, item: Bottleneck, brief: bool, amounts: bool) -> str:
     """Name two causes between which the records cannot decide."""
     first, second = item.candidates
-    first_phrase, first_cause = _name_cause(results, first)
-    second_phrase, second_cause = _name_cause(results, second)
+    first_phrase, first_cause = _name_cause(results, first, amounts)
+    second_phrase, second_cause = _name_cause(results, second, amounts)
     if brief:
         return f"{first_phrase} or {second_phrase}"
     text = f"{name}'s fast workers are limited by {first_cause}, and a slow one with non-IID data by {second_cause}."
@@ -127,14 +130,18 @@ def _describe_waiting(comparison: Comparison, label: str, item: Bottleneck) -> s
     return f"waits {item.fraction:.0%} of the time"
 
 
-def _name_cause(results: Results, item: Bottleneck) -> tuple[str, str]:
+def _name_cause(results: Results, item: Bottleneck, amounts: bool = True) -> tuple[str, str]:
     """Name what workers wait for, briefly and in full."""
+
+    def add_amount(phrase: str, amount: str) -> str:
+        return f"{phrase} ({amount})" if amounts else phrase
+
     if item.cause == "bandwidth":
         rate = format_rate(item.value) if item.value else "down"
-        link = f"{_format_link(results, item.subject)} ({rate})"
+        link = add_amount(_format_link(results, item.subject), rate)
         if item.is_dominant:
             return link.removeprefix("the "), f"bandwidth on {link}"
-        return f"bandwidth ({rate})", f"bandwidth on several links, such as {link}"
+        return add_amount("bandwidth", rate), f"bandwidth on several links, such as {link}"
     if item.cause == "straggler":
         if item.is_dominant:
             return f"straggler {item.subject}", f"the straggler {item.subject}"
@@ -152,9 +159,9 @@ def _name_cause(results: Results, item: Bottleneck) -> tuple[str, str]:
     if item.cause == "latency":
         round_trip = f"{format_number(1e3 * item.value)} ms round trip"
         detail = {"loss": ", with packet loss", "buffer": ", with windows limited by tcp.buffer"}.get(item.subject, "")
-        return f"latency ({round_trip})", f"latency ({round_trip}{detail})"
+        return add_amount("latency", round_trip), f"latency ({round_trip}{detail})"
     if item.cause == "loss":
-        phrase = f"packet loss ({format_number(100 * item.value)}%)"
+        phrase = add_amount("packet loss", f"{format_number(100 * item.value)}%")
         return phrase, phrase
     if item.cause == "buffer":
         return "socket buffers", f"socket buffers (tcp.buffer allows {item.value / 1e6:.3g} MB per round trip)"

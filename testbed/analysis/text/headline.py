@@ -15,41 +15,56 @@ from testbed.analysis.quantities import (
 )
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
+from testbed.analysis.text.outcomes import MAX_TIED_NAMES, describe_winning_control
 from testbed.listing import join_names, join_truncated, list_names
 from testbed.record.caveat import select_caveats
 
 MAX_NAMED = 3
-"""Number of tied algorithms that are named if there are many."""
+"""Number of algorithms whose step times are named."""
 MAX_TIE_RATIO = 1.25
 """Ratio of two tied times above which the headline says how to separate them."""
 
 
-def format_title(summary: Summary) -> str:
-    """State the result in one short line: "FedAvg and NBSync tie for the shortest time to 75%"."""
+def state_verdict(summary: Summary) -> str:
+    """State `Summary.verdict` in one sentence without a full stop. Headlines, titles and tables quote it."""
     summary = summary.with_display_names()
-    goal = summary.goal
+    if not summary.algorithms:
+        return f"No run of {summary.experiment} has finished"
+    if summary.is_timing_only and not summary.ranked and any(row.lacks_metrics for row in summary.algorithms):
+        return "No step was timed"
     if not summary.ranked:
-        return "No ranked run has finished"
-    first, *rivals = summary.ranked
+        return "Only the control has finished runs, and it is not ranked"
     if summary.is_timing_only:
-        return _describe_steps((first,), is_fastest=bool(rivals))
-    if summary.learned_nothing:
-        return f"Nothing was learned within {_format_limit(summary)}"
-    if stopped := summary.stopped_rivals:
-        return f"No winner: {stopped[0].stopped_by} stopped {stopped[0].algorithm} before it reached {goal}"
-    if not summary.winners:
-        if rivals:
-            return f"No algorithm reaches {goal} within {_format_limit(summary)}"
-        return f"{first.algorithm} does not reach {goal} within {_format_limit(summary)}"
+        return _describe_steps(summary.ranked[:MAX_NAMED], is_fastest=False)
+    if summary.verdict is Verdict.NOT_LEARNED:
+        return "Nothing was learned"
+    if control := summary.winning_control:
+        return describe_winning_control(control, summary.goal)
+    if summary.verdict is Verdict.UNDECIDED:
+        return _describe_stopped_rivals(summary)
+    if summary.verdict is Verdict.MISSED:
+        return _describe_missed_target(summary)
+    if summary.verdict is Verdict.TIE:
+        entries = [f"{row.algorithm} ({format_time(row.time.value)})" for row in summary.winners]
+        return f"{list_names(entries, MAX_TIED_NAMES)} tie for the shortest time to {summary.goal}"
 
-    names = [row.algorithm for row in summary.winners]
-    if len(names) > MAX_NAMED:
-        return f"{len(names)} algorithms tie for the shortest time to {goal}"
-    if len(names) > 1:
-        return f"{join_names(names)} tie for the shortest time to {goal}"
-    if not rivals:
-        return f"{first.algorithm} reaches {goal} in {format_time(first.time.value)}"
-    title = f"{first.algorithm} reaches {goal} first, in {format_time(first.time.value)}"
+    first = summary.winners[0]
+    time = format_time(first.time.value)
+    if first.num_reached < first.num_seeds:
+        time += f" ({first.num_reached} of {first.num_seeds} seeds)"
+    if len(summary.ranked) == 1:
+        return f"{first.algorithm} reaches {summary.goal} in {time}"
+    return f"{first.algorithm} reaches {summary.goal} first, in {time}"
+
+
+def format_title(summary: Summary) -> str:
+    """State the verdict and any doubt about it, for outputs that have room for only one sentence."""
+    if summary.is_timing_only and summary.ranked:
+        first, *rivals = summary.with_display_names().ranked
+        return _describe_steps((first,), is_fastest=bool(rivals))
+    title = state_verdict(summary)
+    if summary.verdict is Verdict.NOT_LEARNED and summary.ranked:
+        return f"{title} within {_format_limit(summary)}"
     if summary.verdict is not Verdict.UNCERTAIN:
         return title
     if summary.has_one_seed:
@@ -58,14 +73,14 @@ def format_title(summary: Summary) -> str:
 
 
 def format_headline(summary: Summary, brief: bool = False, advice: bool = True) -> str:
-    """State which algorithm reaches the target first, and whether its lead is certain.
+    """State the verdict, the runner-up, and whether the lead is certain.
 
-    Further sentences cover stalls and energy use. `brief` omits excluded runs, the no-communication baseline and
-    undelivered models, for outputs that list the caveats next to the headline. Captions omit the `advice`.
+    Further sentences cover stalls and energy use. `brief` omits excluded runs and undelivered models, for outputs that
+    list the caveats next to the headline. Captions omit the `advice`.
     """
     summary = summary.with_display_names()
     sentences = [
-        _describe_ranking(summary, advice),
+        *_describe_ranking(summary, advice),
         *_describe_identical(summary),
         format_stall_headline(summary.incidents),
         format_energy_headline(summary),
@@ -74,7 +89,7 @@ def format_headline(summary: Summary, brief: bool = False, advice: bool = True) 
     if not brief:
         if summary.excluded:
             sentences.append(f"{len(summary.excluded)} of {summary.num_runs} runs failed or are missing.")
-        for kind in ("control", "delivery", "snapshot"):
+        for kind in ("delivery", "snapshot"):
             sentences += [f"{caveat}." for caveat in select_caveats(summary.caveats) if caveat.kind == kind]
     return " ".join(filter(None, sentences))
 
@@ -114,26 +129,46 @@ def _describe_stopped_rivals(summary: Summary) -> str:
     for row in summary.stopped_rivals:
         stops.setdefault(row.stopped_by, []).append(f"{row.algorithm} after {format_time(_get_stop_time(row))}")
     causes = join_names([f"{key} stopped {join_truncated(names)}" for key, names in stops.items()])
-    return f"No winner: {first.algorithm} reaches {summary.goal} in {format_time(first.time.value)}, but {causes}."
+    return f"No winner: {first.algorithm} reaches {summary.goal} in {format_time(first.time.value)}, but {causes}"
 
 
-def _describe_ranking(summary: Summary, advice: bool) -> str:
-    if not summary.algorithms:
-        return f"No run of {summary.experiment} has finished."
-    if summary.is_timing_only and not summary.ranked and any(row.lacks_metrics for row in summary.algorithms):
-        return "No step was timed."
-    if not summary.ranked:
-        return "Only the control has finished runs, and it is not ranked."
-    if summary.is_timing_only:
-        return _describe_steps(summary.ranked[:MAX_NAMED], is_fastest=False) + "."
+def _describe_ranking(summary: Summary, advice: bool) -> list[str]:
+    """Return the verdict, and the sentences that support or qualify it."""
     for caveat in summary.caveats:
-        if caveat.kind == "learning":
-            return f"{caveat}." if advice else f"{caveat.text}."
-    if summary.stopped_rivals:
-        return _describe_stopped_rivals(summary)
-    if not summary.winners:
-        return _describe_missed_target(summary) + "."
-    return " ".join(_describe_winners(summary, advice))
+        if caveat.kind == "learning" and summary.ranked:  # it continues the verdict with the evidence
+            return [f"{caveat}." if advice else f"{caveat.text}."]
+    sentences = [f"{state_verdict(summary)}."]
+    if summary.is_timing_only or not summary.ranked:
+        return sentences
+    if control := summary.winning_control:
+        return sentences + _describe_beaten_algorithms(summary, control, advice)
+
+    if summary.verdict is Verdict.MISSED:
+        sentences.append(_describe_closest(summary))
+    elif summary.winners:
+        sentences += _describe_winners(summary, advice)
+    for caveat in select_caveats(summary.caveats):
+        if caveat.kind == "control":  # it is slower by less than can be measured
+            sentences.append(f"{caveat}." if advice else f"{caveat.text}.")
+    return sentences
+
+
+def _describe_beaten_algorithms(summary: Summary, control: AlgorithmSummary, advice: bool) -> list[str]:
+    """Describe the fastest algorithm if the control is at least as fast."""
+    first = summary.ranked[0]
+    if len(summary.ranked) == 1:
+        sentences = [_describe_follower(first, None, is_untuned=False)]
+    elif math.isfinite(first.time.value):
+        sentences = [f"The best algorithm, {first.algorithm}, takes {format_time(first.time.value)}."]
+    else:
+        sentences = [f"{_describe_missed_target(summary)}."]
+    if summary.unfinished:
+        sentences.append(f"{join_truncated(summary.unfinished)} cannot be compared yet.")
+    if control.num_seeds == 1 and math.isfinite(first.time.value):
+        sentences.append("With one seed, this order is uncertain.")
+    if advice:
+        sentences.append("To compare algorithms, use a harder target.")
+    return sentences
 
 
 def _describe_winners(summary: Summary, advice: bool) -> list[str]:
@@ -143,18 +178,9 @@ def _describe_winners(summary: Summary, advice: bool) -> list[str]:
         if followers:
             sentences.append(_describe_follower(followers[0], None, summary.is_untuned))
         return sentences
-
-    first = summary.winners[0]
-    time = format_time(first.time.value)
-    if first.num_reached < first.num_seeds:
-        time += f" ({first.num_reached} of {first.num_seeds} seeds)"
     if not followers:
-        return [f"{first.algorithm} reaches {summary.goal} in {time}."]
-    return [
-        f"{first.algorithm} reaches {summary.goal} first, in {time}.",
-        _describe_follower(followers[0], first, summary.is_untuned),
-        _describe_certainty(summary),
-    ]
+        return []
+    return [_describe_follower(followers[0], summary.winners[0], summary.is_untuned), _describe_certainty(summary)]
 
 
 def _describe_steps(rows: tuple[AlgorithmSummary, ...], is_fastest: bool) -> str:
@@ -189,13 +215,10 @@ def _describe_certainty(summary: Summary) -> str:
 
 
 def _describe_tie(summary: Summary, leaders: list[AlgorithmSummary], advice: bool) -> list[str]:
-    entries = [f"{row.algorithm} ({format_time(row.time.value)})" for row in leaders]
-    names = join_names(entries)
-    if len(entries) > MAX_NAMED + 1:
-        names = join_truncated(entries, MAX_NAMED)
-    sentences = [f"{names} tie for the shortest time to {summary.goal}."]
+    """Say how close the tied algorithms are, or how to separate them."""
     if leaders[0].sequential:
-        return [*sentences, _describe_margin(leaders, summary.resolution)]
+        return [_describe_margin(leaders, summary.resolution)]
+    sentences = []
     first = leaders[0].time.value
     last = leaders[-1].time.value
     if advice and last > MAX_TIE_RATIO * first:
@@ -257,9 +280,17 @@ def _describe_missed_target(summary: Summary) -> str:
     final = summary.metric.format_value(score, 1)
     if len(summary.ranked) == 1:
         return f"{best} does not reach {target} within {limit}; it ends at {final}"
-    if any(row.stopped_by and row.limit < summary.ranked[0].limit for row in summary.ranked):
-        return f"No algorithm reaches {target} within {limit}"  # the best score may only have had more time
-    return f"No algorithm reaches {target} within {limit}. {best} comes closest, with {final}"
+    return f"No algorithm reaches {target} within {limit}"
+
+
+def _describe_closest(summary: Summary) -> str:
+    """Name the best final score if no run reached the target, unless it may only have had more time."""
+    first, *others = summary.ranked
+    if not others or first.final is None or any(row.num_reached for row in summary.ranked):
+        return ""
+    if any(row.stopped_by and row.limit < first.limit for row in others):
+        return ""
+    return f"{first.algorithm} comes closest, with {summary.metric.format_value(first.final.value, 1)}."
 
 
 def format_energy_headline(summary: Summary) -> str:

@@ -6,7 +6,7 @@ import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.inference.speedup import Speedup
-from testbed.analysis.measures.summary import Summary, Verdict
+from testbed.analysis.measures.summary import Summary, Verdict, judge_control
 from testbed.analysis.quantities import (
     MISSING,
     format_speedup_interval,
@@ -15,6 +15,11 @@ from testbed.analysis.quantities import (
 from testbed.analysis.text.formatting import add_remarks
 from testbed.listing import join_truncated
 from testbed.spec.metric import Metric
+
+MAX_TIED_NAMES = 5
+"""Number of tied algorithms that a verdict names before it counts the others."""
+CONTROL_NEEDS = {Verdict.NO_COMMUNICATION: "no communication", Verdict.ONE_AVERAGE: "only one final average"}
+"""What reaching the target needs, for each verdict in favour of the control."""
 
 
 def format_outcome(result: AlgorithmSummary) -> str:
@@ -41,22 +46,26 @@ def describe_failure(result: AlgorithmSummary) -> str:
 
 
 def format_verdict(summary: Summary, max_names: int = 0) -> str:
-    """Format the verdict for a table cell: "FedAvg", "FedAvg (uncertain)", "tie", or "-" if all miss the target.
+    """Format the verdict for a table cell: "FedAvg", "FedAvg (uncertain)", "FedAvg, SSGD (tie)" or "undecided".
 
-    A tie names up to `max_names` algorithms: "FedAvg, SSGD (tie)".
+    The cell is "-" if all miss the target. A tie names up to `max_names` algorithms, by default `MAX_TIED_NAMES`.
     """
     names = [summary.get_name(row.algorithm) for row in summary.winners]
     if summary.verdict is Verdict.MISSED:
         return MISSING
-    if summary.verdict is Verdict.UNDECIDED:
+    if not names:
         return summary.verdict.value
     if summary.verdict is Verdict.TIE:
-        if max_names:
-            return f"{join_truncated(names, max_names)} (tie)"
-        return "tie"
+        return f"{join_truncated(names, max_names or MAX_TIED_NAMES)} (tie)"
     if summary.verdict is Verdict.UNCERTAIN:
         return f"{names[0]} (uncertain)"
     return names[0]
+
+
+def describe_winning_control(control: AlgorithmSummary, goal: str) -> str:
+    """State the verdict for a control that is at least as fast as every algorithm, without a full stop."""
+    need = CONTROL_NEEDS[judge_control(control)]
+    return f"Reaching {goal} needs {need}: the control takes {format_time(control.time.value)}"
 
 
 def format_time_to_target(result: AlgorithmSummary) -> str:

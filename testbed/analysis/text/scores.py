@@ -71,6 +71,29 @@ def describe_winner_score(summary: Summary) -> str:
     return ""
 
 
+def name_scored_model(summary: Summary) -> str:
+    """Name the scored model in a phrase, or return "" if every algorithm has only one."""
+    if not any(row.scores for row in (*summary.ranked, *summary.winning_rows)):
+        return ""
+    if summary.score == WORKERS:
+        return "the models that are held"
+    if summary.score == AVERAGE or all(row.scores for row in summary.ranked):
+        return "the average of the workers' models"
+    return "the global model, or else the average of the workers' models"
+
+
+def describe_held_winner(summary: Summary) -> str:
+    """Give the final score of the models that a winner holds, if only their average meets the target; otherwise ""."""
+    if summary.ranked_score != CONSENSUS:
+        return ""
+    for row in summary.winners:
+        held = row.scores.get(WORKERS)
+        if held and not summary.metric.meets_target(held.final, summary.target, 0.0):
+            holder = "server's model ends" if held.has_server else "individual models end"
+            return f"{summary.get_name(row.algorithm)}'s {holder} at {summary.metric.format_value(held.final, 1)}"
+    return ""
+
+
 def format_score_table(summary: Summary) -> list[list[str]]:
     """Return a heading row and a row for each algorithm with two scores; empty if there is none."""
     rows = [["algorithm"]]

@@ -14,7 +14,7 @@ from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
-from testbed.analysis.text.outcomes import format_outcome, format_verdict
+from testbed.analysis.text.outcomes import CONTROL_NEEDS, format_outcome, format_verdict
 from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import select_quoted_caveats
 
@@ -43,7 +43,7 @@ def _describe_outcome(sweep: SweepSummary, brief: bool) -> str:
         return _describe_step_times(sweep)
     if all(summary.learned_nothing for _, summary in sweep.configs):
         return f"Nothing was learned in any of the {len(sweep.configs)} configurations."
-    ranking = _describe_wins(sweep)
+    ranking = " ".join(filter(None, [_describe_wins(sweep), *_describe_control_wins(sweep)]))
     uncertain = [summary for _, summary in sweep.configs if summary.verdict is Verdict.UNCERTAIN]
     if uncertain and all(summary.has_one_seed for _, summary in sweep.configs):
         ranking += " With one seed, the leads are uncertain."
@@ -53,7 +53,9 @@ def _describe_outcome(sweep: SweepSummary, brief: bool) -> str:
     if stalls:
         total = sum(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
         ranking += f" {stalls.total()} of {total} runs stalled ({join_truncated(list(stalls))})."
-    return ranking + "".join(f" {caveat}." for caveat in sweep.caveats if caveat.kind == "control" and not brief)
+    if brief or any(summary.winning_control for _, summary in sweep.configs):
+        return ranking
+    return ranking + "".join(f" {caveat}." for caveat in sweep.caveats if caveat.kind == "control")
 
 
 def describe_sweep(sweep: SweepSummary) -> str:
@@ -73,8 +75,9 @@ def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[l
     rows = [[*sweep.axes, *(labels or ["Time"]), "Fastest", "Untuned speedup" if is_untuned else "Speedup", "95% CI"]]
     for values, summary in sweep.configs:
         times = {row.algorithm: format_outcome(row) for row in summary.algorithms}
-        cells = [times.get(label, MISSING) for label in labels or [summary.algorithms[0].algorithm]]
-        fastest = format_verdict(summary, 0 if labels else MAX_TIED)
+        best = summary.winning_control or summary.algorithms[0]
+        cells = [times.get(label, MISSING) for label in labels or [best.algorithm]]
+        fastest = format_verdict(summary, MAX_TIED if sweep.winners_only else 0)
         speedup = compute_speedup(*summary.ranked[:2]) if summary.winners and summary.ranked[1:] else None
         factor = f"{speedup.bound} {format_factor(speedup.factor, speedup.bound)}".strip() if speedup else MISSING
         interval = format_speedup_interval(*speedup.interval).strip() if speedup and speedup.interval else ""
@@ -115,6 +118,10 @@ def _describe_wins(sweep: SweepSummary) -> str:
             suffix += f"; in {num_missed}, no algorithm reaches it"
         if num_undecided := verdicts[Verdict.UNDECIDED]:
             suffix += f"; in {num_undecided}, a limit stopped a rival too early"
+        if num_unlearned := verdicts[Verdict.NOT_LEARNED]:
+            suffix += f"; in {num_unlearned}, nothing was learned"
+    elif all(summary.winning_control for _, summary in sweep.configs):
+        return ""
     else:
         return f"No algorithm clearly reaches {sweep.goal} first in any of {total} configurations."
     (best, num_wins), *rest = counts
@@ -122,9 +129,20 @@ def _describe_wins(sweep: SweepSummary) -> str:
     return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} configurations{others}{suffix}."
 
 
+def _describe_control_wins(sweep: SweepSummary) -> list[str]:
+    """Count the configurations in which the control is at least as fast as every algorithm."""
+    verdicts = Counter(summary.verdict for _, summary in sweep.configs)
+    sentences = []
+    for verdict, need in CONTROL_NEEDS.items():
+        if count := verdicts[verdict]:
+            scope = f"{count} of {len(sweep.configs)} configurations"
+            sentences.append(f"Reaching {sweep.goal} needs {need} in {scope}, where no algorithm beats the control.")
+    return sentences
+
+
 def format_fastest(summary: Summary) -> str:
-    """Return the label of the fastest algorithm, or "-" if there is no winner."""
-    return next((result.algorithm for result in summary.winners), MISSING)
+    """Return the label of the fastest algorithm or the winning control, or "-" if there is no winner."""
+    return next((result.algorithm for result in summary.winning_rows), MISSING)
 
 
 def format_time_ratio(first: AlgorithmSummary, other: AlgorithmSummary) -> str:
@@ -144,6 +162,10 @@ def describe_lead(summary: Summary, width: float = math.inf) -> str:
 
 def _list_lead_variants(summary: Summary) -> list[str]:
     """Return descriptions of the lead, longest first."""
+    if summary.winning_control:
+        return [summary.verdict.value, "control"]
+    if summary.verdict is Verdict.NOT_LEARNED:
+        return [summary.verdict.value]
     if summary.stopped_rivals:
         return [f"undecided: {summary.stopped_rivals[0].stopped_by}", "undecided"]
     if not (fastest := summary.winners):

@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from testbed.listing import join_names
 from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
+from testbed.record.annotations.search_edges import Edge, read_edges
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
@@ -68,10 +70,10 @@ def read_trials(results: Results) -> dict[str, list[Trial]]:
 def _read_all_trials(results: Results) -> dict[str, list[Trial]]:
     if results.runs.empty or not results.specs:
         return {}
-    name, root = next(iter(results.specs.values())).experiment, Path(results.runs["path"].iloc[0]).parent.parent
+    name, root = _locate_tuning(results)
     trials: dict[str, list[Trial]] = {}
     try:
-        with ((root.parent if "/" in name else root) / TRIALS_FILE).open(newline="", encoding="utf-8") as file:
+        with (root / TRIALS_FILE).open(newline="", encoding="utf-8") as file:
             for row in (row for row in csv.DictReader(file) if row["experiment"] == name):
                 earlier = trials.setdefault(row["algorithm"], [])
                 earlier.append(_parse_trial(len(earlier) + 1, row))
@@ -132,10 +134,7 @@ def list_searched(results: Results) -> list[str]:
     """Return the labels whose runs use a setting that a search selected."""
     if results.runs.empty or not results.specs:
         return []
-    name = next(iter(results.specs.values())).experiment
-    root = Path(results.runs["path"].iloc[0]).parent.parent
-    if "/" in name:  # a sweep has one file for all its configurations
-        root = root.parent
+    name, root = _locate_tuning(results)
     rates = read_json(root / RATES_FILE).get(name, {})  # older results have no table of trials
     selected: dict[str, Mapping[str, Any]] = {label: {LR: rate} for label, rate in rates.items()}
     selected |= _get_selected(_read_all_trials(results))
@@ -147,6 +146,52 @@ def list_searched(results: Results) -> list[str]:
         if settings and not _diff_settings(run, settings):
             searched.append(label)
     return searched
+
+
+def describe_selection(configs: Sequence[Results], names: Mapping[str, str]) -> str:
+    """State the settings that tuning selected, with each value that any configuration uses; "" if there are none."""
+    values: dict[str, dict[str, list[Any]]] = {}
+    for results in configs:
+        for label, settings in _get_selected(read_trials(results)).items():
+            if label not in results.algorithms:  # it was no finalist
+                continue
+            for key, value in settings.items():
+                values.setdefault(label, {}).setdefault(key, []).append(value)
+
+    groups: dict[str, list[str]] = {}
+    for label, by_key in values.items():
+        text = ", ".join(f"{key}: {_format_choices(choices)}" for key, choices in by_key.items())
+        groups.setdefault(text, []).append(names.get(label, label))
+    if not groups:
+        return ""
+    parts = [f"{{{text}}} for {join_names(labels)}" for text, labels in groups.items()]
+    return f"Tuning selected {'; '.join(parts)}."
+
+
+def _format_choices(values: Sequence[Any]) -> str:
+    """Format the values of a setting in the configurations of a sweep: "0.1", "0.1 or 0.3", "0.1 to 1"."""
+    texts = list(dict.fromkeys(map(_format_setting, values)))
+    if len(texts) > 2 and all(isinstance(value, int | float) for value in values):
+        return f"{min(values):g} to {max(values):g}"
+    return " or ".join(texts)
+
+
+def list_edges(results: Results) -> list[Edge]:
+    """Return the selected settings that lie at the edge of their search, for the algorithms whose runs use them."""
+    searched = list_searched(results)
+    if not searched:
+        return []
+    name, directory = _locate_tuning(results)
+    return [edge for edge in read_edges(directory, name) if edge.label in searched]
+
+
+def _locate_tuning(results: Results) -> tuple[str, Path]:
+    """Return the name of a configuration in the files of tuning, and their directory."""
+    name = next(iter(results.specs.values())).experiment
+    root = Path(results.runs["path"].iloc[0]).parent.parent
+    if "/" in name:  # a sweep has one file for all its configurations
+        root = root.parent
+    return name, root
 
 
 def count_configurations(results: Results) -> dict[str, int]:

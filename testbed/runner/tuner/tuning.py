@@ -12,18 +12,19 @@ import io
 import json
 import logging
 import math
-from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, skip_if_read_only
 from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
+from testbed.record.annotations.search_edges import EDGES_KEY, describe_edges
 from testbed.record.json_file import read_json
 from testbed.record.run_dir import RunDir
 from testbed.runner.staleness import check_conflicts, is_legacy_trial, warn_once
+from testbed.runner.tuner.edges import find_edges
 from testbed.runner.tuner.search import SearchState, read_searches
 from testbed.runner.tuner.tuning_trials import DIVERGED_RESULT, TrialResult
 from testbed.spec.metric import METRICS
@@ -141,8 +142,8 @@ def restore_tuned(run: RunSpec, stored: RunSpec, search: Search | None) -> RunSp
     return replace(run, workload=workload, algorithm=replace(run.algorithm, hyper=hyper))
 
 
-def record_tuning(sweep: Sweep, searches: Mapping[str, SearchState], results: Path) -> None:
-    """Write the rates of a tuned sweep, its tuning settings and all trials, and log the selected settings."""
+def record_tuning(sweep: Sweep, searches: Mapping[str, SearchState], results: Path, quiet: bool = False) -> None:
+    """Write the rates of a tuned sweep, its tuning settings and all trials. Unless `quiet`, log what was selected."""
     from testbed.workload.datasets.registry import get_dataset_info
 
     if not searches:
@@ -154,6 +155,8 @@ def record_tuning(sweep: Sweep, searches: Mapping[str, SearchState], results: Pa
         digest = get_dataset_info(state.experiment.workload.data).validation_digest
         stored = (read_json(run_dir.path / "env.json").get("validation_data") for run_dir in _iter_run_dirs(state))
         settings[name]["loader_split"] = bool(digest) and digest in stored
+        if edges := find_edges(state):
+            settings[name][EDGES_KEY] = [asdict(edge) for edge in edges]
     table, root = io.StringIO(), results / sweep.name
     writer = csv.DictWriter(table, COLUMNS, lineterminator="\n")
     writer.writeheader()
@@ -162,7 +165,8 @@ def record_tuning(sweep: Sweep, searches: Mapping[str, SearchState], results: Pa
         write_atomically(root / RATES_FILE, json.dumps(rates, indent=1) + "\n")
         write_atomically(root / TUNING_FILE, json.dumps(settings, indent=1) + "\n")
         write_atomically(root / TRIALS_FILE, table.getvalue())
-    _log_winners(sweep, searches)
+    if not quiet:
+        _log_winners(sweep, searches)
 
 
 def _iter_rows(state: SearchState) -> Iterator[dict[str, object]]:
@@ -199,21 +203,17 @@ def _format_time(result: TrialResult) -> str:
 
 
 def _log_winners(sweep: Sweep, searches: Mapping[str, SearchState]) -> None:
-    """Log the settings that Sobol' searches selected, and warn of those that are close to a bound of their range."""
-    near_bounds: Counter[tuple[str, str, float]] = Counter()
+    """Log the selected settings of a single configuration, and warn of those at the edge of their search."""
+    warnings = []
     for state in searches.values():
+        warnings += describe_edges(find_edges(state), {})
+        if sweep.has_matrix:
+            continue
         finalists = state.select_finalists()
-        for label in (label for label in state.searches if label in finalists):
+        for label in (label for label in state.outcomes if label in finalists):
             point = state.select_winner(label).point
-            if not sweep.has_matrix:
-                settings = ", ".join(f"{key}: {format_values([value])}" for key, value in point.items())
-                verb = "tuned" if len(state.searches[label].points) > 1 else "only one configuration of"
-                log.info("%s %s: {%s}", verb, label, settings)
-            if label not in state.experiment.controls:
-                near_bounds.update((label, *item) for item in state.searches[label].iter_near_bounds(point))
-    items = []
-    for (label, key, bound), count in near_bounds.items():
-        scope = f", in {count} of {len(sweep.configs)} configurations" if sweep.has_matrix else ""
-        items.append(f"{label} {key} ({bound:g}{scope})")
-    if items:
-        log.warning("the best trial is close to a bound of its range; consider widening it: %s", ", ".join(items))
+            settings = ", ".join(f"{key}: {format_values([value])}" for key, value in point.items())
+            verb = "tuned" if len(state.outcomes[label]) > 1 else "only one configuration of"
+            log.info("%s %s: {%s}", verb, label, settings)
+    for warning in dict.fromkeys(warnings):
+        log.warning("%s", warning)

@@ -17,7 +17,7 @@ from testbed.errors import skip_if_read_only
 from testbed.listing import join_names
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.node.lifecycle import check_restarts
-from testbed.record.caveat import Caveat, select_caveats, sort_caveats, write_caveats
+from testbed.record.caveat import Caveat, is_urgent, select_caveats, sort_caveats, write_caveats
 from testbed.runner.validation.workload_preview import inspect_workloads
 from testbed.spec.loader import ineffective_settings
 from testbed.spec.loader.experiment import Experiment
@@ -35,7 +35,7 @@ Findings: TypeAlias = dict[str, list[Caveat]]
 def check_reading(sweep: Sweep) -> Iterator[Caveat]:
     """Report how `seeds` and the files of measurements were read."""
     if sweep.seeds_hint:
-        yield Caveat("input", "note", sweep.seeds_hint)
+        yield Caveat("seeds", "note", sweep.seeds_hint)
     for config in sweep.configs:
         topology = config.experiment.network
         texts = list(config.experiment.failures.imports)
@@ -85,7 +85,7 @@ def check_plan_cost(sweep: Sweep) -> Iterator[Caveat]:
         if is_large_plan and run.engine == "sim" and run.sim.model == "auto" and run.simulates_packets:
             keys = ", ".join(run.list_packet_settings())
             text = f"Every packet is simulated because of {keys}, which can take minutes per billion parameters"
-            yield Caveat("input", "note", text, action="to save time, remove that setting or set workload.scale")
+            yield Caveat("duration", "note", text, action="to save time, remove that setting or set workload.scale")
 
 
 def check_outages(sweep: Sweep) -> Iterator[Caveat]:
@@ -198,8 +198,8 @@ def _list_searched(experiment: Experiment) -> list[str]:
     return [label for label, search in experiment.searches.items() if search.points[0]]
 
 
-def log_caveats(sweep: Sweep, *findings: Findings) -> None:
-    """Log each caveat of a sweep once, in order of consequence."""
+def log_caveats(sweep: Sweep, *findings: Findings, urgent_only: bool = False) -> None:
+    """Log each caveat of a sweep once, in order of consequence, or only those for which a user should stop."""
     configs = []
     for config in sweep.configs:
         caveats = []
@@ -207,7 +207,8 @@ def log_caveats(sweep: Sweep, *findings: Findings) -> None:
             caveats += found[config.experiment.name]
         configs.append((config.values, _suggest_fair(config.experiment, caveats)))
     for caveat in sort_caveats(merge_similar(configs)):
-        log.warning("%s", caveat)
+        if is_urgent(caveat) or not urgent_only:
+            log.warning("%s", caveat)
 
 
 def store_caveats(findings: Findings, results: Path) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from decimal import Decimal, InvalidOperation
 from typing import Annotated, Any, ClassVar, TypeAlias
 
@@ -78,7 +78,21 @@ def _parse_target(value: Any) -> tuple[str, float]:
 
 TargetKey: TypeAlias = Annotated[tuple[str, float], PlainValidator(_parse_target), Field(examples=["80%"])]
 
-_METRIC_AND_VALUE = re.compile(r"\{?\s*([^\W\d]\w*)(?:\s*[:=]\s*|\s+)(.+?)\s*\}?")
+_METRIC_AND_VALUE = re.compile(r"""\{?\s*["']?([^\W\d]\w*)["']?(?:\s*[:=]\s*|\s+)["']?(.+?)["']?\s*\}?""")
+
+
+def format_target_option(target: str | float | Mapping[str, str | float]) -> str:
+    """Convert a target in any form that a file accepts, such as {"auc": 0.8}, to its form on the command line.
+
+    Raises:
+        ValueError: If a mapping does not have exactly one metric.
+    """
+    if not isinstance(target, Mapping):
+        return str(target)
+    if len(target) != 1:
+        raise ValueError(f'expected a single target such as "80%" or {{"loss": 0.5}}, got {dict(target)}.')
+    ((name, value),) = target.items()
+    return f"{name}: {value}"
 
 
 def parse_target_option(text: str, metric: str, recorded: Iterable[MetricConfig] = ()) -> tuple[str, float]:

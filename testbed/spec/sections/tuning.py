@@ -20,7 +20,7 @@ from testbed.spec.parsing.diagnostics import KeyPath, field_error, format_unknow
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.units import Percent
 from testbed.spec.run import AlgorithmConfig, Workload
-from testbed.spec.search_space import find_near_bound, iter_points
+from testbed.spec.search_space import Extension, extend_values, find_near_bound, iter_points
 from testbed.spec.sections.algorithms import MAX_LR, add_traits, validate_hparams, validate_values
 from testbed.spec.sections.seeds import parse_seeds
 from testbed.spec.sections.target import TargetKey
@@ -170,6 +170,8 @@ class Search:
     """Function that returns the search of the algorithm's fallback space, which stored trials may follow."""
     traits: tuple[dict[str, Any] | None, ...] = field(default=(), compare=False, repr=False)
     """The `stored_traits` of the algorithm at each point."""
+    extensions: Mapping[str, Extension] = field(default_factory=dict, compare=False, repr=False)
+    """The valid values beyond each end of the hyperparameters in `space`."""
 
     def apply_traits(self, config: AlgorithmConfig, point: Mapping[str, Any]) -> AlgorithmConfig:
         """Return an algorithm with the traits that it has at one of the points."""
@@ -383,10 +385,38 @@ def _plan_search(
         if len(points) == budget:
             break
     traits = tuple(add_traits(apply_point(config, point), schema, network).stored_traits for point in points)
+    extensions = {key: _find_extension(key, values, config, schema, workload) for key, values in space.items()}
     if revision == 1:
         plan_revision_1 = _LazySearch(lambda: search)
-    search: Search = Search(space, tuple(points), tuple(samples), revision, plan_revision_1, traits=traits)
+    search: Search = Search(
+        space, tuple(points), tuple(samples), revision, plan_revision_1, traits=traits, extensions=extensions
+    )
     return search
+
+
+def extend_rates(values: Range | Sequence[float]) -> Extension:
+    """Return the learning rates that continue a list or a range at each end."""
+    return extend_values(values, lambda rate: 0 < rate <= MAX_LR)
+
+
+def _find_extension(
+    key: str, values: Range | Sequence[Any], config: AlgorithmConfig, schema: AlgorithmSchema, workload: Workload
+) -> Extension:
+    """Return the valid values that continue the search of one setting at each end."""
+    if key in (LR, EFFECTIVE_LR):
+        return extend_rates(values)
+    if key == MOMENTUM:
+        allows_zero = workload.optimiser != "nesterov"
+        return extend_values(values, lambda momentum: 0 < momentum < 1 or (momentum == 0 and allows_zero))
+
+    def is_valid(value: float) -> bool:
+        try:
+            validate_values(schema.hparams, {**config.hyper, key: value})
+        except ValidationError:
+            return False
+        return True
+
+    return extend_values(values, is_valid)
 
 
 def _find_own_momentum(schema: AlgorithmSchema, hyper: Mapping[str, Any]) -> float | None:

@@ -23,11 +23,11 @@ def test_every_kind_is_in_the_table():
     assert "weighting" in used and used <= KINDS.keys()
 
 
-def test_only_minor_warnings_are_omitted():
-    kinds = ["unused", "queue", "saved", "weighting", "score", "graph", "untuned"]
+def test_only_warnings_of_algorithms_are_omitted():
+    kinds = ["algorithm", "unused", "queue", "weighting", "untuned", "algorithm"]
     caveats = [Caveat(kind, "warning", kind) for kind in kinds] + [Caveat("algorithm", "error", "wrong")]
     shown, num_omitted = limit_problems(caveats, 3)
-    assert [caveat.kind for caveat in shown] == ["algorithm", "weighting", "score", "graph", "untuned", "queue"]
+    assert [caveat.text for caveat in shown] == ["wrong", "weighting", "untuned", "queue", "unused"]
     assert num_omitted == 2
 
 

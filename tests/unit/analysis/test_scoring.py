@@ -62,7 +62,7 @@ def test_replicas_have_two_scores(score, expected):
     assert list(compute_scores(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
 
 
-def test_fastest_control_is_unranked_and_warns(tmp_path):
+def test_fastest_control_is_unranked_and_decides_the_verdict(tmp_path):
     results = run(tmp_path)
     summary = results.summary.set_index("algorithm")
     assert summary["time"].idxmin() == "alone"
@@ -70,12 +70,12 @@ def test_fastest_control_is_unranked_and_warns(tmp_path):
     assert summary["faster"]["fedavg"] == summary["time"]["ssgd"] / summary["time"]["fedavg"]
     assert math.isnan(summary["faster"]["alone"])
     assert comparison_frame(results.records).query("algorithm == 'alone'")["factor"].isna().all()
-    assert results.answer.startswith("FedAvg reaches 80% first")
+    assert results.answer.startswith("Reaching 80% needs") and "The best algorithm, FedAvg," in results.answer
     for text in (
         render_blocks(format_answer(Comparison(results.records), verbose=True)),
         (results.folder / "report.html").read_text(),
     ):
-        assert "the target shows no benefit of communicating during training" in text
+        assert "To compare algorithms, use a harder target" in text
         assert "(ranked)" in text
     final = results.metrics.query("algorithm == 'alone' and time == 12").set_index("node")["accuracy"]
     assert summary["final_consensus"]["alone"] == final["(mean)"]
@@ -92,7 +92,7 @@ def test_sweep_counts_combinations_solved_by_control(tmp_path):
     """A worker that holds four of ten classes cannot reach 80% alone."""
     matrix = {"workload.partition": {"iid": "iid", "non-iid": {"classes": 4}}}
     results = run(tmp_path, matrix=matrix, horizon=EASY["horizon"] | {"score": "workers"})
-    assert "without communicating in 1 of 2 configurations" in results.answer
+    assert "No algorithm is clearly faster than the control in 1 of 2 configurations" in results.answer
     assert "alone" not in results.answer
 
 

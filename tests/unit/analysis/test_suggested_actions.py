@@ -135,10 +135,11 @@ def test_normalising_makes_raw_units_learnable(tmp_path, monkeypatch):
     assert "closest" not in text and "Warning" not in text
 
     results = simulate(tmp_path / "scaled", workload=workload | {"normalise": True}, **sections)
-    assert results.answer.startswith("FedAvg reaches 85%")
+    assert results.summary["reached"].all()
     final = results.metrics.groupby(["algorithm", "node"])["accuracy"].last()
-    assert f"alone: lima {final['local', 'w2']:.1%}, oslo" in str(results)
-    assert f"together, with FedAvg: {final['fedavg', 'server']:.1%}" in str(results)
+    (note,) = (caveat for caveat in Comparison(results.records).caveats if caveat.kind == "sites")
+    assert f"alone: lima {final['local', 'w2']:.1%}, oslo" in note.text
+    assert f"together, with FedAvg: {final['fedavg', 'server']:.1%}" in note.text
 
 
 def test_advice_on_graphs_names_only_algorithms_that_accept_one(tmp_path):

@@ -1,7 +1,7 @@
 """All outputs take their columns from one list."""
 
 import testbed as tb
-from testbed.analysis import tables
+from testbed.analysis import result_table
 from testbed.analysis.exports import export
 from testbed.analysis.report.build import write_report
 from tests.support.result_factory import FakeRun
@@ -11,8 +11,8 @@ def test_added_column_appears_in_every_output(tmp_path, monkeypatch):
     def format_minutes(row, layout):
         return f"{row.result.time.value / 60:.3f} min"
 
-    column = tables.ResultColumn(format_minutes, brief="Minutes", full="Minutes", paper="Minutes")
-    monkeypatch.setattr(tables, "RESULT_COLUMNS", [*tables.RESULT_COLUMNS, column])
+    column = result_table.ResultColumn(format_minutes, brief="Minutes", full="Minutes", paper="Minutes")
+    monkeypatch.setattr(result_table, "RESULT_COLUMNS", [*result_table.RESULT_COLUMNS, column])
     FakeRun("fedavg", 1, [(15.0, 0.9)], experiment="x").write(tmp_path)
     results = tb.load(tmp_path / "x")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.record import load
-from tests.support.cli import UNTUNED, print_comparison, run_cli, run_without_report
+from tests.support.cli import print_comparison, run_cli, run_without_report
 
 SOURCE = '''"""Custom algorithm."""
 
@@ -58,7 +58,7 @@ def first_seed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (folder / "steps.py").write_text("SCALE = 0.1\n")
     (folder / "x.yaml").write_text(EXPERIMENT)
     result = run_without_report(folder, "x.yaml")
-    assert (result.returncode, result.stderr) == (0, UNTUNED)
+    assert (result.returncode, result.stderr) == (0, "")
     return folder
 
 
@@ -96,7 +96,7 @@ def test_reruns_only_changed_algorithm(project: Path) -> None:
     before = [get_mtime(project, label) for label in ("mine", "ssgd")]
     result = run_without_report(project, "x.yaml")
     line = "results/x/mine/seed=1: repeating 1 run produced by an earlier version of steps.py\n"
-    assert (result.returncode, result.stderr) == (0, line + UNTUNED) and warning not in result.stdout
+    assert (result.returncode, result.stderr) == (0, line) and warning not in result.stdout
     assert [get_mtime(project, label) == time for label, time in zip(("mine", "ssgd"), before, strict=True)] == [
         False,
         True,
@@ -142,7 +142,7 @@ def test_new_seed_reruns_stale_runs(project: Path) -> None:
     edit(project / "x.yaml", "[1]", "[1, 2]")
     result = run_without_report(project, "x.yaml")
     assert result.returncode == 0 and result.stderr.startswith(warning.replace("keeping", "repeating"))
-    assert result.stderr.endswith("); different versions cannot be pooled\n" + UNTUNED)
+    assert result.stderr.endswith("); different versions cannot be pooled\n")
     results = load(project / "results" / "x")
     assert len(results.done) == 4 and results.algorithms == ["mine", "ssgd"] and results.unlike == ()
 

@@ -11,7 +11,7 @@ from testbed.analysis.text.formatting import escape_markdown, format_code, forma
 from testbed.record.caveat import encode_caveat
 from testbed.record.tables import write_rows
 from testbed.runner.reporting.stored_runs import compare_directory
-from testbed.terminal.console import render_blocks
+from testbed.terminal.console import measure_width, render_blocks
 from testbed.terminal.listener import TerminalListener, format_result
 from tests.support.result_factory import FakeRun
 
@@ -26,7 +26,7 @@ def write_runs(directory, experiment="demo", times=TIMES):
             FakeRun(label, seed, curve, [(1.0, 10**6)], spans, experiment=experiment).write(directory)
 
 
-def test_six_algorithms_fit_in_24_lines(tmp_path, capsys):
+def test_six_algorithms_fit_in_20_lines(tmp_path, capsys):
     write_runs(tmp_path)
     rows = [
         {"time": 1.0, "node": "ps", "name": encode_caveat("warning", text, ""), "peer": "", "value": 1.0}
@@ -37,9 +37,9 @@ def test_six_algorithms_fit_in_24_lines(tmp_path, capsys):
     listener.compared(comparison)
     listener.reported(comparison, [tmp_path / name for name in ("time_to_accuracy.png", "other.pdf", "report.html")])
     lines = capsys.readouterr().out.strip().splitlines()
-    assert len(lines) <= 24
+    assert len(lines) <= 20
     assert lines[0] == "FedAvg (36 s) and NBSync (37 s) tie for the shortest time to 80%. SSGD takes 69 s."
-    assert re.split(r"\s{2,}", lines[3]) == ["FedAvg", "36 s", "35\N{EN DASH}37 s", "3.0x", "1 MB", "90.0%"]
+    assert re.split(r"\s{2,}", lines[3]) == ["FedAvg", "36 s", "35\N{EN DASH}37 s", "3.0x", "1 MB", "90.0%", "compute"]
     assert "Untuned speedup" in lines[2]
     warnings = [line for line in lines if line.startswith("Warning: ")]
     assert len(warnings) == 3 and warnings[0].startswith("Warning: Hyperparameters are untuned")  # it is not minor
@@ -48,11 +48,23 @@ def test_six_algorithms_fit_in_24_lines(tmp_path, capsys):
     assert render_blocks(format_result(comparison, verbose=True)).count("Warning: ") == 5
 
 
+def test_causes_get_their_own_table_on_a_narrow_terminal(tmp_path):
+    write_runs(tmp_path)
+    comparison = compare_directory(tmp_path / "demo")
+    for width, num_tables in ((100, 1), (85, 2)):
+        tables = [block for block in format_result(comparison, width=width) if not isinstance(block, str)]
+        assert len(tables) == num_tables and all(measure_width(table) <= width for table in tables)
+        assert re.search(r"Limited by\nFedAvg .* compute\n", render_blocks(tables))
+
+
 def test_sweep_tables_give_the_speedup_and_no_advice_in_latex(tmp_path):
     write_runs(tmp_path, "case=a_b", {"fedavg": 20.0, "ssgd": 60.0})
     write_runs(tmp_path, "case=c", {"fedavg": 30.0, "ssgd": 30.0})
     markdown, latex = (path.read_text() for path in export_sweep(compare_directory(tmp_path).sweep, tmp_path))
-    assert "| a_b | 20 s | 60 s | FedAvg | 3.0x | [" in markdown and "| c | 30 s | 30 s | tie | 1.00x |" in markdown
+    assert (
+        "| a_b | 20 s | 60 s | FedAvg | 3.0x | [" in markdown
+        and "| c | 30 s | 30 s | FedAvg, SSGD (tie) | 1.00x |" in markdown
+    )
     assert r"a\_b & 20 s & 60 s & FedAvg & 3.0x & [" in latex
     assert "add tune" in markdown and "add tune" not in latex and "Hyperparameters are untuned." in latex
 

@@ -37,6 +37,7 @@ def create_screen_figure(
     font_scale: float = 1.0,
     *,
     key: str = "",
+    footnote: str = "",
 ) -> SubFigure:
     """Create a figure with a title, a footnote and a caption, and return the subfigure for the panels.
 
@@ -48,6 +49,7 @@ def create_screen_figure(
         width: Width in inches.
         font_scale: Factor for the font sizes of the title and the footnote.
         key: Short explanation of the symbols, for the footnote.
+        footnote: Text that replaces `key`, the seeds and the task. It follows the most severe warning.
     """
     comparison, room = Comparison.of(results), 72 * (width - 0.2)
     large, small = font_scale * TITLE_SIZE, font_scale * SMALL_SIZE
@@ -55,8 +57,9 @@ def create_screen_figure(
     scale = room / max(room, 1.02 * measure_text(heading[0], large, bold=True))
     if scale < MIN_TITLE_SCALE:
         scale, heading = MIN_TITLE_SCALE, textwrap.wrap(heading[0], int(room / 72 * BOLD_CPI / large / MIN_TITLE_SCALE))
-    footnote, has_error = format_footnote(comparison, key, int(room / 72 * REGULAR_CPI / small))
-    lines = wrap_text(footnote, small, room)
+    chars = int(room / 72 * REGULAR_CPI / small)
+    text, has_error = format_footnote(comparison, key, chars, title=title, description=footnote)
+    lines = wrap_text(text, small, room)
     top_height, bottom_height = 0.08 + 1.4 * large * len(heading) / 72, 0.06 + 1.5 * small * len(lines) / 72
     figure = PaperFigure(figsize=(width, top_height + height + bottom_height), facecolor="white", layout="constrained")
     figure.caption = format_paper_caption(comparison, title, notes)

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from matplotlib.axes import Axes
+from matplotlib.markers import MarkerStyle
 
 from testbed.analysis.comparison import Curve
 from testbed.analysis.figures.drawing.styles import Style
@@ -28,7 +29,10 @@ def mark_crossings(
         if left <= position <= right:
             style = styles[curve.label]
             marker: dict[str, Any] = {"marker": style.marker, "color": style.colour, "ms": size, "mec": "white"}
-            axes.plot(position, target, mew=0.9, zorder=5.5, clip_on=False, **marker)
+            marker["mew"] = 0.9
+            if not MarkerStyle(style.marker).is_filled():  # a white edge would hide it
+                marker |= {"mec": style.colour, "mew": 2.0}
+            axes.plot(position, target, zorder=5.5, clip_on=False, **marker)
             positions.append(position)
     return positions
 
@@ -51,7 +55,7 @@ def get_outcome_style(label: str, style: Style, summary: Summary) -> dict[str, A
     line = {**style.line, "markersize": 4.0}
     if label in _list_missed(summary):
         line["markerfacecolor"] = "white"
-    elif all(row.algorithm != label for row in summary.ranked):
+    elif all(row.algorithm != label for row in (*summary.ranked, *summary.winning_rows)):
         line["marker"] = ""
     return line
 
@@ -65,7 +69,7 @@ def describe_curves(summary: Summary) -> list[str]:
     if any(row.num_seeds > 1 for row in summary.algorithms):
         sentences.append("Lines show the median over seeds and bands the range; a finished run keeps its last score")
         place += " (median over seeds)"
-    if summary.leaders:
+    if summary.leaders or summary.winning_control:
         sentences.append(f"Filled markers show {place}")
     if _list_missed(summary):
         sentences.append("Hollow markers end the curves that miss the target")

@@ -92,7 +92,7 @@ def _describe_sweep(summary: SweepSummary, reference: Results | Sequence[Results
         notes.append("Missing markers: no finished run.")
     if summary.winners_only:
         notes = ["Cells show the algorithm with the shortest time to target, and bars that time."]
-        if any(len(config.leaders) != 1 for _, config in summary.configs):
+        if any(len(config.leaders) != 1 or not config.winners for _, config in summary.configs):
             notes.append("Cells without a blue bar have no clear winner.")
     return describe_setup(summary, reference), _format_finding(summary), notes
 

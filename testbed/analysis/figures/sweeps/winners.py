@@ -46,7 +46,7 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
     axes: Axes = fig.subplots()
     axes.set_xlim(0, len(columns))
     axes.set_ylim(len(rows), 0)
-    max_time = max((summary.leaders[0].time.value for _, summary in sweep.configs if summary.leaders), default=0.0)
+    max_time = max((row.time.value for _, summary in sweep.configs for row in summary.winning_rows[:1]), default=0.0)
     for values, summary in sweep.configs:
         row, column = _locate_cell(sweep, values)
         _draw_cell(axes, columns.index(column), rows.index(row), summary, width, max_time or 1.0)
@@ -65,15 +65,16 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
 
 def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float, max_time: float) -> None:
     """Draw a cell that is `width` points wide. A bar of `max_time` seconds fills it."""
-    best = summary.leaders if summary.winners else []
+    best = summary.leaders if summary.winners else summary.winning_rows
+    is_clear = len(best) == 1 and not summary.winning_control
     title = format_fastest(summary)
     shade = 0.0
-    if len(best) == 1:
+    if is_clear:
         runner_up = min((result.time.value for result in summary.ranked[1:]), default=math.inf)
         shade = min(math.log(max(runner_up / max(best[0].time.value, 1e-9), 1.0)) / math.log(MAX_SPEEDUP), 1.0)
     corner = x + 0.02, y + 0.05
     if best:
-        colour = CMAP(0.2 + 0.25 * shade) if len(best) == 1 else "#DDDDDD"
+        colour = CMAP(0.2 + 0.25 * shade) if is_clear else "#DDDDDD"
         axes.add_patch(Rectangle(corner, 0.96 * best[0].time.value / max_time, 0.9, facecolor=colour))
         time = format_time(best[0].time.value)
         fits = BOLD_CHAR_WIDTH * LABEL_SIZE * len(f"{title}: {time}") <= width

@@ -1,4 +1,4 @@
 """Confidence intervals and tests over seeds. Start with `significance.py`.
 
-`Summary.winners` in `../summary.py` decides a tie from their results.
+`Summary.fastest` in `../summary.py` decides a tie from their results.
 """

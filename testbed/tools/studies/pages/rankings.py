@@ -36,7 +36,7 @@ def format_time_table(columns: Mapping[str, Summary]) -> str:
             ]
             if others == [time] and math.isinf(result.time.value):
                 others = []
-            text = f"**{time}**" if result in summary.winners else time
+            text = f"**{time}**" if result in summary.winning_rows else time
             for other in others:
                 text += f" ({other_model}: {other})"
             cells.setdefault(result.algorithm, {})[name] = text

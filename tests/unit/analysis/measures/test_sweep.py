@@ -26,7 +26,7 @@ from testbed.engines.runtime_estimate import RuntimePredictor, estimate_runtime
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.progress import Progress
 from testbed.runner.forecast import EtaEstimator, format_timeout_warning
-from testbed.runner.reporting.comparison import _log_progress
+from testbed.runner.reporting.comparison import log_progress
 from testbed.spec.loader.sweep import Sweep, load_sweep
 from testbed.spec.metric import ACCURACY
 from testbed.spec.run import RunSpec
@@ -255,5 +255,5 @@ def test_replaces_newlines_in_axis_labels(tmp_path: Path) -> None:
 def test_logs_comparison_progress(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("testbed.runner.reporting.comparison.LOG_INTERVAL", -1.0)
     with caplog.at_level("INFO"):
-        assert "".join(_log_progress("abc", "read")) == "abc"
+        assert "".join(log_progress("abc", "read")) == "abc"
     assert caplog.messages == [f"{count} of 3 combinations read so far" for count in range(3)]

@@ -51,8 +51,9 @@ def make_headline(directory: Path, times: dict[str, list[float | None]]) -> str:
             "a (2 s) and b (4 s) tie for the shortest time to 80%. More frequent evaluations may separate them.",
         ),
         (
-            {name: [20.0] for name in "abcde"},
-            "a (20 s), b (20 s), c (20 s) and 2 more tie for the shortest time to 80%. The results are identical.",
+            {name: [20.0] for name in "abcdefg"},
+            "a (20 s), b (20 s), c (20 s), d (20 s), e (20 s) and 2 more tie for the shortest time to 80%. "
+            "The results are identical.",
         ),
         (
             {"a": [24.0, 24.0], "b": [None, None]},

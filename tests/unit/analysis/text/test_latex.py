@@ -67,11 +67,13 @@ def test_rows_are_in_rank_order_and_the_winner_is_bold(comparison: Comparison, t
     assert r"Damped, $\gamma$ = 0.75 (ours)" in winner and "{2.50}" in winner and "{10,000.0}" in winner
 
 
-def test_long_warning_is_counted_and_kept_as_a_comment(comparison: Comparison, tmp_path: Path) -> None:
-    caveats = [Caveat("data", "error", "Wrong " * 30), Caveat("data", "warning", "Doubtful\n" * 30)]
+def test_least_consequential_warning_is_counted_and_kept_as_a_comment(comparison: Comparison, tmp_path: Path) -> None:
+    caveats = [Caveat("data", "error", "Wrong " * 30), Caveat("unused", "warning", "Doubtful\n" * 3)]
+    caveats += [Caveat("data", "warning", "Unfair " * 30), Caveat("queue", "warning", "Slow " * 30)]
     comment, table = export(Comparison(comparison.results, caveats=caveats), tmp_path)[2].read_text().split("\n", 1)
-    assert comment.startswith("%") and comment.count("Doubtful") == 30
-    assert table.count("Wrong") == 30 and "See comparison.md for 1 warning." in table
+    assert comment.startswith("%") and comment.count("Doubtful") == 3
+    assert table.count("Wrong") == table.count("Unfair") == table.count("Slow") == 30
+    assert "See comparison.md for 1 more warning." in table
 
 
 @needs_latex

@@ -68,7 +68,8 @@ def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(
     assert trials["selected"].tolist() == [False, False, True, False, False, False]
     assert (spec.algorithm.hyper, spec.workload.lr, spec.workload.momentum) == ({"delay": 5.0}, 0.2, 0.5)
     assert (spec.workload.validation, spec.seed, spec.horizon.time) == (0, 1, 40)
-    assert "tuned delayed: {lr: 0.2, delay: 5.0, sgd_momentum: 0.5}" in result.stdout and "bound" not in result.stderr
+    assert "selected {lr: 0.2, delay: 5, sgd_momentum: 0.5} for delayed" in result.stdout
+    assert "edge" not in result.stdout
 
     finished = {path: path.stat().st_mtime_ns for path in (tmp_path / "results" / "x" / "trials").rglob("DONE")}
     result, spec, trials = run(EXPERIMENT.replace("trials: 6", "trials: 15"))
@@ -76,7 +77,8 @@ def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(
     assert len(trials) == 15 and spec.algorithm.hyper == {"delay": 2.0}
     delays = trials["settings"].map(lambda text: json.loads(text)["delay"])
     assert trials["time"].isna().tolist() == (delays > trials["time_limit"]).tolist() and trials["time"].hasnans
-    assert "close to a bound of its range" in result.stderr and "delayed delay (1)" in result.stderr
+    assert "edge of the search: delay 2 (delayed)" in result.stdout
+    assert "widen it with --set 'tune.space.delayed.delay={min: 0." in result.stdout
 
 
 LUCKY = ALGORITHM.replace(
@@ -123,7 +125,7 @@ def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
 def test_default_settings_win_if_the_space_has_nothing_better(tmp_path):
     (tmp_path / "delayed.py").write_text(ALGORITHM.replace("= 30.0", "= 2.0"))
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
-    assert "tuned delayed: {lr: 0.2, delay: 2.0, sgd_momentum: 0.5}" in run_without_report(tmp_path, "x.yaml").stdout
+    assert "selected {lr: 0.2, delay: 2, sgd_momentum: 0.5}" in run_without_report(tmp_path, "x.yaml").stdout
 
 
 def test_search_of_revision_1_resumes_until_it_is_rerun(tmp_path):

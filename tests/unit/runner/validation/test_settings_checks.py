@@ -83,7 +83,7 @@ def test_correcting_a_setting_removes_its_warning(tmp_path):
 
 def test_report_of_a_file_updates_the_stored_caveats(tmp_path):
     run(write(tmp_path, seeds=3))
-    assert [(caveat.kind, caveat.severity) for caveat in read_caveats(tmp_path / "x")] == [("input", "note")]
+    assert [(caveat.kind, caveat.severity) for caveat in read_caveats(tmp_path / "x")] == [("seeds", "note")]
     read_with_results(write(tmp_path, seeds=[3]), None, tmp_path)
     assert not (tmp_path / "x" / FILE).exists()
 
