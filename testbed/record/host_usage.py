@@ -46,6 +46,8 @@ class DdpEstimate:
     """Whether the socket buffers must be raised too."""
     may_overflow: bool = False
     """Whether NCCL's bursts exceed a queue, which makes `seconds` a lower bound."""
+    streams: int = field(default=0, metadata={"omit_default": True})
+    """Connections to a peer, of the built-in ring and of each of NCCL's channels; 0 in older summaries."""
 
 
 @dataclass(frozen=True)

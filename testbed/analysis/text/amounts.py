@@ -7,6 +7,7 @@ import math
 from testbed.analysis.measures.cost.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_amount, format_job_duration
+from testbed.analysis.text.plan_options import list_options
 
 ACCURACY_NOTE = "Equal steps do not mean equal accuracy"
 RING_NOTE = "Traffic assumes a ring for all-reduce, and excludes packet headers"
@@ -19,28 +20,26 @@ def format_money(amount: float, cost: JobCost) -> str:
     return f"{number} {currency}".strip()
 
 
-def describe_job(cost: JobCost) -> str:
-    """Describe a timed job, such as "100,000 steps take 2.5 days and cost 3,000 USD"."""
-    text = f"{cost.pricing.total_steps:,} steps take {format_job_duration(cost.seconds)}"
+def describe_job(cost: JobCost, qualifier: str = "") -> str:
+    """Describe a timed job, such as "100,000 steps take 2.5 days and cost 3,000 USD". `qualifier` precedes both."""
+    text = f"{cost.pricing.total_steps:,} steps take {qualifier}{format_job_duration(cost.seconds)}"
     if cost.pricing.prices:
-        text += f" and cost {format_money(cost.total, cost)}"
+        text += f" and cost {qualifier}{format_money(cost.total, cost)}"
     return text
 
 
 def format_cost_headline(summary: Summary) -> str:
     """State the cost of the fastest algorithm, and of the cheapest if that is another; "" if there is no cost."""
-    costs = {}
-    for row in summary.ranked:
-        if row.cost and math.isfinite(row.cost.seconds):
-            costs[summary.get_name(row.algorithm)] = row.cost
-    if not costs:
+    options = list_options(summary.with_display_names().ranked)
+    jobs = [(option, option.cost) for option in options if option.cost and math.isfinite(option.cost.seconds)]
+    if not jobs:
         return ""
-    fastest, cost = next(iter(costs.items()))
+    fastest, cost = jobs[0]
     if cost.pricing.total_steps:
-        text = f"With {fastest}, {describe_job(cost)}"
+        text = f"With {fastest.name}, {describe_job(cost, fastest.qualifier)}"
     else:
-        text = f"{fastest} costs {format_money(cost.total, cost)} to reach {summary.goal}"
-    cheapest = min(costs, key=lambda name: costs[name].total)
-    if cheapest != fastest:
-        text += f"; {cheapest} costs {format_money(costs[cheapest].total, cost)}"
+        text = f"{fastest.name} costs {format_money(cost.total, cost)} to reach {summary.goal}"
+    cheapest, lowest = min(jobs, key=lambda job: job[1].total)
+    if cheapest is not fastest:
+        text += f"; {cheapest.name} costs {cheapest.qualifier}{format_money(lowest.total, cost)}"
     return f"{text}."

@@ -16,6 +16,7 @@ from testbed.analysis.quantities import (
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
 from testbed.analysis.text.outcomes import MAX_TIED_NAMES, describe_winning_control
+from testbed.analysis.text.plan_options import describe_steps
 from testbed.listing import join_names, join_truncated, list_names
 from testbed.record.caveat import select_caveats
 
@@ -35,7 +36,7 @@ def state_verdict(summary: Summary) -> str:
     if not summary.ranked:
         return "Only the control has finished runs, and it is not ranked"
     if summary.is_timing_only:
-        return _describe_steps(summary.ranked[:MAX_NAMED], is_fastest=False)
+        return describe_steps(summary.ranked, MAX_NAMED)
     if summary.verdict is Verdict.NOT_LEARNED:
         return "Nothing was learned"
     if control := summary.winning_control:
@@ -60,8 +61,7 @@ def state_verdict(summary: Summary) -> str:
 def format_title(summary: Summary) -> str:
     """State the verdict and any doubt about it, for outputs that have room for only one sentence."""
     if summary.is_timing_only and summary.ranked:
-        first, *rivals = summary.with_display_names().ranked
-        return _describe_steps((first,), is_fastest=bool(rivals))
+        return describe_steps(summary.with_display_names().ranked, limit=1)
     title = state_verdict(summary)
     if summary.verdict is Verdict.NOT_LEARNED and summary.ranked:
         return f"{title} within {_format_limit(summary)}"
@@ -181,16 +181,6 @@ def _describe_winners(summary: Summary, advice: bool) -> list[str]:
     if not followers:
         return []
     return [_describe_follower(followers[0], summary.winners[0], summary.is_untuned), _describe_certainty(summary)]
-
-
-def _describe_steps(rows: tuple[AlgorithmSummary, ...], is_fastest: bool) -> str:
-    rows = tuple(row for row in rows if math.isfinite(row.time.value))
-    if not rows:
-        return "No step was timed"
-    times = join_names([f"{format_time(row.time.value)} with {row.algorithm}" for row in rows])
-    if is_fastest:
-        return f"The shortest step takes {times}"
-    return f"A step takes {times}"
 
 
 def _describe_certainty(summary: Summary) -> str:

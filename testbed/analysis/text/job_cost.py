@@ -11,8 +11,9 @@ from testbed.analysis.measures.cost.job_cost import JobCost
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_amount, format_job_duration, format_time, format_volume
 from testbed.analysis.text.amounts import ACCURACY_NOTE, RING_NOTE, describe_job, format_money
+from testbed.analysis.text.plan_options import get_faster_ddp, list_row_options, qualify_estimate
 from testbed.listing import list_names
-from testbed.network.nccl import DEFAULT_BUCKET, DEFAULT_BUFFER
+from testbed.network.nccl import CHANNELS, DEFAULT_BUCKET, DEFAULT_BUFFER
 from testbed.record.host_usage import DdpEstimate
 
 Configs: TypeAlias = Sequence[tuple[Mapping[str, str], Summary]]
@@ -40,7 +41,7 @@ class JobRow(NamedTuple):
 
     @property
     def ddp(self) -> DdpEstimate | None:
-        """The estimate for DDP, if this is the ideal ring of a plan."""
+        """The estimate for DDP, if this is the built-in ring of a plan."""
         return self.result.timing.ddp if self.result.timing else None
 
 
@@ -95,14 +96,11 @@ def describe_ddp(configs: Configs) -> str:
     if not estimates:
         return ""
     row, ddp = max(estimates, key=lambda item: item[1].seconds / item[1].tuned_seconds)
-    bound = "at least" if ddp.may_overflow else "about"
-    text = f"As DDP with stock NCCL, a step takes {bound} {format_time(ddp.seconds)}"
+    text = f"As DDP with stock NCCL, a step takes {qualify_estimate(ddp)}{format_time(ddp.seconds)}"
     text += f" instead of {format_time(row.result.time.value)} ({row.title})"
     if row.cost and row.cost.ddp_total:
         text += f", and the job costs {format_money(row.cost.ddp_total, row.cost)}"
     sentences = [text]
-    if ddp.seconds < row.result.time.value:
-        sentences.append("DDP gains from overlap with the backward pass, and from NCCL's two channels")
     settings = []
     if ddp.bucket != DEFAULT_BUCKET:
         settings.append(f"bucket_cap_mb={ddp.bucket >> 20}")
@@ -112,10 +110,22 @@ def describe_ddp(configs: Configs) -> str:
         settings.append("tuned socket buffers")
     if settings:
         sentences.append(f"With {list_names(settings, 3)}, it takes {format_time(ddp.tuned_seconds)} at best")
+    if faster := [(own, estimate) for own, estimate in estimates if get_faster_ddp(own.result)]:
+        best = min(faster, key=lambda item: item[1].seconds / item[0].result.time.value)
+        sentences.append(_explain_faster_ddp(*best))
     if any(estimate.may_overflow for _, estimate in estimates):
         sentences.append("\">\": NCCL's bursts can overflow a link's queue, and the drops add time")
         sentences.append("Enlarge the queue, or give the hosts a lan of the link's rate")
     return " ".join(f"{sentence}." for sentence in sentences)
+
+
+def _explain_faster_ddp(row: JobRow, ddp: DdpEstimate) -> str:
+    text = "DDP overlaps with the backward pass, and NCCL's two channels give it "
+    if ddp.streams:
+        text += f"{CHANNELS * ddp.streams} connections per peer instead of {ddp.streams}"
+    else:
+        text += "twice the connections"
+    return f"{text} ({row.title})"
 
 
 def format_job_title(configs: Configs) -> str:
@@ -154,7 +164,7 @@ def describe_assumptions(configs: Configs) -> str:
         has_programs = any(summary.program_usage for _, summary in configs)
         ddp_ratios = [row.ddp.seconds / row.result.time.value for row in list_job_rows(configs) if row.ddp]
         if not has_programs and max(ddp_ratios, default=math.inf) > 1:
-            sentences.append("The built-in ring is ideal: on long paths, stock NCCL can take several times as long")
+            sentences.append("On long paths, stock NCCL can take several times as long as the built-in ring")
     elif any(summary.program_usage for _, summary in configs):
         sentences.append("The traffic of programs is all that leaves their sites, including headers and transit")
     return " ".join(f"{sentence}." for sentence in sentences)
@@ -162,11 +172,16 @@ def describe_assumptions(configs: Configs) -> str:
 
 def describe_best_job(configs: Configs) -> str:
     """Name the cheapest row of a sweep or, without prices, the shortest; "" if there is none."""
-    jobs = [(row, row.cost) for row in list_job_rows(configs) if row.cost and row.result.is_ranked]
-    currencies = {cost.pricing.prices.currency for _, cost in jobs if cost.pricing.prices}
+    jobs = []
+    for row in list_job_rows(configs):
+        if row.cost and row.result.is_ranked:
+            for option in list_row_options(row.result, row.name):
+                if option.cost:
+                    jobs.append((option.cost, row._replace(name=option.name).title, option.qualifier))
+    currencies = {cost.pricing.prices.currency for cost, _, _ in jobs if cost.pricing.prices}
     if not jobs or len(currencies) > 1:
         return ""
-    row, cost = min(jobs, key=lambda job: (job[1].total, job[1].seconds))
+    cost, title, qualifier = min(jobs, key=lambda job: (job[0].total, job[0].seconds))
     if cost.pricing.total_steps:
-        return f"At best, {describe_job(cost)} ({row.title})."
-    return f"The lowest cost is {format_money(cost.total, cost)} ({row.title})."
+        return f"At best, {describe_job(cost, qualifier)} ({title})."
+    return f"The lowest cost is {format_money(cost.total, cost)} ({title})."

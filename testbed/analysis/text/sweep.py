@@ -9,12 +9,13 @@ from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
-from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval, format_time
+from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval
 from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.analysis.text.outcomes import CONTROL_NEEDS, format_outcome, format_verdict
+from testbed.analysis.text.plan_options import describe_step_ranges
 from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import select_quoted_caveats
 
@@ -88,12 +89,8 @@ def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[l
 
 
 def _describe_step_times(sweep: SweepSummary) -> str:
-    rows, ranges = [row for _, summary in sweep.configs for row in summary.algorithms], []
-    for label in sweep.algorithms:
-        times = [row.time.value for row in rows if row.algorithm == label and math.isfinite(row.time.value)]
-        if not times:
-            continue
-        ranges.append(" to ".join(dict.fromkeys(map(format_time, (min(times), max(times))))) + f" with {label}")
+    rows = [row for _, summary in sweep.configs for row in summary.algorithms]
+    ranges = describe_step_ranges(rows, sweep.algorithms)
     return f"A step takes {join_truncated(ranges)}." if ranges else "No step was timed."
 
 

@@ -102,7 +102,9 @@ def estimate_ddp(run: RunSpec) -> DdpEstimate:
     """Estimate the step of DDP for a run without a dataset and with at least two workers."""
     job = _DdpJob(run, run.tcp)
     seconds = job.time_step(DEFAULT_BUCKET, DEFAULT_BUFFER)
-    estimate = DdpEstimate(seconds, job.count_between_bytes(), *job.tune(), may_overflow=job.may_overflow())
+    estimate = DdpEstimate(
+        seconds, job.count_between_bytes(), *job.tune(), may_overflow=job.may_overflow(), streams=run.tcp.streams
+    )
     if run.tcp.buffer is None:
         return estimate
     tuned_seconds, bucket, buffer = _DdpJob(run, replace(run.tcp, buffer=None, send_buffer=None)).tune()
