@@ -14,6 +14,7 @@ network:
     - {between: [west, east], bandwidth: 10 Mbit/s, rtt: 20 ms, queue: 150 kB}
     - {between: [west, north], bandwidth: 10 Mbit/s, rtt: 20 ms, queue: 150 kB}
     - {between: [north, east], bandwidth: 10 Mbit/s, rtt: 20 ms, queue: 150 kB}
+  routes: least-delay    # without a controller, the links through north are idle
   server: server
   workers: [w1, w2, w3, w4]
   traffic:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pandas as pd
 
+from testbed.analysis.checks.disturbances import check_disturbances
 from testbed.analysis.checks.fairness import (
     build_lineup,
     check_graphs,
@@ -71,6 +72,7 @@ class PlannedComparison:
         yield from describe_task(run.horizon, [self._workload.facts], self._workload.initial_scores)
         yield from describe_unscaled(run.workload, self._workload.facts, "warning")
         yield from check_settings(self._comparison)
+        yield from check_disturbances(self._comparison)
         yield from check_script(self._comparison)
         if ENGINES[run.engine].simulated:
             yield from describe_ignored_settings(run, list_unsupported(run))

@@ -15,6 +15,7 @@ from testbed.analysis.checks.registry import format_cell
 from testbed.analysis.checks.simulation import format_ignored_settings
 from testbed.analysis.checks.summaries import merge_caveats
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.axis_links import find_axis_links
 from testbed.analysis.measures.cost.job_cost import COST_COLUMNS
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, build_bandwidth_curves, build_bandwidth_frame
 from testbed.analysis.measures.inference.speedup import compute_ratio
@@ -88,6 +89,8 @@ class SweepSummary:
     """Display names that cover all configurations, for the algorithms whose extensions differ between them."""
     axis_aliases: Mapping[str, str] = field(default_factory=dict)
     """Canonical spelling of each axis that has one, such as `rate` for `bandwidth`. Frames repeat the axis under it."""
+    axis_links: Mapping[str, str] = field(default_factory=dict)
+    """Name of the link, for each axis that varies only one of several."""
 
     @property
     def display_names(self) -> dict[str, str]:
@@ -160,6 +163,12 @@ class SweepSummary:
     def has_costs(self) -> bool:
         """Whether the experiment has prices or total steps."""
         return any(row.cost for _, summary in self.configs for row in summary.algorithms)
+
+    def get_heading(self, axis: str) -> str:
+        """Return the heading of an axis in a table, which names the link if it varies only one."""
+        if axis in self.axis_links:
+            return f"{axis.rpartition('.')[2]} of {self.axis_links[axis]}"
+        return axis
 
     def get_column(self, axis: str) -> str:
         """Return the name of an axis's column. The names of the cost columns are reserved only if they are present."""
@@ -298,7 +307,9 @@ def build_sweep_summary(
         for label, text in names.items()
         if any(summary.display_names.get(label, text) != text for _, summary in summaries)
     }
-    return SweepSummary(name, summaries, tuple(rates), curves, tuple(caveats), variants, _find_axis_aliases(configs))
+    aliases = _find_axis_aliases(configs)
+    links = find_axis_links([(values, results) for values, results, _ in configs])
+    return SweepSummary(name, summaries, tuple(rates), curves, tuple(caveats), variants, aliases, links)
 
 
 def _find_axis_aliases(configs: Sequence[tuple[AxisValues, Results, Summary]]) -> dict[str, str]:

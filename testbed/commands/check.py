@@ -11,7 +11,7 @@ from testbed.confinement.context import report_unconfined
 from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.spec.engines import ENGINES
-from testbed.terminal.console import echo
+from testbed.terminal.console import echo, show
 
 if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep
@@ -25,7 +25,7 @@ def check(
     settings: Settings = None,
     name: Name = None,
 ) -> None:
-    """Validate an experiment file and summarise its runs.
+    """Validate an experiment file and summarise its runs and its network.
 
     Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Data loaders
     and model factories run as in plain Python, so they can write files.
@@ -81,6 +81,7 @@ def check(
     for label, search in experiment.searches.items():
         space = "; ".join(f"{key} {format_values(values)}" for key, values in search.space.items())
         echo(f"{label}: {format_count(len(search.points), 'configuration')} of {space or 'fixed settings'}")
+    _show_paths(sweep)
     if runs[0].compute.measured:
         echo("Step times are measured on this machine, so runs are not reproducible.")
     if warning := preview_scale_warning(sweep, results):
@@ -96,6 +97,23 @@ def check(
                 echo(f"results so far: {headline}")
     except UserError as error:  # only a warning: the file itself is valid
         print(error, file=sys.stderr)
+
+
+def _show_paths(sweep: Sweep) -> None:
+    """Print what each worker gets in the first configuration, before any `workload.scale`."""
+    from testbed.terminal.path_table import render_paths
+
+    config = sweep.configs[0]
+    topology = config.experiment.network
+    remarks = []
+    if len({(run.network, run.compute.step, run.compute.slowdown) for run in sweep.runs}) > 1:
+        remarks.append("with " + ", ".join(f"{axis} {value}" for axis, value in config.values.items()))
+    if topology.events:
+        remarks.append("before any event")
+    print()
+    if remarks:
+        echo(f"{', '.join(remarks)}:")
+    show(render_paths(topology.network, sweep.runs[0].compute))
 
 
 def _read_headline(sweep: Sweep, results: Path) -> str:

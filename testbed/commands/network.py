@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import logging
 import os
@@ -16,6 +17,7 @@ from testbed.paths import NETWORKS
 from testbed.terminal.console import CONSOLE, echo, show
 
 if TYPE_CHECKING:
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.network.topology import Topology
     from testbed.spec.parsing.units import Quantity
     from testbed.spec.run import RunSpec
@@ -45,7 +47,10 @@ def list_networks() -> None:
 @network.command("show")
 def show_network(
     name: Annotated[
-        str, typer.Argument(help="Name, file (./wan.yaml, regions.csv, Abilene.gml) or TopoHub key (topozoo/Abilene).")
+        str,
+        typer.Argument(
+            help="Name, file (./wan.yaml, regions.csv, Abilene.gml), TopoHub key (topozoo/Abilene) or experiment file."
+        ),
     ],
     output: Annotated[Path, typer.Option(help="Output directory for the map.")] = Path("results/networks"),
     settings: SetOption = None,
@@ -59,10 +64,20 @@ def show_network(
     from testbed.analysis.figures.network_map import save_network_map
     from testbed.terminal.network_table import render_network
 
-    topology = _load_network(name, parse_settings(settings or []))
+    overrides = parse_settings(settings or [])
+    compute = None
+    if holds_experiment(Path(name)):
+        sweep = _read_experiment(name, overrides)
+        topology, compute = sweep.first.network, sweep.runs[0].compute
+        if topology.network.name == "custom":  # the maps of different experiments need different file names
+            named = dataclasses.replace(topology.network, name=Path(name).stem)
+            topology = dataclasses.replace(topology, network=named)
+    else:
+        topology = _load_network(name, overrides)
+    _log_idle_links(topology)
     for text in topology.format_imports():
         echo(f"{text}\n")
-    show(render_network(topology, CONSOLE.width))
+    show(render_network(topology, CONSOLE.width, compute))
     print()
     try:
         paths = save_network_map(topology, output)
@@ -81,6 +96,7 @@ def check_network(
     from testbed.spec.network.topology import load_topology
 
     topology = load_topology(file, parse_settings(settings or []))
+    _log_idle_links(topology)
     suffix = f"; the experiment must set the {topology.bandwidth_key}" if topology.has_missing_rates else ""
     print(f"{file}: {describe_topology(topology)}{suffix}")
     for text in filter(None, (*topology.format_imports(), topology.rates_note)):
@@ -175,21 +191,34 @@ def _print_tc_commands(name: str, overrides: dict[str, Any]) -> None:
 
 def load_for_emulation(name: str, overrides: dict[str, Any], is_experiment: bool) -> RunSpec | Topology:
     """Return a network, or the first run of an experiment, whose network reflects `workload.scale`."""
-    from testbed.runner.loading import read_experiment
-
     if not is_experiment:
         topology = _load_network(name, overrides)
         _require_emulable(topology)
         return topology
-    settings = [f"network.{key}={json.dumps(value)}" for key, value in overrides.items()]
-    sweep = read_experiment(Path(name), settings=settings)
-    if sweep.has_matrix:
-        log.warning("%s has a matrix; using its first configuration, %s", name, sweep.first.name)
+    sweep = _read_experiment(name, overrides)
     run = sweep.runs[0]
     if run.workload.scale != 1:
         log.warning("the experiment %s multiplies all bandwidths by its workload.scale of %g", name, run.workload.scale)
     _require_emulable(sweep.first.network)
     return run
+
+
+def _read_experiment(name: str, overrides: dict[str, Any]) -> Sweep:
+    """Read an experiment file, with some keys of its network replaced."""
+    from testbed.runner.loading import read_experiment
+
+    settings = [f"network.{key}={json.dumps(value)}" for key, value in overrides.items()]
+    sweep = read_experiment(Path(name), settings=settings)
+    if sweep.has_matrix:
+        log.warning("%s has a matrix; using its first configuration, %s", name, sweep.first.name)
+    return sweep
+
+
+def _log_idle_links(topology: Topology) -> None:
+    from testbed.spec.loader.network_checks import check_idle_links
+
+    for caveat in check_idle_links(topology):
+        log.warning("%s", caveat)
 
 
 def holds_experiment(path: Path) -> bool:

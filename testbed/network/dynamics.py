@@ -49,6 +49,20 @@ class Event:
     series: dict[str, Steps] = field(default_factory=dict)
     """Further traces: the rates in `DIRECTIONS`, the one-way `delay` and the `loss` probability."""
 
+    @property
+    def start(self) -> float:
+        """The earliest time at which the event changes a link."""
+        return self.numbers.get("at", self.numbers.get("start", 0.0))
+
+    @property
+    def cuts_links(self) -> bool:
+        """Whether the event takes its links down at some time."""
+        if self.kind != "trace":
+            return self.numbers.get("loss") == 1 or "flap" in self.numbers
+        rates = [self.steps, *(self.series.get(direction, ()) for direction in DIRECTIONS)]
+        has_outage = any(rate == 0 for steps in rates for _, rate in steps[:-1])
+        return has_outage or any(loss == 1 for _, loss in self.series.get("loss", ())[:-1])
+
 
 def expand_events(
     network: Network, events: Sequence[Event], rngs: Sequence[np.random.Generator], horizon: float
@@ -56,13 +70,19 @@ def expand_events(
     """Expand events into the link changes before `horizon`, using one RNG per event."""
     effects: list[Effect] = []
     for event, rng in zip(events, rngs, strict=True):
-        if event.kind == "trace":
-            for name, steps in {"rate": event.steps, **event.series}.items():
-                effects += expand_trace(event.links, steps, horizon, name)
-        else:
-            kwargs = {_PARAMETER_NAMES.get(key, key): value for key, value in event.numbers.items()}
-            effects += KINDS[event.kind](select_links(network, event), rng, horizon, **kwargs)
+        effects += expand_event(network, event, rng, horizon)
     return build_timeline(network, effects, horizon)
+
+
+def expand_event(network: Network, event: Event, rng: np.random.Generator, horizon: float) -> list[Effect]:
+    """Expand one event into its effects on links."""
+    if event.kind != "trace":
+        kwargs = {_PARAMETER_NAMES.get(key, key): value for key, value in event.numbers.items()}
+        return KINDS[event.kind](select_links(network, event), rng, horizon, **kwargs)
+    effects = []
+    for name, steps in {"rate": event.steps, **event.series}.items():
+        effects += expand_trace(event.links, steps, horizon, name)
+    return effects
 
 
 def number_streams(events: Sequence[Event]) -> list[int]:

@@ -245,6 +245,18 @@ def is_routed(network: Network, link: Link) -> bool:
 
 
 @_cache_by_network
+def find_idle_links(network: Network) -> tuple[Link, ...]:
+    """Return the links that no route between hosts uses. An SDN controller may use every link."""
+    if network.forwarding == "sdn":
+        return ()
+    ends = _list_host_sites(network)
+    links = network.links
+    if network.routes == "fewest-links" or _is_tree(network):  # saves finding the routes of a large mesh or star
+        links = tuple(link for link in links if link.a not in ends or link.b not in ends)
+    return tuple(link for link in links if frozenset((link.a, link.b)) not in _find_routed_links(network))
+
+
+@_cache_by_network
 def _list_host_sites(network: Network) -> dict[str, None]:
     return dict.fromkeys(site.name for site in network.sites if site.hosts)
 

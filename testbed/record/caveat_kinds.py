@@ -99,6 +99,7 @@ KINDS = {
     "privacy": CaveatKind(Consequence.MINOR, Merge.BY_SUBJECT, is_result=True, affects_training=True),
     "sites": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, asks_for_action=True),
     # Network
+    "idle link": CaveatKind(Consequence.VERDICT, is_captioned=False),
     "events": CaveatKind(Consequence.VERDICT),
     # Axes usually ascend, and the fastest or longest path needs the largest buffers.
     "buffers": CaveatKind(Consequence.TIMES, Merge.BY_SEVERITY, shows_last=True),

@@ -18,14 +18,16 @@ from testbed.network import routes
 from testbed.network.model import Channel, Network, Site
 from testbed.network.subnet import number_network
 from testbed.spec.network.topology import Topology
+from testbed.spec.run import Compute
+from testbed.terminal.path_table import render_paths
 
 MAX_ROWS = 30
 """Maximum number of sites or links listed."""
 EMPTY_CELL = "\N{MIDDLE DOT}"
 
 
-def render_network(topology: Topology, width: int) -> RenderableType:
-    """Render a description of a network in at most `width` columns."""
+def render_network(topology: Topology, width: int, compute: Compute | None = None) -> RenderableType:
+    """Render a description of a network in at most `width` columns, with the workers' paths if it has a `compute`."""
     network = topology.network
     parts: list[RenderableType] = [Text(describe_topology(topology), style="bold")]
     if topology.source:
@@ -42,6 +44,8 @@ def render_network(topology: Topology, width: int) -> RenderableType:
         parts += [Text(), _render_links(network, topology.allows_unshaped)]
     if network.controller is not None:
         parts += _render_numbering(network)
+    if compute is not None:
+        parts += [Text(), render_paths(network, compute)]
     return Group(*parts, *_render_matrices(network, width, topology.has_missing_rates))
 
 

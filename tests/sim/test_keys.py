@@ -122,7 +122,7 @@ def test_key_takes_effect_without_a_warning(key, caplog):
 OWN_RATES = {"algorithms": [{"fedavg": {"lr": 0.1, "sgd_momentum": 0.5}}]}
 PROGRAM = {"engine": "virtual", "algorithms": None, "programs": ["true"]}
 DETOUR = {
-    "preset": None, "workers": None, "link": None, "server": "ps",
+    "preset": None, "workers": None, "link": None, "server": "ps", "routes": "least-delay",
     "sites": {"a": {"hosts": ["ps", "w1"]}, "b": {"hosts": ["w2"]}, "c": {"hosts": ["w3"]}},
     "links": [
         {"between": pair, "bandwidth": "10 Mbit/s", "rtt": f"{rtt} ms"}

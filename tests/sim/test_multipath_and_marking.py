@@ -20,6 +20,7 @@ from testbed.network.scaling import scale_network
 from testbed.network.sysctl import compute_max_bdp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document
+from testbed.spec.loader.network_checks import check_idle_links
 from testbed.spec.network.topology import parse_topology
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
@@ -109,9 +110,10 @@ def test_simulated_paths_depend_on_the_seed_but_not_on_names_or_order() -> None:
 
 
 def test_idle_equal_paths_get_a_warning() -> None:
-    (caveat,) = find_tied_routes(make_topology(FAT_TREE).network)
+    (caveat,) = check_idle_links(make_topology(FAT_TREE))
     assert caveat.severity == "warning"
-    assert 'leaves 8 links on equal paths unused; set "ecmp: true"' in str(caveat)
+    assert caveat.text.startswith("No route uses 8 links") and 'set "ecmp: true"' in caveat.action
+    assert not list(check_idle_links(make_topology(FAT_TREE, ecmp=True)))
     assert not list(find_tied_routes(make_topology(FAT_TREE, ecmp=True).network))
 
 

@@ -1,28 +1,26 @@
-"""Checks of the network: packet loss, events, routes, and a user's script or controller."""
+"""Checks of the network: packet loss, routes, and a user's script or controller."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from contextlib import suppress
-from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
-from testbed.analysis.checks.checked import Checked, name_algorithms
+from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.validity.ordering import MAX_INSPECTED
 from testbed.analysis.measures.validity.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
-from testbed.analysis.measures.validity.slowed_links import carries_models, find_slowed_links
 from testbed.api.datatypes import Severity
-from testbed.listing import format_count, list_names
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
 from testbed.network.model import Network
-from testbed.network.routes import find_used_links, has_multiple_paths, iter_tied_routes, list_used_sites
+from testbed.network.routes import has_multiple_paths, iter_tied_routes, list_used_sites
 from testbed.network.subnet import number_network
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
+from testbed.spec.loader.network_checks import suggest_ecmp
 from testbed.spec.run import RunSpec
 
 
@@ -56,7 +54,7 @@ def find_controller_caveats(results: Results) -> Iterator[Caveat]:
 def find_tied_routes(network: Network) -> Iterator[Caveat]:
     """Report routes that only the order of the links selects.
 
-    It is a warning if the alternative has other rates, or has links that no route uses.
+    It is a warning if the alternative has other rates. Links that are left idle have a check of their own.
     """
     if network.has_unknown_routes:
         return
@@ -73,29 +71,14 @@ def find_tied_routes(network: Network) -> Iterator[Caveat]:
         rate = min((channel.connection_rate for channel in channels if channel.connection_rate), default=0.0)
         return rate, sum(sorted(channel.loss for channel in channels))
 
-    used_links = find_used_links(network)
-    unequal = []
-    idle = []
-    for route, other in ties:
-        if measure(route) != measure(other):
-            unequal.append((route, other))
-        unused_links = set(map(frozenset, pairwise(other))) - used_links
-        if any(not links[pair].is_unshaped for pair in unused_links):
-            idle.append((route, other))
-    route, other = (unequal or idle or ties)[0]
+    unequal = [(route, other) for route, other in ties if measure(route) != measure(other)]
+    route, other = (unequal or ties)[0]
     used = " > ".join(route)
     unused = " > ".join(other)
     text = f"The order of the links decides between tied routes: traffic takes {used}, and never {unused}"
-    use_ecmp = 'set "ecmp: true" on the network'
-    if network.forwarding == "sdn":
-        use_ecmp = 'replace "forwarding: sdn" with "ecmp: true"'
     if unequal:
-        action = f"give one a lower delay, or {use_ecmp}"
+        action = f"give one a lower delay, or {suggest_ecmp(network)}"
         yield Caveat("routes", "warning", f"{text}, whose bandwidth or loss differs", action=action)
-    elif idle:
-        num_idle = len(find_used_links(replace(network, ecmp=True)) - used_links)
-        text += f", which leaves {format_count(num_idle, 'link')} on equal paths unused"
-        yield Caveat("routes", "warning", text, action=use_ecmp)
     else:
         yield Caveat("routes", "note", text)
 
@@ -115,49 +98,13 @@ def find_hashed_routes(runs: Collection[RunSpec]) -> Iterator[Caveat]:
 
 
 def check_network(comparison: Checked) -> Iterator[Caveat]:
-    """Find packet loss at which times are inaccurate, and algorithms that no slowdown affected."""
+    """Find packet loss at which times are inaccurate."""
     results = comparison.results
     if (run := next(iter(results.specs.values()), None)) is None or ENGINES[run.engine].real_network:
         return
     if has_lossy_path(run.network) or has_lossy_changes(results):
         text = f"Above {MAX_LOSS:.0%} packet loss, goodput was 20% to 60% below the one real measurement available"
         yield Caveat("loss", "warning", text, action="treat the times as upper bounds")
-    if results.changes.empty:
-        return
-    is_recurring = any(event.kind == "wandering" for event in run.events)
-    slowdown = "The recurring slowdown" if is_recurring else "The slowdown"
-    action = "select the event's links, or run for longer" if is_recurring else "slow another link to test its effect"
-    labels_by_finding: dict[tuple[Severity, str, str], list[str]] = {}
-    for label, row in comparison.ranking.items():
-        if row.is_control or not (unused := _find_unused_slowdowns(results, label, row.times)):
-            continue
-        links = sorted({f"{a}\N{EN DASH}{b}" for seed_links in unused for a, b in seed_links})
-        seeds = f" in {len(unused)} of {len(row.times)} seeds" if len(unused) < len(row.times) else ""
-        affects_median = 2 * len(unused) >= len(row.times)
-        severity: Severity = "warning" if affects_median else "note"
-        labels_by_finding.setdefault((severity, list_names(links), seeds), []).append(label)
-    for (severity, names, seeds), labels in labels_by_finding.items():
-        labels.sort()
-        text = f"{slowdown}{seeds} hit only {names}, which no model of {name_algorithms(comparison, *labels)} crossed"
-        yield Caveat("events", severity, text, tuple(labels), action)
-
-
-def _find_unused_slowdowns(results: Results, label: str, times: Mapping[int, float]) -> list[set[tuple[str, str]]]:
-    """Return the links that were slowed before the target, for each seed in which no model crossed any of them."""
-    if results.changes.empty:
-        return []
-    tables = [table[table["algorithm"] == label] for table in (results.changes, results.links, results.messages)]
-    unused = []
-    for seed, time_to_target in times.items():
-        changes, counters, messages = (table[table["seed"] == seed] for table in tables)
-        if counters.empty:
-            continue
-        end = min(time_to_target, counters["time"].max())
-        slowed = find_slowed_links(results.specs[label, seed].network, changes, end)
-        model_bytes = 0 if messages.empty else messages["bytes"].max()
-        if slowed and not any(carries_models(counters, link, model_bytes) for link in slowed):
-            unused.append(slowed)
-    return unused
 
 
 def check_script(comparison: Checked) -> Iterator[Caveat]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from testbed.analysis.checks.buffers import check_buffers
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.checks.control import check_control, check_sites
+from testbed.analysis.checks.disturbances import check_disturbances
 from testbed.analysis.checks.fairness import (
     check_contention,
     check_graphs,
@@ -78,6 +79,7 @@ CHECKS = (
     check_buffers,
     check_streams,
     check_network,
+    check_disturbances,
     check_controller,
     check_script,
     # Timing

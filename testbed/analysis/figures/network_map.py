@@ -27,12 +27,16 @@ from testbed.analysis.figures.drawing.fonts import escape_text
 from testbed.analysis.figures.drawing.inline import InlineFigure
 from testbed.analysis.figures.drawing.point_labels import Points, place_labels
 from testbed.analysis.figures.drawing.styles import BLACK, GREY
+from testbed.analysis.figures.network_panel import IDLE_DASHES, LINK_COLOUR, draw_idle_links
 from testbed.analysis.text.network import describe_topology, format_hosts, format_rate
 from testbed.network.model import Link, Network
+from testbed.network.routes import find_idle_links
 from testbed.spec.network.topology import Topology
 
 RateRange: TypeAlias = tuple[float, float]
 """Minimum and maximum bandwidth in a network."""
+Pairs: TypeAlias = set[frozenset[str]]
+"""Links, as pairs of sites."""
 
 FIGSIZE = (10.0, 5.6)
 """Figure size in inches."""
@@ -53,6 +57,7 @@ def plot_network(topology: Topology) -> Figure:
     figure = InlineFigure(figsize=FIGSIZE, facecolor="white")
     FigureCanvasAgg(figure)
     figure.text(0.015, 0.965, describe_topology(topology), fontsize=11.5, fontweight="bold", color=BLACK, va="top")
+    idle = {frozenset((link.a, link.b)) for link in find_idle_links(network)}
     geographic = all(site.name in topology.coordinates for site in network.sites)
     if topology.allows_unshaped and not geographic and len(network.sites) + len(network.hosts) <= MAX_SITE_LABELS:
         network = layout.expand_lans(network)
@@ -67,8 +72,8 @@ def plot_network(topology: Topology) -> Figure:
     axes = figure.add_axes((0.015, 0.09, 0.97, 0.78))
     points = _project(topology.coordinates) if geographic else layout.compute_layout(network)
     _set_limits(axes, points)
-    _draw_sites(axes, network, points, _draw_links(axes, network, points))
-    _add_legend(figure, network, topology.allows_unshaped)
+    _draw_sites(axes, network, points, _draw_links(axes, network, points, idle))
+    _add_legend(figure, network, topology.allows_unshaped, idle)
     return figure
 
 
@@ -99,14 +104,17 @@ def _set_limits(axes: Axes, points: Points) -> None:
     axes.set_axis_off()
 
 
-def _draw_links(axes: Axes, network: Network, points: Points) -> list[layout.Array]:
+def _draw_links(axes: Axes, network: Network, points: Points, idle: Pairs) -> list[layout.Array]:
     """Draw both halves of each link, with slower links on top to keep bottlenecks visible. Return the paths."""
     point = float(np.ptp(axes.get_xlim())) / axes.get_window_extent().width * axes.figure.dpi / 72  # in data units
     radius = point * (4 if len(network.links) > 30 else 8)
     paths = layout.route_links(network.links, points, radius, 0 if len(network.links) > 30 else 12 * point)
+    by_link = dict(zip(network.links, paths, strict=True))
+    draw_idle_links(axes, [path for link, path in by_link.items() if frozenset((link.a, link.b)) in idle])
     halves = [
         (channel.rate, half)
-        for link, path in zip(network.links, paths, strict=True)
+        for link, path in by_link.items()
+        if frozenset((link.a, link.b)) not in idle
         for channel, half in zip((link.forward, link.backward), layout.split_path(path), strict=True)
     ]
     halves.sort(key=lambda half: -(half[0] or 0))
@@ -117,8 +125,12 @@ def _draw_links(axes: Axes, network: Network, points: Points) -> list[layout.Arr
     widths = [scale * (1 + 2.5 * _normalise(rate, bounds)) for rate in rates]
     lines = LineCollection([half for _, half in halves], colors=colours, linewidths=widths, capstyle="butt", zorder=1)
     axes.add_collection(lines, autolim=False).set_clip_on(False)
-    by_link, boxes = dict(zip(network.links, paths, strict=True)), layout.box_points(points, radius)
-    for _, text, x, y in layout.label_links(by_link, layout.get_min_rate, boxes, 7.5 * point, format_rate):
+    boxes = layout.box_points(points, radius)
+
+    def get_priority(link: Link) -> float:
+        return math.inf if frozenset((link.a, link.b)) in idle else layout.get_min_rate(link)
+
+    for _, text, x, y in layout.label_links(by_link, get_priority, boxes, 7.5 * point, format_rate):
         box = {"facecolor": "white", "pad": 0.4, "linewidth": 0}
         axes.text(x, y, text, fontsize=7.5, color=BLACK, ha="center", va="center", zorder=2, bbox=box)
     return paths
@@ -162,9 +174,10 @@ def _draw_sites(axes: Axes, network: Network, points: Points, paths: list[layout
     place_labels(axes, names, points, paths)
 
 
-def _add_legend(figure: Figure, network: Network, allows_unshaped: bool) -> None:
+def _add_legend(figure: Figure, network: Network, allows_unshaped: bool, idle: Pairs) -> None:
     """Add a legend for link bandwidths and the server marker."""
-    rates = [channel.rate for link in network.links for channel in (link.forward, link.backward)]
+    links = [link for link in network.links if frozenset((link.a, link.b)) not in idle]
+    rates = [channel.rate for link in links for channel in (link.forward, link.backward)]
     known = sorted({rate for rate in rates if rate is not None})
     handles = []
     if known:
@@ -177,6 +190,8 @@ def _add_legend(figure: Figure, network: Network, allows_unshaped: bool) -> None
         handles.append(Line2D([], [], color=UNKNOWN_COLOUR, linewidth=2, label="unlimited"))
     elif rates and not known:
         handles.append(Line2D([], [], color=UNKNOWN_COLOUR, linewidth=2, label="unknown bandwidth"))
+    if idle:
+        handles.append(Line2D([], [], color=LINK_COLOUR, linewidth=1, linestyle=IDLE_DASHES, label="on no route"))
     if network.server:
         handles.append(Line2D([], [], marker="o", linestyle="", ms=9, mec=BLACK, mfc="none", label="server"))
     figure.legend(handles=handles, loc="lower left", ncols=len(handles) or 1, frameon=False, fontsize=8.5)

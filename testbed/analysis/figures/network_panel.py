@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
@@ -13,9 +15,12 @@ from testbed.analysis.figures.drawing import map_layout as layout
 from testbed.analysis.figures.drawing.fonts import elide, measure_text, sanitise_text
 from testbed.analysis.figures.drawing.point_labels import Points, place_labels
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, RED
-from testbed.analysis.text.environment import list_link_ranges
+from testbed.analysis.text.environment import format_range, list_link_ranges
+from testbed.analysis.text.network import format_step_times
 from testbed.listing import format_count
 from testbed.network.model import Link, Network, Site
+from testbed.network.routes import find_idle_links
+from testbed.spec.run import Compute
 
 FONT_SIZE = 9.0
 """Font size of the labels in points."""
@@ -24,9 +29,41 @@ MAX_NAMED_SITES = 16
 MAX_NAME_WIDTH = 64.0
 """Width in points at which a site's name is elided."""
 LINK_COLOUR, SITE_COLOUR = "#AEB7C2", "#2C3E50"
+IDLE_DASHES = (0, (4, 3))
 
 
-def draw_network(axes: Axes, network: Network, culprit: str = "", note: str = "") -> str:
+@dataclass(frozen=True)
+class _Speeds:
+    """The step times of workers that differ in speed."""
+
+    slowdowns: dict[str, float]
+    step: float
+    """Seconds at slowdown 1; 0 if that is not known in advance."""
+
+    @classmethod
+    def compare(cls, network: Network, compute: Compute | None) -> _Speeds | None:
+        """Return the speeds, or None if they are all equal."""
+        if compute is None or len(set(compute.slowdown)) < 2:
+            return None
+        return cls(dict(zip(network.workers, compute.slowdown, strict=True)), compute.step)
+
+    def format(self, hosts: Iterable[str]) -> str:
+        """Format the range of the step times of the workers among `hosts`."""
+        factors = [self.slowdowns[host] for host in hosts if host in self.slowdowns]
+        if not self.step:
+            return f"{format_range(factors)}x"
+        return format_step_times(self.step * factor for factor in factors)
+
+    def describe(self, is_labelled: bool) -> str:
+        """Return the line below the map, which also explains the sites' labels if they have any."""
+        quantity = "step times" if self.step else "slowdowns"
+        subject = "sites show" if is_labelled else "workers have"
+        return f"{subject} {quantity} of {self.format(self.slowdowns)}"
+
+
+def draw_network(
+    axes: Axes, network: Network, culprit: str = "", note: str = "", compute: Compute | None = None
+) -> str:
     """Draw a network on axes of a fixed size, and return the unit of the bandwidth labels.
 
     Args:
@@ -34,14 +71,24 @@ def draw_network(axes: Axes, network: Network, culprit: str = "", note: str = ""
         network: Network at full scale.
         culprit: Port or host to mark in red, such as "east>west" or "w3".
         note: Line to add to the description below the map.
+        compute: Compute model, whose step times are shown if they differ between workers.
     """
     first, *others = *list_link_ranges(network), ""
     lines = [", ".join(filter(None, [_count_nodes(network), first])), *filter(None, others)]
+    speeds = _Speeds.compare(network, compute)
+    if speeds:
+        lines.append(speeds.describe(is_labelled=len(network.sites) <= MAX_NAMED_SITES))
+    idle = {frozenset((link.a, link.b)) for link in find_idle_links(network)}
     if not network.links or any(link.is_unshaped for link in network.links):
         network = layout.expand_lans(network) if not network.links or len(network.hosts) <= MAX_NAMED_SITES else network
     ends = set(culprit.split(">"))
 
+    def is_idle(link: Link) -> bool:
+        return frozenset((link.a, link.b)) in idle
+
     def get_priority(link: Link) -> float:
+        if is_idle(link):
+            return math.inf
         return -1.0 if {link.a, link.b} == ends else layout.get_min_rate(link)
 
     blamed = {site.name for site in network.sites if not ends.isdisjoint(site.hosts)}
@@ -51,6 +98,8 @@ def draw_network(axes: Axes, network: Network, culprit: str = "", note: str = ""
         lines.append(f"{len(shown.links)} of {len(network.links):,} links shown")
     if any(link.forward.rate != link.backward.rate for link in shown.links):
         lines.append("each number: from the nearer site")
+    if any(map(is_idle, shown.links)):
+        lines.append("dashed: no route uses the link")
     lines += [note] if note else []
     width, height = (72 * size / axes.figure.dpi for size in axes.get_window_extent().size)
     overflow = 1.2 * FONT_SIZE * max(0, len(lines) - 3)  # three lines fit below the axes
@@ -62,18 +111,25 @@ def draw_network(axes: Axes, network: Network, culprit: str = "", note: str = ""
 
     is_small, workers = len(shown.sites) <= MAX_NAMED_SITES, set(network.workers)
     named = [site for site in shown.sites if is_small or site.name in marked]
-    names = {site.name: _name_site(site, workers, network.server, ends) for site in named}
+    names = {site.name: _name_site(site, workers, network.server, ends, speeds) for site in named}
     positions = layout.compute_layout(shown)
     sizes = np.array([_measure_box(names.get(name, "")) for name in positions])
     points = layout.fit_layout(positions, *((width, min(height, 1.15 * width)) - 2 * sizes.max(axis=0)))
     has_boxes = is_small and _have_room(layout.box_points(points, sizes))
     radii: layout.Array | float = sizes if has_boxes else 3.5 if is_small else 2.0
     if not has_boxes:
-        names = {name: text.partition("\n")[0] if name not in blamed else text for name, text in names.items()}
+        for site in named:
+            if site.name not in blamed:
+                names[site.name] = names[site.name].partition("\n")[0]
+                if speeds and not workers.isdisjoint(site.hosts):
+                    names[site.name] = f"{_name_briefly(site)}\n{speeds.format(site.hosts)}"
         points = layout.fit_layout(positions, *[width - (60 if is_small else 16)] * 2)
     paths = dict(zip(shown.links, layout.route_links(shown.links, points, radii, 9 if has_boxes else 3), strict=True))
     labels = layout.label_links(paths, get_priority, layout.box_points(points, radii), FONT_SIZE)
-    _draw_links(axes, paths, ends, {label.link for label in labels})
+    labels = [label for label in labels if not is_idle(label.link)]
+    routed = {link: path for link, path in paths.items() if not is_idle(link)}
+    _draw_links(axes, routed, ends, {label.link for label in labels})
+    draw_idle_links(axes, [path for link, path in paths.items() if is_idle(link)])
     for label in labels:
         style: dict[str, Any] = {"color": RED, "weight": "bold"} if get_priority(label.link) < 0 else {"color": BLACK}
         box = {"facecolor": "white", "pad": 0.8, "linewidth": 0}
@@ -93,15 +149,23 @@ def _count_nodes(network: Network) -> str:
     return f"{format_count(len(network.workers), 'worker')}, {format_count(num_sites, 'site')}"
 
 
-def _name_site(site: Site, workers: set[str], server: str | None, blamed: set[str]) -> str:
-    """Name a site and its hosts, on up to three lines."""
+def _name_site(site: Site, workers: set[str], server: str | None, blamed: set[str], speeds: _Speeds | None) -> str:
+    """Name a site and its hosts, with the workers' speeds, on up to four lines."""
     hosts = [host for host in site.hosts if host in workers]
     content = ", ".join(hosts) if len(hosts) <= 2 else f"{len(hosts):,} workers"
     if len(hosts) > 2 and (culprits := blamed.intersection(hosts)):
         content = f"{min(culprits)} + {len(hosts) - 1:,} more"
     role = "server" if server in site.hosts and server not in workers else ""
     lines = ["" if site.name in site.hosts else site.name, role, content]
+    if speeds and 0 < len(hosts) <= 2:
+        lines[-1:] = [f"{host}: {speeds.format([host])}" for host in hosts]
+    elif speeds and hosts:
+        lines.append(speeds.format(hosts))
     return "\n".join(elide(line, FONT_SIZE, MAX_NAME_WIDTH) for line in lines if line) or sanitise_text(site.name)
+
+
+def _name_briefly(site: Site) -> str:
+    return elide(site.name, FONT_SIZE, MAX_NAME_WIDTH)
 
 
 def _measure_box(text: str) -> tuple[float, float]:
@@ -137,6 +201,15 @@ def _draw_links(axes: Axes, paths: dict[Link, layout.Array], culprit: set[str], 
         _, segments, colours, widths = zip(*sorted(lines, key=lambda line: line[0]), strict=True)
         collection = LineCollection(segments, colors=colours, linewidths=widths, zorder=1, clip_on=False)
         axes.add_collection(collection, autolim=False)
+
+
+def draw_idle_links(axes: Axes, paths: Sequence[layout.Array]) -> None:
+    """Draw the links that no route uses as thin, dashed lines."""
+    if not paths:
+        return
+    width = 1.0 if len(paths) <= layout.MAX_LINK_LABELS else 0.4
+    lines = LineCollection(paths, colors=LINK_COLOUR, linewidths=width, linestyles=[IDLE_DASHES], zorder=0.9)
+    axes.add_collection(lines, autolim=False).set_clip_on(False)
 
 
 def _draw_boxes(axes: Axes, points: Points, names: dict[str, str], colours: dict[str, str]) -> None:

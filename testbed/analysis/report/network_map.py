@@ -110,7 +110,10 @@ def build_network_map(network: Network, utilisation: Sequence[pd.DataFrame], sca
     boxes = np.vstack([layout.box_points(points, 8.0), *(_get_box(marker) for marker in markers if marker.labelled)])
     size, unit = layout.choose_link_unit(links, scale)
     labels = layout.label_links(paths, get_priority, boxes, FONT_SIZE, lambda rate: format_range([rate / scale / size]))
-    bandwidths = [(round(100 * x / WIDTH, 1), round(100 * y / HEIGHT, 1), text) for _, text, x, y in labels]
+    idle = set(routes.find_idle_links(network))
+    bandwidths = []
+    for link, text, x, y in labels:
+        bandwidths.append((round(100 * x / WIDTH, 1), round(100 * y / HEIGHT, 1), "unused" if link in idle else text))
     bandwidths += [(50.0, 102.0, f"Numbers on links: bandwidth in {unit}")] if labels else []
     return NetworkMap(
         _label_site(centre), rings, markers, [_draw_links(paths, mean, max_load) for mean in means], bandwidths

@@ -46,7 +46,7 @@ def list_panels(sweep: SweepSummary) -> list[Panel]:
     """Return the times to target along the axis with the most values."""
     axes, labels = sweep.axes, list_plotted(sweep)
     x_axis = max(axes, key=lambda axis: len(axes[axis]))
-    x_label, ticks = format_axis(x_axis, axes[x_axis])
+    x_label, ticks = format_axis(x_axis, axes[x_axis], sweep.axis_links.get(x_axis, ""))
     panels: dict[str, dict[str, FloatArray]] = {}
     for values, summary in sweep.configs:
         series = panels.setdefault(format_configuration({axis: values[axis] for axis in axes if axis != x_axis}), {})

@@ -31,9 +31,13 @@ def format_time_label(summary: Summary | SweepSummary) -> str:
     return f"Time to {goal} (s)"
 
 
-def format_axis(axis: str, values: Sequence[str]) -> tuple[str, list[str]]:
+def format_axis(axis: str, values: Sequence[str], link: str = "") -> tuple[str, list[str]]:
     """Return the label and the ticks of a matrix axis, such as "Bandwidth (Mbit/s)" and ["2", "1000"]."""
+    if link:  # the only link that the axis varies
+        axis = axis.rpartition(".")[2]
     name, unit, ticks = _split_axis(axis, values)
+    if link:
+        name += f" of {link}"
     if unit:
         name += f" ({unit})"
     return capitalise(name), ticks

@@ -9,8 +9,8 @@ from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS
 from testbed.analysis.text.formatting import add_remarks
 from testbed.listing import format_count, join_truncated
-from testbed.network.model import Channel, Network, Tcp
-from testbed.network.routes import compute_rtt
+from testbed.network.model import Channel, Link, Network, Tcp
+from testbed.network.routes import compute_rtt, find_idle_links
 from testbed.paths import NETWORKS
 from testbed.spec.engines import ENGINES
 from testbed.spec.network.presets import PRESETS
@@ -26,9 +26,9 @@ RATE_UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"
 def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
     """Describe a network, such as "8 workers, star, 10-100 Mbit/s, RTT to the server 20-200 ms".
 
-    Bandwidths are per link. RTTs are between the server and the workers, or between workers if there is no server. A
-    LAN is included if it is slower than all links, or if a link is unshaped. Settings in `ignored` were not simulated
-    and are omitted.
+    Bandwidths are those of the links that a route uses. RTTs are between the server and the workers, or between
+    workers if there is no server. A LAN is included if it is slower than all links, or if a link is unshaped. Settings
+    in `ignored` were not simulated and are omitted.
     """
     parts = [name_network(network), *list_link_ranges(network, ignored=ignored), *describe_limits(network, ignored)]
     return ", ".join(parts)
@@ -62,9 +62,9 @@ def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> 
             if site.hosts and site.up_rate:
                 access_links += [site.uplink, site.lan]
         path_rtts = []
-        if network.links:
+        if links := _list_routed_links(network):
             path_rtts = _compute_rtts(network)
-            rtts += path_rtts or [link.rtt for link in network.links]
+            rtts += path_rtts or [link.rtt for link in links]
         else:
             rtts += [2 * lan.delay for lan in lans]
         if not path_rtts or network.server is None:
@@ -81,9 +81,14 @@ def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> 
     return parts
 
 
+def _list_routed_links(network: Network) -> list[Link]:
+    idle = set(find_idle_links(network))
+    return [link for link in network.links if link not in idle]
+
+
 def _list_wan_channels(network: Network) -> list[Channel]:
     channels = []
-    for link in network.links:
+    for link in _list_routed_links(network):
         channels += [link.forward, link.backward]
     return channels
 
@@ -93,7 +98,8 @@ def _list_limiting_lans(network: Network) -> list[Channel]:
     if not network.links:
         return [site.lan for site in network.sites]
     lans = [site.lan for site in network.sites if site.hosts]
-    if any(link.is_unshaped for link in network.links):
+    links = _list_routed_links(network)
+    if not links or any(link.is_unshaped for link in links):
         return lans
     slowest = min(channel.rate or 0.0 for channel in _list_wan_channels(network))
     return [lan for lan in lans if lan.rate and lan.rate < slowest]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from testbed.listing import join_names
 from testbed.network.dynamics import DIRECTIONS, Event
 from testbed.network.traffic import Traffic
 
@@ -42,7 +43,7 @@ def _strip_loss(event: Event) -> Event | None:
 
 def _describe_event(event: Event) -> str:
     params = event.numbers
-    links = " to ".join(event.links[0]) if len(event.links) == 1 else f"{len(event.links)} links"
+    links = _name_links(event)
     if event.kind == "wandering":
         return f"every {params['period']:g} s another link {_format_factors(params['least'], params['most'])} slower"
     if event.kind == "bursts":
@@ -55,6 +56,43 @@ def _describe_event(event: Event) -> str:
         return f"{', '.join(others)}{' and ' if others else ''}{last} from a trace on {links}"
     duration = f" for {params['lasts']:g} s" if "lasts" in params else ""
     return f"from {params['at']:g} s {links} {_describe_change(params)}{duration}"
+
+
+def name_event(event: Event) -> str:
+    """Name an event, such as "the cut of paris-tokyo at 60 s"."""
+    links = _name_links(event)
+    if len(event.links) == 1:
+        links = "\N{EN DASH}".join(event.links[0])
+    elif common := set(event.links[0]).intersection(*event.links):
+        links += f" to {common.pop()}"
+    if event.kind == "moment":
+        return f"the {_name_change(event.numbers)} {links} at {event.start:g} s"
+    if event.kind == "wandering":
+        return f"the recurring slowdown of {links}"
+    noun = {"bursts": "bursts of loss", "daily": "daily slowdown", "trace": "trace"}[event.kind]
+    return f"the {noun} on {links}"
+
+
+def name_flow(flow: Traffic) -> str:
+    """Name a flow of cross traffic."""
+    return f"the cross traffic from {flow.source} to {flow.target}"
+
+
+def _name_links(event: Event) -> str:
+    if len(event.links) == 1:
+        return f"the link between {' and '.join(event.links[0])}"
+    return f"{len(event.links)} links"
+
+
+def _name_change(params: dict[str, float]) -> str:
+    if params.get("loss") == 1:
+        return "cut of"
+    if "flap" in params:
+        return "flapping of"
+    if params.get("slow", 1) > 1:
+        return "slowdown of"
+    nouns = [noun for key, noun in (("rate", "bandwidth"), ("delay", "delay"), ("loss", "loss")) if key in params]
+    return f"change of {join_names(nouns or ['bandwidth'])} on"
 
 
 def _format_factors(low: float, high: float) -> str:

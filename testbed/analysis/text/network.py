@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from testbed.analysis.text.environment import choose_rate_unit, describe_limits, format_range
 from testbed.network.model import Channel, Site
 from testbed.spec.network.topology import Topology
@@ -41,3 +43,11 @@ def format_rate(rate: float) -> str:
     """Format a rate in bit/s with a suitable unit, such as "7.9 Mbit/s"."""
     size, unit = choose_rate_unit(rate)
     return f"{format_range([rate / size])} {unit}"
+
+
+def format_step_times(seconds: Iterable[float]) -> str:
+    """Format the range of step times, such as "300-900 ms" or "2 s"."""
+    times = list(seconds)
+    if max(times) >= 10 or min(times) >= 1:
+        return f"{format_range(times)} s"
+    return f"{format_range(1e3 * time for time in times)} ms"

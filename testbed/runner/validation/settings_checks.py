@@ -21,6 +21,7 @@ from testbed.record.caveat import Caveat, is_urgent, select_caveats, sort_caveat
 from testbed.runner.validation.workload_preview import inspect_workloads
 from testbed.spec.loader import ineffective_settings
 from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.network_checks import check_networks
 from testbed.spec.loader.sweep import Sweep, SweepConfig
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithm_options import find_option_caveats
@@ -108,6 +109,7 @@ SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (
     check_lr_override,
     check_training,
     check_engine,
+    check_networks,
     check_plan_cost,
     check_outages,
     ineffective_settings.check_keys,

@@ -213,7 +213,7 @@ class Experiment(Section):
     @classmethod
     def _check_compute(cls, compute: ComputeSection | None, info: ValidationInfo) -> ComputeSection | None:
         if compute and "network" in info.data:
-            raise_issues(compute.check_workers(info.data["network"].network.workers))
+            return compute.resolve_sites(info.data["network"].network)
         return compute
 
     @field_validator("prices")

@@ -9,7 +9,7 @@ from dataclasses import replace
 from testbed.network.dynamics import Event
 from testbed.network.gso import get_queue_fraction
 from testbed.network.model import Link, Network
-from testbed.network.routes import compute_rtt, find_used_links, is_routed
+from testbed.network.routes import compute_rtt
 from testbed.spec.caveat import Caveat
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.expand import select_container
@@ -61,8 +61,12 @@ def check_network_settings(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
         text = "live ignores processing.per_message for programs, so their times are wrong"
         yield Caveat("unsupported", "warning", text, action="use --engine virtual")
     for run in {run.experiment: run for run in runs}.values():
-        for event in run.events:
-            yield from _check_event(run.network, event)
+        if any(_changes_limited_link(run.network, event) for event in run.events):
+            text = (
+                "Events change the capacity of a link, not its limit per connection, so they have no effect while the "
+                "capacity exceeds the traffic"
+            )
+            yield Caveat("events", "warning", text, action='set the real capacity with "bandwidth"')
         if link := _find_shallow_queue(run):
             text = (
                 f"The queue between {link.a} and {link.b} holds {get_queue_fraction(link):.1%} of the bandwidth-delay "
@@ -70,27 +74,6 @@ def check_network_settings(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
             )
             action = 'use a deeper queue or "congestion: bbr", or treat the times as lower bounds'
             yield Caveat("queue", "warning", text, action=action)
-
-
-def _check_event(network: Network, event: Event) -> Iterator[Caveat]:
-    """Find the reasons why an event does not affect the traffic."""
-    if _changes_limited_link(network, event):
-        text = (
-            "Events change the capacity of a link, not its limit per connection, so they have no effect while the "
-            "capacity exceeds the traffic"
-        )
-        yield Caveat("events", "warning", text, action='set the real capacity with "bandwidth"')
-    pairs = set(map(frozenset, event.links))
-    if event.kind == "wandering":
-        is_used = network.has_unknown_routes or not pairs.isdisjoint(find_used_links(network))
-        text = 'An event with "every" slows only links that no route between the nodes uses'
-    else:
-        links = [link for link in network.links if frozenset((link.a, link.b)) in pairs]
-        is_used = any(is_routed(network, link) for link in links)
-        a, b = event.links[0]
-        text = f"An event changes only links that no route uses, such as [{a}, {b}]"
-    if not is_used:
-        yield Caveat("events", "warning", text, action="select other links")
 
 
 def _find_shallow_queue(run: RunSpec) -> Link | None:
@@ -165,26 +148,23 @@ def check_containers(experiment: Experiment) -> Iterator[Caveat]:
 
 def check_keys(sweep: Sweep) -> Iterator[Caveat]:
     """Find each key that has no effect on any run, and each axis that has none on an algorithm."""
-    yield from _check_late_changes(sweep.runs)
+    yield from _check_late_schedules(sweep.runs)
     yield from _check_unused_keys(sweep)
+    yield from _check_batch_sizes(sweep)
     if overridden := list(_check_overrides(sweep)):
         yield from overridden
     else:
         yield from _check_axes(sweep)
 
 
-def _check_late_changes(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
-    """Find changes that are due after the end. A sweep may have shorter runs that miss them."""
+def _check_late_schedules(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
+    """Find changes of speed or learning rate that are due after the end. A sweep's shorter runs may miss them."""
     end = max(run.horizon.time for run in runs)
     for run in {run.experiment: run for run in runs}.values():
-        starts = {
-            "network.events": [event.numbers.get("at", event.numbers.get("start", 0.0)) for event in run.events],
-            "compute.changes": [change.at for change in run.compute.changes],
-        }
-        for key, times in starts.items():
-            if (start := max(times, default=0.0)) >= end:
-                text = f"{key}: a change at {start:g} s has no effect within horizon.time ({end:g} s)"
-                yield _describe_unused(text, "make it earlier")
+        start = max((change.at for change in run.compute.changes), default=0.0)
+        if start >= end:
+            text = f"compute.changes: a change at {start:g} s has no effect within horizon.time ({end:g} s)"
+            yield _describe_unused(text, "make it earlier")
     max_samples = max(run.horizon.samples or math.inf for run in runs)
     last_drop = max((samples for run in runs for samples, _ in run.workload.lr_drops), default=0)
     if last_drop > max_samples:
@@ -220,6 +200,25 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
     uses_streams = algorithms or any(run.algorithm.is_timing_only for run in programs)
     if not uses_streams and any(run.tcp.streams > 1 for run in programs):
         yield _describe_unused("network.tcp.streams does not apply to programs, which open their own connections")
+
+
+def _check_batch_sizes(sweep: Sweep) -> Iterator[Caveat]:
+    """Find a sweep over batch sizes that all take the same time, because `step` is a plain duration."""
+    groups: dict[tuple[float, str], set[int]] = {}
+    for config in sweep.configs:
+        experiment = config.experiment
+        workload = experiment.workload
+        step = experiment.compute and experiment.compute.step
+        if isinstance(step, float) and step and any(not entry.programs for entry in experiment.algorithms):
+            task = repr((workload.data, workload.model, workload.partition))  # unrelated tasks are not compared
+            groups.setdefault((step, task), set()).add(workload.batch)
+    for (step, _), sizes in groups.items():
+        if len(sizes) > 1:
+            low, high = min(sizes), max(sizes)
+            text = f"Batches of {low:,} and {high:,} both take compute.step, {1e3 * step:g} ms, so size costs no time"
+            form = f"step: {{base: 0 ms, sample: {1e3 * step / low:.6g} ms}}"
+            yield _describe_unused(text, f'for a time in proportion to the batch, use "{form}"')
+            return
 
 
 def _pays_for_compression(run: RunSpec) -> bool:

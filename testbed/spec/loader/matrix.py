@@ -212,6 +212,8 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
     parent: Any = root
     for depth, step in enumerate(loc[:-1], 1):
         child = parent.get(step, {}) if isinstance(parent, dict) else parent[step]
+        if loc[:depth] == ("network",) and isinstance(child, str):
+            child = {"use": child}
         if isinstance(child, dict) and isinstance(loc[depth], str):
             is_aliased = depth == len(loc) - 1 and _ALIASED_PATH.match(path)
             parent[step] = merge_keys(child, {str(loc[-1]): content}) if is_aliased else dict(child)

@@ -1,7 +1,7 @@
 """Settings given on the command line, such as `--set workload.lr=0.2`, which replace those of an experiment file.
 
-A path is written as in a matrix. In addition, `algorithms.LABEL.KEY` selects an algorithm by its label, `matrix.PATH`
-sets an axis, and `network.KEY` also applies to a network that the file only names.
+A path is written as in a matrix. In addition, `algorithms.LABEL.KEY` selects an algorithm by its label, and
+`matrix.PATH` sets an axis.
 """
 
 from __future__ import annotations
@@ -123,8 +123,6 @@ def _resolve_path(document: Document, path: str) -> tuple[Document, str]:
     """Expand the shorthand that `path` passes through, and replace an algorithm's label with its position."""
     section, _, rest = path.partition(".")
     content = document.value.get(section)
-    if rest and section == "network" and isinstance(content, str):
-        return set_field(document, section, {"use": content}, document.line((section,))), path
     if not (rest and section == "algorithms" and isinstance(content, list | str)):
         return document, path
     label, _, key = rest.rpartition(".")

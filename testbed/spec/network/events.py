@@ -28,6 +28,7 @@ from testbed.network import dynamics
 from testbed.network.model import Network
 from testbed.network.routes import find_site_paths
 from testbed.spec.network.imports import ImportKeys, import_file
+from testbed.spec.network.links import resolve_delay
 from testbed.spec.parsing.diagnostics import Issue, field_error, format_unknown, raise_issues, value_error
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.traces import LINK_QUANTITIES, LinkTrace
@@ -94,6 +95,8 @@ class TimedEvent(Event):
     rate: Annotated[Rate | None, Field(examples=["5 Mbit/s"])] = None
     delay: Annotated[Duration | None, Field(examples=["200 ms"])] = None
     """One-way delay."""
+    rtt: Annotated[Duration | None, Field(examples=["400 ms"])] = None
+    """Round-trip time, which stands for half as much `delay`."""
     loss: Annotated[Percent | None, Field(examples=["1%"])] = None
     cut: Annotated[bool, Field(examples=["true"])] = False
     """Whether to drop all packets."""
@@ -104,13 +107,15 @@ class TimedEvent(Event):
     def _check_required(self) -> Self:
         if self.between is None and self.site is None:
             raise field_error('no link selected; add e.g. "between: [paris, tokyo]" or "site: tokyo".')
-        if not self.model_fields_set & {"slow", "rate", "delay", "loss", "cut", "flap"}:
+        if not self.model_fields_set & {"slow", "rate", "delay", "rtt", "loss", "cut", "flap"}:
             raise field_error('event has no effect; set "slowdown", "bandwidth", "delay", "loss", "cut" or "flap".')
+        resolve_delay(self.delay, self.rtt)
         return self
 
     def get_parameters(self) -> tuple[str, dict[str, float]]:
-        names = ("at", "lasts", "slow", "rate", "delay", "loss", "flap")
-        params = {name: value for name in names if (value := getattr(self, name)) is not None}
+        values = {name: getattr(self, name) for name in ("at", "lasts", "slow", "rate", "delay", "loss", "flap")}
+        values["delay"] = resolve_delay(self.delay, self.rtt)
+        params = {name: value for name, value in values.items() if value is not None}
         return "moment", {**params, "loss": 1.0} if self.cut else params
 
 

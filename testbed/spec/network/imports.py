@@ -15,6 +15,7 @@ from typing import Annotated, Any, ClassVar, TypeVar
 
 from pydantic import Field, ValidationInfo, field_validator
 
+from testbed.spec.network.links import resolve_delay
 from testbed.spec.parsing.diagnostics import (
     Issue,
     field_error,
@@ -26,6 +27,7 @@ from testbed.spec.parsing.diagnostics import (
 from testbed.spec.parsing.mapping import UNIT, ColumnMapping
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.units import Duration, Rate
 
 T = TypeVar("T")
 
@@ -86,6 +88,25 @@ class ImportKeys(Section):
         invalid = [key for key, value in where.items() if not isinstance(value, (str, int, float))]
         raise_issues(((key,), format_expected("a single value", where[key])) for key in invalid)
         return {key: str(value) for key, value in where.items()}
+
+
+class MissingValues(Section):
+    """Properties of the links for which an imported file has none."""
+
+    default_bandwidth: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
+    """Bandwidth of the links for which the file has none."""
+    default_rtt: Annotated[Duration | None, Field(examples=["40 ms"])] = None
+    """Round-trip time, which stands for half as much `default_delay`."""
+    default_delay: Annotated[Duration | None, Field(examples=["20 ms"], validate_default=True)] = None
+    """One-way delay of the links for which the file has none."""
+
+    @field_validator("default_delay")
+    @classmethod
+    def _resolve_delay(cls, delay: float | None, info: ValidationInfo) -> float | None:
+        rtt = info.data.get("default_rtt")
+        if rtt is not None and delay is not None:
+            raise ValueError('cannot be combined with "default_rtt" (round trip); remove one.')
+        return resolve_delay(delay, rtt)
 
 
 def _format_unknown_quantity(name: str, choices: tuple[str, ...]) -> str:

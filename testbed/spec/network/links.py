@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Annotated, Any, ClassVar, Literal, Self, TypeAlias
 
@@ -34,10 +35,14 @@ _REQUIRED: dict[str, tuple[str, str]] = {
     "delay": ("delay", 'missing required key; use e.g. "delay: 20 ms" (one-way) or "rtt: 40 ms".'),
 }
 """Key and message to report for each missing field."""
+_PACKETS = re.compile(r"(\d{1,9}) *(?:p|pkts?|packets?|frames?)", re.IGNORECASE)
 
 
 def _parse_queue(text: Any) -> int | float:
     """Parse a queue limit as a size in bytes (int) or a drain time in seconds (float)."""
+    if match := _PACKETS.fullmatch(str(text).strip()):
+        size = int(match[1]) * FULL_FRAME
+        raise ValueError(f'expected a size or a drain time; for {match[1]} full frames, use "{size} B".')
     try:
         return parse_quantity(text, DURATION)
     except NegativeQuantityError:
@@ -60,12 +65,27 @@ ConnectionRate: TypeAlias = Annotated[
 """Maximum goodput of each connection in bit/s."""
 
 
+def resolve_delay(delay: float | None, rtt: float | None) -> float | None:
+    """Return the one-way delay of a section that has the keys `delay` and `rtt`.
+
+    Raises:
+        ValidationError: If both are set.
+    """
+    if rtt is None:
+        return delay
+    if delay is not None:
+        raise field_error('cannot be combined with "delay" (one-way); remove one.', "rtt")
+    return rtt / 2
+
+
 class ChannelSection(Section):
     """One direction of a link. Omitted keys are inherited from the enclosing section."""
 
     rate: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
     delay: Annotated[Duration | None, Field(examples=["20 ms"])] = None
     """One-way delay."""
+    rtt: Annotated[Duration | None, Field(examples=["40 ms"])] = None
+    """Round-trip time, which stands for half as much `delay`."""
     loss: Annotated[Percent, Field(examples=["0.1%"])] = 0.0
     jitter: Annotated[Duration, Field(examples=["1 ms"])] = 0.0
     queue: Annotated[int | float | None, PlainValidator(_parse_queue), Field(examples=["64 kB"])] = None
@@ -75,10 +95,17 @@ class ChannelSection(Section):
     ecn: Ecn = False
     """Queue length from which a FIFO marks packets, or `true` to let RED or fq_codel mark instead of dropping."""
 
+    @model_validator(mode="after")
+    def _check_delay(self) -> Self:
+        resolve_delay(self.delay, self.rtt)
+        return self
+
     def to_kwargs(self) -> dict[str, float | str]:
         """Return the explicitly set keys as keyword arguments for `Channel`."""
         keys = self.model_fields_set & Channel.__dataclass_fields__.keys()
         values = {key: getattr(self, key) for key in sorted(keys)}
+        if self.rtt is not None:
+            values["delay"] = resolve_delay(self.delay, self.rtt)
         if "ecn" in values:
             values |= to_ecn_fields(self.ecn)
         return values
@@ -125,9 +152,6 @@ def build_channel(values: Mapping[str, float | str], *loc: str) -> Channel:
 class DuplexLink(ChannelSection):
     """Bidirectional link. Subclasses add keys that override the settings of each direction."""
 
-    rtt: Annotated[Duration | None, Field(examples=["40 ms"])] = None
-    """Round-trip time, split evenly between the directions. Mutually exclusive with `delay`."""
-
     direction_keys: ClassVar[tuple[str, str]]
 
     @model_validator(mode="after")
@@ -135,24 +159,35 @@ class DuplexLink(ChannelSection):
         self.to_channels()
         return self
 
-    def to_channels(self) -> tuple[Channel, Channel]:
-        """Build the channels of both directions, in the order of `direction_keys`."""
-        shared, (first, second) = self.to_kwargs(), self.direction_keys
-        if self.rtt is not None:
-            if "delay" in shared:
-                raise field_error('cannot be combined with "delay" (one-way); remove one.', "rtt")
-            shared["delay"] = self.rtt / 2
-        return self._build_direction(shared, first), self._build_direction(shared, second)
+    @classmethod
+    def format_unknown_key(cls, key: str) -> str:
+        """Return the error message for an unknown key, which may be another kind of link's name for a direction."""
+        if key in ("up", "down"):
+            return 'only presets have "up" and "down"; use "forward" (from the first site in "between") or "backward".'
+        if key in ("forward", "backward"):
+            return 'presets call the directions "up" (towards the server) and "down"; use one of those.'
+        return super().format_unknown_key(key)
 
-    def _build_direction(self, shared: dict[str, float | str], key: str) -> Channel:
+    def to_channels(self, rate: float | None = None, slowdown: float = 1.0) -> tuple[Channel, Channel]:
+        """Build the channels of both directions, in the order of `direction_keys`.
+
+        Args:
+            rate: The network's bandwidth, which replaces those of the link.
+            slowdown: Divisor of the bandwidth.
+        """
+        first, second = (self._build_direction(key, rate, slowdown) for key in self.direction_keys)
+        return first, second
+
+    def _build_direction(self, key: str, rate: float | None, slowdown: float) -> Channel:
         section: ChannelSection | None = getattr(self, key)
         override = section.to_kwargs() if section else {}
-        if self.rtt is not None and "delay" in override:
+        if section and self.rtt is not None and "delay" in override:
             message = 'cannot be combined with "rtt"; set a delay per direction and remove "rtt".'
-            raise field_error(message, key, "delay")
-        values = shared | override
+            raise field_error(message, key, "delay" if section.rtt is None else "rtt")
+        values = self.to_kwargs() | override
         loc = (key,) if section else ()
         raise_issues(((*loc, name), message) for field, (name, message) in _REQUIRED.items() if field not in values)
+        values["rate"] = (rate or float(values["rate"])) / slowdown
         return build_channel(values, *(loc if {"jitter", "queue", "ecn"} & override.keys() else ()))
 
 

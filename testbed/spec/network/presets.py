@@ -2,30 +2,20 @@
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from dataclasses import replace
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal
 
-from pydantic import Field, PlainValidator, TypeAdapter, model_validator
+from pydantic import Field, PlainValidator, TypeAdapter
 
 from testbed.network.model import Network
-from testbed.network.presets import mesh, ring, star, two_racks
-from testbed.spec.network.ecmp import with_ecmp
-from testbed.spec.network.ecn import with_ecn
-from testbed.spec.network.events import Events, validate_events
-from testbed.spec.network.forwarding import ControllerKey, Forwarding, with_controller
-from testbed.spec.network.limits import NetworkLimits
+from testbed.network.presets import ChannelPair, mesh, ring, star, two_racks
 from testbed.spec.network.links import LanSection, UpDownLink
-from testbed.spec.network.nat import Nat, with_nat
-from testbed.spec.network.roles import Roles, check_role_hosts, with_roles
-from testbed.spec.network.tcp import TcpSection
-from testbed.spec.network.traffic import Flows, validate_traffic
-from testbed.spec.parsing.diagnostics import field_error, raise_issues, value_error
+from testbed.spec.network.placement import MAX_WORKERS, place_server
+from testbed.spec.network.section import NetworkSection
+from testbed.spec.parsing.diagnostics import field_error, value_error
 from testbed.spec.parsing.section import accepts
 
 LINK_EXAMPLE = "{bandwidth: 100 Mbit/s, delay: 20 ms}"
-MAX_WORKERS = 10_000
-"""Sanity limit on the worker count, which prevents a typo from exhausting memory."""
 MAX_MESH_WORKERS = 200
 """Maximum number of workers in a full mesh (19,900 links)."""
 
@@ -36,51 +26,20 @@ def check_worker_count(count: int) -> None:
         raise field_error(f"has {count:,} workers; the maximum is {MAX_WORKERS:,}. Use fewer.")
 
 
-class Preset(NetworkLimits):
-    """Keys shared by all presets."""
+class Preset(NetworkSection):
+    """A network whose hosts are generated or imported, and therefore have the same `lan`."""
 
     lan: LanSection = LanSection()
-    roles: Roles = Field(default_factory=dict)
-    forwarding: Forwarding = "routed"
-    controller: ControllerKey = None
-    nat: Nat = None
-    events: Events = ()
-    traffic: Flows = ()
-    tcp: TcpSection = TcpSection()
     name: str
 
-    def resolve_events(self) -> Events:
-        """Return the events with site aliases resolved."""
-        return self.events
+    def _to_channels(self, link: UpDownLink) -> ChannelPair:
+        return link.to_channels(self.rate, self.slow)
 
-    @abstractmethod
-    def build(self) -> Network:
-        """Build the network without role placements, raising `ValidationError` for inconsistent settings."""
-
-    def to_network(self) -> Network:
-        """Build the network, including its limits, forwarding mode, roles and NAT."""
-        network = self.apply_limits(replace(self.build(), forwarding=self.forwarding))
-        network = with_controller(network, self.controller, self.model_fields_set)
-        network = with_ecn(network, self.ecn)
-        network = with_ecmp(network, self.ecmp)
-        return with_nat(with_roles(network, self.roles), self.nat)
-
-    @model_validator(mode="after")
-    def _check_references(self) -> Self:
-        self.check_references()
-        return self
-
-    def check_references(self) -> None:
-        """Raise a `ValidationError` if roles, events or traffic refer to unknown hosts, sites or links."""
-        network = self.to_network()
-        validate_roles(self.roles, network)
-        validate_events(self.resolve_events(), network)
-        validate_traffic(self.traffic, network)
-
-
-def validate_roles(roles: dict[str, tuple[str, ...]], network: Network) -> None:
-    """Raise a `ValidationError` under `roles` for unknown hosts."""
-    raise_issues((("roles", *loc), message) for loc, message in check_role_hosts(roles, network.hosts))
+    def _place_server(self, network: Network) -> Network:
+        if self.server is None:
+            return network
+        sites, server = place_server(network.sites, self.server, network.workers, "server")
+        return replace(network, sites=sites, server=server)
 
 
 @accepts(UpDownLink, list[UpDownLink])
@@ -111,7 +70,8 @@ class Star(Preset):
             raise field_error(f"{problem}; for identical links, use a single mapping.", "links")
         else:
             links = self.links
-        return star([link.to_channels() for link in links], self.lan.to_channel(), self.name)
+        channels = [self._to_channels(link) for link in links]
+        return self._place_server(star(channels, self.lan.to_channel(), self.name))
 
 
 class TwoRacks(Preset):
@@ -123,7 +83,8 @@ class TwoRacks(Preset):
     name: str = "two-racks"
 
     def build(self) -> Network:
-        return two_racks(self.workers, self.lan.to_channel(), self.link.to_channels(), self.name)
+        network = two_racks(self.workers, self.lan.to_channel(), self._to_channels(self.link), self.name)
+        return self._place_server(network)
 
 
 class Ring(Preset):
@@ -135,7 +96,8 @@ class Ring(Preset):
     name: str = "ring"
 
     def build(self) -> Network:
-        return ring(self.workers, self.lan.to_channel(), self.link.to_channels(), self.name)
+        network = ring(self.workers, self.lan.to_channel(), self._to_channels(self.link), self.name)
+        return self._place_server(network)
 
 
 class Mesh(Preset):
@@ -147,7 +109,8 @@ class Mesh(Preset):
     name: str = "mesh"
 
     def build(self) -> Network:
-        return mesh(self.workers, self.lan.to_channel(), self.link.to_channels(), self.name)
+        network = mesh(self.workers, self.lan.to_channel(), self._to_channels(self.link), self.name)
+        return self._place_server(network)
 
 
 PRESETS: dict[str, type[Preset]] = {"star": Star, "two-racks": TwoRacks, "ring": Ring, "mesh": Mesh}

@@ -7,14 +7,15 @@ A host with a role remains a worker. The exception is a server in a `sites` netw
 from __future__ import annotations
 
 import keyword
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, TypeAlias
 
 from pydantic import Field, PlainValidator
 
 from testbed.network.model import Network, Placement
-from testbed.spec.parsing.diagnostics import Issue, format_expected, format_unknown, quote, raise_issues, value_error
+from testbed.spec.network.placement import format_ambiguous_site, format_unknown_host
+from testbed.spec.parsing.diagnostics import Issue, format_expected, quote, raise_issues, value_error
 
 EXAMPLE = "{monitor: w1}"
 
@@ -49,14 +50,37 @@ Roles: TypeAlias = Annotated[dict[str, tuple[str, ...]], PlainValidator(_parse_r
 """Hosts of each explicitly placed role, in rank order."""
 
 
-def check_role_hosts(roles: Mapping[str, tuple[str, ...]], hosts: Collection[str]) -> list[Issue]:
-    """Return an issue for each host in `roles` that is not in `hosts`."""
-    return [
-        ((role,) if len(members) == 1 else (role, rank), format_unknown(host, "a host of this network", hosts))
-        for role, members in roles.items()
-        for rank, host in enumerate(members)
-        if host not in hosts
-    ]
+def resolve_roles(
+    roles: Mapping[str, tuple[str, ...]], network: Network, resolve_site: Callable[[str], str] = str
+) -> dict[str, tuple[str, ...]]:
+    """Return the hosts of each role. A site stands for its only host, or for the server if that is there.
+
+    Raises:
+        ValidationError: Under `roles`, if a name is unknown or ambiguous.
+    """
+    sites = {site.name: site for site in network.sites}
+    resolved = {}
+    issues: list[Issue] = []
+    for role, names in roles.items():
+        hosts: list[str] = []
+        for rank, name in enumerate(names):
+            loc = ("roles", role) if len(names) == 1 else ("roles", role, rank)
+            site = sites.get(resolve_site(name))
+            if name in network.hosts:
+                hosts.append(name)
+            elif site is None:
+                issues.append((loc, format_unknown_host(name, network.sites)))
+            elif network.server in site.hosts:
+                hosts.append(network.server)
+            elif len(site.hosts) == 1:
+                hosts.append(site.hosts[0])
+            else:
+                issues.append((loc, format_ambiguous_site(site, site.hosts)))
+        if len(set(hosts)) < len(hosts):
+            issues.append((("roles", role), "lists a host and its site; remove one."))
+        resolved[role] = tuple(hosts)
+    raise_issues(issues)
+    return resolved
 
 
 def with_roles(network: Network, roles: Mapping[str, tuple[str, ...]]) -> Network:

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import re
 from itertools import permutations
-from typing import Annotated, Literal, Self
+from typing import Annotated, Any
 
-from pydantic import Field, ValidationInfo, field_validator, model_validator
+from pydantic import Field, PlainValidator, TypeAdapter, ValidationInfo, field_validator
 
 from testbed.network.model import Link, Network, Processing, Site
-from testbed.spec.network.ecmp import with_ecmp
-from testbed.spec.network.ecn import with_ecn
-from testbed.spec.network.events import Events, validate_events
-from testbed.spec.network.forwarding import ControllerKey, Forwarding, with_controller
-from testbed.spec.network.limits import NetworkLimits, SiteProcessingSection
+from testbed.spec.network import placement
+from testbed.spec.network.limits import SiteProcessingSection
 from testbed.spec.network.links import LanSection, SiteLink
-from testbed.spec.network.nat import Nat, SiteNat, with_nat
-from testbed.spec.network.roles import Roles, check_role_hosts, with_roles
-from testbed.spec.network.tcp import TcpSection
-from testbed.spec.network.traffic import Flows, validate_traffic
+from testbed.spec.network.nat import SiteNat
+from testbed.spec.network.presets import check_worker_count
+from testbed.spec.network.section import NetworkSection
 from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, raise_issues
-from testbed.spec.parsing.section import Section
+from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.site_names import check_site_name
 
 MAX_HOST_NAME = 10
@@ -44,26 +40,26 @@ class SiteSection(Section):
         return Site(name, self.hosts, self.lan.to_channel(), nat_timeout=nat_timeout, processing=processing)
 
 
-class SitesSection(NetworkLimits):
+@accepts(list[str], int, dict[str, int])
+def _parse_workers(value: Any) -> tuple[str, ...] | int | dict[str, int]:
+    if isinstance(value, list | tuple):
+        return TypeAdapter(tuple[str, ...]).validate_python(value)
+    return placement.parse_worker_counts(value)
+
+
+class SitesSection(NetworkSection):
     """Explicit sites and links. By default, all hosts except servers are workers, ranked in file order.
 
-    `server: s1` is shorthand for `roles: {server: s1}`. With `routes: fewest-links`, adjacent sites use their direct
-    link even if a detour has lower latency.
+    `server: s1` is shorthand for `roles: {server: s1}`.
     """
 
     sites: Annotated[dict[str, SiteSection], Field(examples=["{paris: {hosts: [w1]}}"])]
     links: Annotated[tuple[SiteLink, ...], Field(strict=False, validate_default=True)] = ()
-    server: Annotated[str | None, Field(examples=["s1"])] = None
-    roles: Roles = Field(default_factory=dict)
-    workers: Annotated[tuple[str, ...] | None, Field(strict=False, examples=["[w1, w2]"])] = None
-    routes: Annotated[Literal["least-delay", "fewest-links"], Field(examples=["least-delay"])] = "least-delay"
-    forwarding: Forwarding = "routed"
-    controller: ControllerKey = None
-    nat: Nat = None
-    events: Events = ()
-    traffic: Flows = ()
+    workers: Annotated[
+        tuple[str, ...] | int | dict[str, int] | None, PlainValidator(_parse_workers), Field(examples=["[w1, w2]"])
+    ] = None
+    """The hosts or sites that train, or the number of workers that replace the hosts, in all or by site."""
     name: str = "custom"
-    tcp: TcpSection = TcpSection()
 
     @classmethod
     def format_unknown_key(cls, key: str) -> str:
@@ -72,9 +68,9 @@ class SitesSection(NetworkLimits):
             return f'belongs in an entry of "links"; move it there (in a matrix, use "network.links[0].{key}").'
         return super().format_unknown_key(key)
 
-    def resolve_events(self) -> Events:
-        """Return the events. The sites of this section have no aliases."""
-        return self.events
+    @property
+    def expects_traffic_on_all_links(self) -> bool:
+        return not isinstance(self.workers, int | dict)
 
     @field_validator("sites")
     @classmethod
@@ -109,85 +105,60 @@ class SitesSection(NetworkLimits):
                 issues.append((loc, f'cannot link "{link.between[0]}" to itself.'))
             elif ends in seen:
                 a, b = link.between
-                issues.append((loc, f'"{a}" and "{b}" are already connected by links[{seen[ends]}]; remove one.'))
+                problem = f'"{a}" and "{b}" are already connected by links[{seen[ends]}]'
+                fix = 'remove one, and set a direction that differs with e.g. "backward: {bandwidth: 5 Mbit/s}"'
+                issues.append((loc, f"{problem}; {fix}."))
             seen.setdefault(ends, index)
         raise_issues(issues or _check_connected(list(sites), links))
         return links
 
-    @field_validator("server")
-    @classmethod
-    def _check_server(cls, server: str | None, info: ValidationInfo) -> str | None:
-        sites = info.data.get("sites")
-        if server is None or sites is None or server in _list_hosts(sites):
-            return server
-        raise field_error(format_unknown(server, "a host of this network", _list_hosts(sites)))
-
-    @field_validator("roles")
-    @classmethod
-    def _check_roles(cls, roles: dict[str, tuple[str, ...]], info: ValidationInfo) -> dict[str, tuple[str, ...]]:
-        sites, server = info.data.get("sites"), info.data.get("server")
-        issues = [] if sites is None else check_role_hosts(roles, _list_hosts(sites))
-        if server is not None and "server" in roles:
-            issues.append((("server",), f'cannot be combined with "server: {server}"; remove one.'))
-        raise_issues(issues)
-        return roles
-
-    @field_validator("workers")
-    @classmethod
-    def _check_workers(cls, workers: tuple[str, ...] | None, info: ValidationInfo) -> tuple[str, ...] | None:
-        sites = info.data.get("sites")
-        if workers is None or sites is None:
-            return workers
-        hosts = _list_hosts(sites)
-        known, seen = set(hosts), set[str]()
-        issues: list[Issue] = []
-        for rank, worker in enumerate(workers):
-            if worker not in known:
-                issues.append(((rank,), format_unknown(worker, "a host of this network", hosts)))
-            elif worker in seen:
-                issues.append(((rank,), f'duplicate worker "{worker}".'))
-            seen.add(worker)
-        raise_issues(issues)
-        return workers
-
-    @model_validator(mode="after")
-    def _check_network(self) -> Self:
-        if not self._list_workers():
+    def build(self) -> Network:
+        if not self.links:
+            self.require_links()
+        sites, servers = self._place_servers()
+        sites, workers = self._place_workers(sites, servers)
+        if not workers:
             if self.workers is None and "server" in self.roles:
                 raise field_error("all hosts are servers; leave at least one as a worker.", "roles", "server")
             raise field_error("at least one worker is required.", "workers")
-        network = self.to_network()
-        validate_events(self.events, network)
-        validate_traffic(self.traffic, network)
-        return self
+        links = tuple(Link(*link.between, *link.to_channels(self.rate, self.slow)) for link in self.links)
+        return Network(self.name, sites, links, workers, servers[0] if servers else None)
 
-    def _list_workers(self) -> tuple[str, ...]:
-        """Return the workers in rank order. Servers are included only if listed in `workers`."""
-        if self.workers is not None:
-            return self.workers
-        servers = {self.server, *self.roles.get("server", ())}
-        return tuple(host for host in _list_hosts(self.sites) if host not in servers)
-
-    def to_network(self) -> Network:
-        """Build the network, including its roles."""
+    def _place_servers(self) -> tuple[tuple[Site, ...], list[str]]:
         sites = tuple(site.to_site(name) for name, site in self.sites.items())
-        links = tuple(Link(*link.between, *link.to_channels()) for link in self.links)
-        workers = self._list_workers()
-        network = Network(self.name, sites, links, workers, self.server, routes=self.routes, forwarding=self.forwarding)
-        network = with_controller(network, self.controller, self.model_fields_set)
-        network = with_ecn(network, self.ecn)
-        network = with_ecmp(network, self.ecmp)
-        return with_nat(with_roles(self.apply_limits(network), self.roles), self.nat)
+        if self.server is not None and "server" in self.roles:
+            raise field_error(f'cannot be combined with "server: {self.server}"; remove one.', "roles", "server")
+        names = self.roles.get("server", ())
+        if len(names) > 1:  # each is a host, or a site that has only one
+            hosts = {site.name: site.hosts[0] for site in sites if len(site.hosts) == 1}
+            return sites, [hosts.get(name, name) for name in names if name in hosts or name not in self.sites]
+        if self.server is None and not names:
+            return sites, []
+        name = names[0] if self.server is None else self.server
+        loc = ("roles", "server") if self.server is None else ("server",)
+        listed = self.workers if isinstance(self.workers, tuple) else ()
+        if name in listed:  # the list does not say which hosts of this site train
+            listed = ()
+        sites, server = placement.place_server(sites, name, listed, *loc)
+        return sites, [server]
+
+    def _place_workers(self, sites: tuple[Site, ...], servers: list[str]) -> tuple[tuple[Site, ...], tuple[str, ...]]:
+        """Return the sites and the workers in rank order. Servers train only if `workers` lists them."""
+        if self.workers is None:
+            return sites, tuple(host for host in placement.list_hosts(sites) if host not in servers)
+        if isinstance(self.workers, tuple):
+            return sites, placement.select_workers(sites, self.workers, servers)
+        if isinstance(self.workers, dict):
+            check_worker_count(sum(self.workers.values()))
+        named = [host for flow in self.traffic for host in flow.between]
+        named += [host for hosts in self.roles.values() for host in hosts]
+        return placement.replace_workers(sites, self.workers, servers, named)
 
 
 def _check_host_name(name: str) -> str:
     if _HOST.fullmatch(name) and len(name) <= MAX_HOST_NAME:
         return ""
     return f"invalid host name {quote(name)}; {_HOST_RULE}"
-
-
-def _list_hosts(sites: dict[str, SiteSection]) -> list[str]:
-    return [host for site in sites.values() for host in site.hosts]
 
 
 def _check_connected(sites: list[str], links: tuple[SiteLink, ...]) -> list[Issue]:

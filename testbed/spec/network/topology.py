@@ -16,8 +16,9 @@ from testbed.network.traffic import Traffic
 from testbed.paths import NETWORKS
 from testbed.spec.network.events import Trace
 from testbed.spec.network.forwarding import resolve_controller_paths, with_project
-from testbed.spec.network.presets import PRESETS, Preset, check_worker_count
-from testbed.spec.network.sites import SitesSection
+from testbed.spec.network.placement import move_host
+from testbed.spec.network.presets import PRESETS, check_worker_count
+from testbed.spec.network.section import NetworkSection
 from testbed.spec.parsing.diagnostics import (
     KeyPath,
     SpecError,
@@ -63,6 +64,10 @@ class Topology:
     """Whether a link without a bandwidth is unlimited, as in Mininet, rather than incomplete."""
     rates_note: str = ""
     """How the bandwidths of a matrix are interpreted."""
+    sets_routes: bool = field(default=False, compare=False)
+    """Whether the file sets `routes`, so that its author knows that links may be bypassed."""
+    expects_traffic_on_all_links: bool = field(default=False, compare=False)
+    """Whether the user chose each link for these hosts, unlike those of an imported backbone."""
 
     @property
     def has_missing_rates(self) -> bool:
@@ -96,9 +101,9 @@ SECTIONS = {
 """Section class for each identifying key. The key `use` refers to a file instead."""
 
 
-def import_section(key: str) -> type[Preset] | type[SitesSection]:
+def import_section(key: str) -> type[NetworkSection]:
     """Import the section class for a key of `SECTIONS`. Importers are optional, so each is loaded only if needed."""
-    section: type[Preset] | type[SitesSection] = resolve_name(SECTIONS[key])
+    section: type[NetworkSection] = resolve_name(SECTIONS[key])
     return section
 
 
@@ -136,11 +141,8 @@ def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Pa
             return _build({"mininet": value["use"], **overrides}, base_dir)
         except ValidationError as error:
             raise _relocate_errors(error, "mininet", loc) from None
-    if _has_suffix(value["use"], GRAPH_SUFFIXES):
-        return _build({"graph": value["use"], **overrides}, base_dir)
-    if _has_suffix(value["use"], TABLES):
-        matrix = f"{{matrix: {value['use'].removeprefix('./')}}}"
-        raise field_error(f'{quote(value["use"])} is a latency table; use "{matrix}".', *loc)
+    if key := _find_importer_key(value["use"]):
+        return _build({key: value["use"], **overrides}, base_dir)
     if looks_like_topohub(value["use"]) and not _has_suffix(value["use"], YAML):
         return _build({"topohub": value["use"], **overrides}, base_dir)
     try:
@@ -152,7 +154,7 @@ def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Pa
         raise prefix_errors(wrap_spec_error(error), *loc) from None
     if "controller" in overrides:
         overrides["controller"] = resolve_controller_paths(overrides["controller"], base_dir)
-    topology = _load_with_overrides(path, overrides) if overrides else original
+    topology = _load_with_overrides(path, overrides, original.network) if overrides else original
     if controller := topology.network.controller:
         network = replace(topology.network, controller=with_project(controller, base_dir))
         return replace(topology, network=network)
@@ -205,7 +207,7 @@ def to_network_section(name: str) -> Any:
     return {key: name} if key else name
 
 
-def _find_importer_key(name: str) -> str:
+def _find_importer_key(name: Any) -> str:
     """Return the key that reads a table or a graph with this name, or an empty string for other files."""
     if _has_suffix(name, TABLES):
         return "matrix"
@@ -244,9 +246,16 @@ def _resolve_traces(overrides: dict[str, Any], base_dir: Path) -> dict[str, Any]
     return {**overrides, "events": resolved}
 
 
-def _load_with_overrides(path: Path, overrides: dict[str, Any]) -> Topology:
-    """Load a network file with top-level keys overridden. Roles are merged individually."""
+def _load_with_overrides(path: Path, overrides: dict[str, Any], network: Network) -> Topology:
+    """Load the file of `network` with top-level keys overridden. Roles are merged individually."""
     original = read_yaml(path).value
+    site = overrides.get("server")
+    has_own_host = network.server not in network.workers and not isinstance(original.get("workers"), int | dict)
+    if network.server and has_own_host and isinstance(site, str) and site in original.get("sites", ()):
+        # The server moves to that site. Its host would otherwise remain, as another worker.
+        for moved in move_host(network.sites, network.server, site):
+            original["sites"][moved.name] = {**original["sites"][moved.name], "hosts": list(moved.hosts)}
+        overrides["server"] = network.server
     if "server" in overrides:
         original.get("roles", {}).pop("server", None)
     roles = overrides.get("roles")
@@ -278,17 +287,19 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
         network,
         section.tcp.to_tcp(),
         events=tuple(event.to_event(network) for event in section.resolve_events()),
-        traffic=tuple(sender.to_traffic() for sender in section.traffic),
+        traffic=section.resolve_traffic(network),
         source=section.format_source(),
         coordinates={site: position for site, position in coordinates.items() if site in sites},
         legacy_names=section.get_legacy_names(),
         imports=tuple(dict.fromkeys(imports)),
         allows_unshaped=section.allows_unshaped,
         rates_note=section.describe_rates(),
+        sets_routes="routes" in value,
+        expects_traffic_on_all_links=section.expects_traffic_on_all_links,
     )
 
 
-def _select_schema(value: dict[str, Any]) -> type[Preset] | type[SitesSection]:
+def _select_schema(value: dict[str, Any]) -> type[NetworkSection]:
     """Select the section class for a network definition."""
     if "preset" in value:
         preset = match_choice(value["preset"], PRESETS)

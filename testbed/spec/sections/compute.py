@@ -12,7 +12,7 @@
       tokens_per_step: 4M                          global batch of a plan, whose step then follows from the device
       devices: 8                                   GPUs in each worker
       interconnect: 300 GB/s                       their NVLink or PCIe rate, for timing-only programs
-      slowdown: {w3: 2}                            constant factor per worker
+      slowdown: {w3: 2}                            constant factor per worker or site
       jitter: {lognormal: 0.1}                     random factor with mean 1 per step; or {pareto: 2}
       jitter: {trace: ./steps.csv}                 or measured factors; see `testbed.spec.importers.traces.step_trace`
       stragglers: {slowdown: 5, on: 10 s, off: 60 s}
@@ -26,17 +26,27 @@ Simultaneous factors multiply. The speed of a step is fixed when it starts. Fiel
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, Self, TypeAlias
 
 from pydantic import Field, ModelWrapValidatorHandler, PlainValidator, TypeAdapter, ValidationInfo, model_validator
 
+from testbed.network.model import Network
 from testbed.spec.catalogue import Context
 from testbed.spec.gpu import Gpu
 from testbed.spec.parsing.counts import parse_count
-from testbed.spec.parsing.diagnostics import Issue, KeyPath, field_error, format_unknown, quote, value_error
+from testbed.spec.parsing.diagnostics import (
+    Issue,
+    KeyPath,
+    field_error,
+    find_closest,
+    format_unknown,
+    quote,
+    raise_issues,
+    value_error,
+)
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.section import Section, accepts
 from testbed.spec.parsing.spelling import match_choice
@@ -148,7 +158,7 @@ def _parse_jitter(value: Any, info: ValidationInfo) -> Jitter:
 
 @accepts(float, list[float], dict[str, float])
 def _parse_slowdown(value: Any) -> float | tuple[float, ...] | dict[str, float]:
-    """Parse a single factor, a list of factors in rank order, or a mapping from worker names to factors."""
+    """Parse a single factor, a list of factors in rank order, or a mapping from workers or sites to factors."""
     if isinstance(value, dict):
         return TypeAdapter(dict[str, Factor]).validate_python(value)
     return TypeAdapter(tuple[Factor, ...]).validate_python(value) if isinstance(value, list) else _parse_factor(value)
@@ -178,7 +188,7 @@ class StragglersSection(Section):
 
 
 class ChangeSection(Section):
-    """A change of one worker's speed at a given time."""
+    """A change of speed at a given time, of one worker or of all workers at a site."""
 
     at: Annotated[Duration, Field(examples=["300 s"])]
     worker: Annotated[str, Field(examples=["w3"])]
@@ -230,16 +240,40 @@ class ComputeSection(Section):
             return handler(value)
         return handler({**value, "step": "1 s"}).model_copy(update={"step": 0.0})
 
-    def check_workers(self, workers: Sequence[str]) -> list[Issue]:
-        """Return issues for unknown workers and for a slowdown list of the wrong length."""
+    def check_workers(self, workers: Sequence[str], sites: Collection[str] = ()) -> list[Issue]:
+        """Return issues for names that are not `workers` or `sites`, and for a slowdown list of the wrong length."""
         names: list[tuple[KeyPath, str]] = [(("changes", i, "worker"), c.worker) for i, c in enumerate(self.changes)]
         if isinstance(self.slowdown, dict):
             names += [(("slowdown", name), name) for name in self.slowdown]
-        issues = [(loc, format_unknown(name, "a worker", workers)) for loc, name in names if name not in workers]
+        issues = []
+        for loc, name in names:
+            if name in workers or name in sites:
+                continue
+            if find_closest(name, sites) and not find_closest(name, workers):
+                issues.append((loc, format_unknown(name, "a worker or a site with workers", sites)))
+            else:
+                issues.append((loc, format_unknown(name, "a worker", workers)))
         if isinstance(self.slowdown, tuple) and len(self.slowdown) != len(workers):
             problem = f"expected one factor per worker ({len(workers)}), got {len(self.slowdown)}"
             issues.append((("slowdown",), f'{problem}; to slow down selected workers, use e.g. "{{w3: 2}}".'))
         return issues
+
+    def resolve_sites(self, network: Network) -> Self:
+        """Return a copy in which each site is replaced by its workers. A worker's own slowdown takes precedence."""
+        workers = set(network.workers)
+        sites = {site.name: [host for host in site.hosts if host in workers] for site in network.sites}
+        groups = {name: hosts for name, hosts in sites.items() if hosts and name not in workers}
+        raise_issues(self.check_workers(network.workers, groups))
+
+        changes = []
+        for change in self.changes:
+            for worker in groups.get(change.worker, [change.worker]):
+                changes.append(change.model_copy(update={"worker": worker}))
+        slowdown = self.slowdown
+        if isinstance(slowdown, dict):
+            by_site = {worker: factor for name, factor in slowdown.items() for worker in groups.get(name, ())}
+            slowdown = by_site | {name: factor for name, factor in slowdown.items() if name in workers}
+        return self.model_copy(update={"slowdown": slowdown, "changes": tuple(changes)})
 
     def derive_step(self, parameters: int, workers: Sequence[str]) -> Self:
         """Return a copy whose step time follows from `tokens_per_step`, if that is given."""

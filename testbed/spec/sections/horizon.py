@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import (
     Field,
     ValidationInfo,
+    ValidatorFunctionWrapHandler,
     field_validator,
 )
 
@@ -19,13 +20,19 @@ MAX_DURATION = 9e9
 """Maximum run duration in seconds, limited by 64-bit nanosecond clocks."""
 MAX_EVALUATIONS = 10_000_000
 """Maximum number of evaluations per run; more would take days."""
+DEFAULT_EVALUATIONS = 200
+_FROM_TIME = float("nan")
+"""Marks an omitted `evaluate_every`. A file cannot contain this object."""
 
 
 class HorizonSection(Section):
     """Stopping criteria and evaluation schedule."""
 
     time: Annotated[Duration, Field(gt=0, examples=["120 s"])]
-    evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])]
+    evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])] = Field(
+        default=_FROM_TIME, validate_default=True
+    )
+    """Interval between evaluations. Defaults to 1/200 of `time`."""
     target: TargetKey
     """Target test accuracy, or the target value of a named metric."""
     until_target: bool = False
@@ -59,6 +66,13 @@ class HorizonSection(Section):
             problem = f"{interval:g} s gives more than {MAX_EVALUATIONS:,} evaluations in {time:g} s"
             raise ValueError(f"{problem}; use at least {time / MAX_EVALUATIONS:g} s.")
         return interval
+
+    @field_validator("evaluate_every", mode="wrap")
+    @classmethod
+    def _derive_interval(cls, value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
+        if value is _FROM_TIME:
+            return info.data.get("time", 0.0) / DEFAULT_EVALUATIONS
+        return handler(value)
 
     @field_validator("sustain")
     @classmethod

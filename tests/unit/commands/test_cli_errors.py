@@ -61,9 +61,7 @@ def folder(tmp_path: Path) -> Path:
          '2: network.roles.worker: reserved role name; list workers under "network.workers".'),
         (DELAY, f"{DELAY}, roles: {{class: w1}}",
          '2: network.roles.class: invalid role "class"; use the name of an algorithm method, e.g. "monitor".'),
-        (DELAY, f"{DELAY}, role: {{gg: w1}}", '2: network.role: "role" is not a known key; did you mean "roles"? '
-         "Choices: connection_bandwidth, controller, coordinates, ecmp, ecn, events, forwarding, lan, links, mtu, "
-         "name, nat, places, preset, processing, roles, source, tcp, traffic, workers."),
+        (DELAY, f"{DELAY}, role: {{gg: w1}}", '2: network.role: "role" is not a known key; did you mean "roles"?'),
         ("{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}",
          "{sites: {a: {hosts: [s, w1]}}, server: [s, w1]}",
          "2: network.server: expected a string, got a list."),

@@ -177,3 +177,22 @@ def test_hint_for_a_measurement_file_is_an_option(tmp_path: Path) -> None:
     output = run_cli(tmp_path, "network", "check", "pings.csv", *option).stdout
     assert "the experiment must set the default_bandwidth" in output
     assert 'RTT: "latency" in ms (assumed), 20 ms to 40 ms' in output and 'ignored columns: "by"' in output
+
+
+@pytest.mark.parametrize("command", [("check",), ("network", "show")])
+def test_experiment_shows_paths_and_idle_links(tmp_path: Path, command: tuple[str, ...]) -> None:
+    (tmp_path / "x.yaml").write_text("""
+network:
+  sites: {a: {hosts: [server]}, b: {hosts: [w1]}, c: {hosts: [w2]}}
+  links: [{between: [a, b], rtt: 10 ms}, {between: [b, c], rtt: 20 ms}, {between: [a, c], rtt: 40 ms}]
+  bandwidth: 5 Mbit/s
+  server: a
+workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1}
+compute: {step: 40 ms, slowdown: {c: 2}}
+algorithms: [ssgd]
+horizon: {time: 10 s, target: 80%}
+engine: sim
+""")
+    result = run_cli(tmp_path, *command, "x.yaml")
+    assert result.returncode == 0 and "routes: fewest-links" in result.stderr
+    assert "c w2 80 ms 30 ms 5 Mbit/s 0% via b" in " ".join(result.stdout.split())

@@ -113,7 +113,8 @@ def _draw_panels(fig: FigureLike, summary: SweepSummary, columns: int) -> None:
     others = [axis for axis in matrix if axis != x_axis]
     cells = list(product(*(matrix[axis] for axis in others)))
     styles = assign_styles(sorted(summary.algorithms), summary.controls, summary.display_names)
-    frame, (x_label, ticks) = summary.to_frame(), format_axis(x_axis, matrix[x_axis])
+    frame = summary.to_frame()
+    x_label, ticks = format_axis(x_axis, matrix[x_axis], summary.axis_links.get(x_axis, ""))
     low, high = _compute_limits(frame)
     for panel, fixed in zip(paper.add_panels(fig, len(cells), columns, sharex=True, sharey=True), cells, strict=True):
         rows = frame

@@ -23,48 +23,24 @@ from testbed.network.routes import find_site_paths, list_hops
 from testbed.spec.importers.backbones import graph_attributes, measurements
 from testbed.spec.importers.backbones.graph_file import load_graph
 from testbed.spec.importers.backbones.topohub import load_topohub
-from testbed.spec.network.events import Events
-from testbed.spec.network.imports import ImportKeys, import_file
+from testbed.spec.network.imports import ImportKeys, MissingValues, import_file
 from testbed.spec.network.links import check_connection_rate
-from testbed.spec.network.presets import MAX_WORKERS, Preset
+from testbed.spec.network.placement import parse_worker_counts
+from testbed.spec.network.presets import Preset
 from testbed.spec.parsing.diagnostics import field_error, format_expected, format_unknown, quote, raise_issues
 from testbed.spec.parsing.file_formats import GRAPH_SUFFIXES
-from testbed.spec.parsing.section import accepts
 from testbed.spec.parsing.site_names import clean_name
-from testbed.spec.parsing.units import RATE, Duration, Rate, format_quantity
+from testbed.spec.parsing.units import RATE, format_quantity
 
 BACKBONE_RATE = 1e11
 """Default capacity in bit/s of a link whose measured bandwidth is a limit per connection."""
 _SITE = "a site of this network"
-_WORKERS_SYNTAX = "a worker count such as 8 or counts per site such as {paris: 2, tokyo: 1}"
-
-
-@accepts(int, dict[str, int])
-def _parse_workers(value: Any) -> int | dict[str, int]:
-    """Parse a total number of workers or a mapping from sites to counts."""
-    counts = {(site,): count for site, count in value.items()} if isinstance(value, dict) else {(): value}
-    raise_issues(
-        (loc, format_expected(_WORKERS_SYNTAX, count))
-        for loc, count in counts.items()
-        if type(count) is not int or not 0 <= count <= MAX_WORKERS
-    )
-    if not sum(counts.values()):
-        raise ValueError(f"at least one worker is required; use {_WORKERS_SYNTAX}.")
-    return value  # type: ignore[no-any-return]  # checked above
 
 
 class BackboneSection(Preset):
-    """A network on a backbone; by default with one worker per site and the server at the first worker's site.
+    """A network on a backbone; by default with one worker per site and the server at the first worker's site."""
 
-    `bandwidth` overrides the bandwidth of every backbone link, and `slowdown` divides it.
-    """
-
-    workers: Annotated[int | dict[str, int] | None, PlainValidator(_parse_workers), Field(examples=["8"])] = None
-    server: Annotated[str | None, Field(examples=["paris"])] = None
-    """The server's site."""
-    rate: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
-    slow: Annotated[float, Field(gt=0, examples=["100"])] = 1.0
-    """Bandwidth divisor. The field name is a legacy YAML key; files should use `slowdown`."""
+    workers: Annotated[int | dict[str, int] | None, PlainValidator(parse_worker_counts), Field(examples=["8"])] = None
     name: str = ""
     """Network name; defaults to the name of the backbone."""
 
@@ -76,9 +52,6 @@ class BackboneSection(Preset):
         """Resolve a site name or alias. Unknown names are returned unchanged."""
         backbone, name = self.get_backbone(), clean_name(label)
         return name if name in backbone.sites else backbone.aliases.get(name.casefold(), label)
-
-    def resolve_events(self) -> Events:
-        return tuple(event.rename_sites(self.resolve_site) for event in self.events)
 
     def format_source(self) -> str:
         return "; ".join(filter(None, [self.source, self.get_backbone().note]))
@@ -138,13 +111,8 @@ class BackboneSection(Preset):
         return by_site
 
 
-class ImportedSection(BackboneSection, ImportKeys):
+class ImportedSection(BackboneSection, ImportKeys, MissingValues):
     """A backbone from the user's file, which may lack some measurements."""
-
-    default_bandwidth: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
-    """Bandwidth of the links for which the file has none."""
-    default_delay: Annotated[Duration | None, Field(examples=["20 ms"])] = None
-    """One-way delay of the links for which the file has none."""
 
     def get_default_rate(self, workers: Mapping[str, int], server: str) -> float | None:
         """Return `default_bandwidth` or, if all hosts are limited, the sum of their uplink rates."""
@@ -207,7 +175,7 @@ class MatrixSection(ImportedSection):
         return tuple(site for site in self.matrix.sites if site in largest)
 
     def build(self) -> Network:
-        network = super().build()
+        network = self.apply_routes(super().build())
         if self._is_complete:
             return network
         named = {site for event in self.resolve_events() for site in (event.site, *(event.between or ()))}

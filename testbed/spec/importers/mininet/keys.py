@@ -8,14 +8,15 @@ import unicodedata
 from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
 from pydantic import Field, PlainValidator, ValidationInfo
 
 from testbed.spec.importers.mininet.topo import Topo, load_topo, split_reference
-from testbed.spec.network.events import Events
 from testbed.spec.network.importer_version import LATEST_VERSION, get_default_version
-from testbed.spec.network.presets import MAX_WORKERS, Preset
+from testbed.spec.network.imports import MissingValues
+from testbed.spec.network.placement import MAX_WORKERS
+from testbed.spec.network.presets import Preset
 from testbed.spec.network.sites import MAX_HOST_NAME
 from testbed.spec.parsing.diagnostics import (
     field_errors,
@@ -27,7 +28,6 @@ from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.file_formats import is_topo_reference
 from testbed.spec.parsing.paths import read_relative
 from testbed.spec.parsing.site_names import MAX_SITE_NAME, clean_name
-from testbed.spec.parsing.units import Duration, Rate
 
 
 def _parse_arguments(value: Any) -> dict[str, Any] | list[Any]:
@@ -72,7 +72,7 @@ def _load_topo(value: Any, info: ValidationInfo) -> Topo:
     return read_relative(file, info.context, load, "a Mininet topology")
 
 
-class MininetKeys(Preset):
+class MininetKeys(Preset, MissingValues):
     """The keys of `MininetSection`."""
 
     allows_unshaped = True
@@ -81,12 +81,6 @@ class MininetKeys(Preset):
     workers: Annotated[int | tuple[str, ...] | None, PlainValidator(_parse_workers), Field(examples=["[h2, h3]"])] = (
         None
     )
-    rate: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
-    slow: Annotated[float, Field(gt=0, examples=["100"])] = 1.0
-    """Bandwidth divisor. The field name is a legacy YAML key; files should use `slowdown`."""
-    default_bandwidth: Annotated[Rate | None, Field(examples=["100 Mbit/s"])] = None
-    default_delay: Annotated[Duration | None, Field(examples=["20 ms"])] = None
-    routes: Annotated[Literal["least-delay", "fewest-links"], Field(examples=["least-delay"])] = "least-delay"
     name: str = ""
     """Network name; defaults to the name of the topology."""
     args: Annotated[dict[str, Any] | list[Any], PlainValidator(_parse_arguments), Field(examples=["{n: 4}"])] = Field(
@@ -101,8 +95,8 @@ class MininetKeys(Preset):
     """Whether a host's link with a delay stops its senders. In Mininet, it queues and drops like a switch's port."""
     mininet: Annotated[Topo, PlainValidator(_load_topo), Field(examples=["./topo.py:MyTopo"])]
 
-    def resolve_events(self) -> Events:
-        return tuple(event.rename_sites(self.rename) for event in self.events)
+    def resolve_site(self, label: str) -> str:
+        return self.rename(label)
 
     @property
     def applies_static_arp(self) -> bool:

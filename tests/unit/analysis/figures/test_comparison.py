@@ -183,7 +183,8 @@ def test_subtitle_shows_unscaled_bandwidth(tmp_path: Path) -> None:
     event = Event("moment", (("s", "w1"),), {"at": 9.0, "rate": 1e6})
     specs = {key: replace(run, workload=workload, events=(event,)) for key, run in results.specs.items()}
     text = " ".join(format_subtitle(replace(results, specs=specs))).replace("\N{EN DASH}", "-")
-    assert "demo: 2 workers, star, 1.5-15 Gbit/s, " in text and "from 9 s s to w1 at 150 Mbit/s" in text
+    assert "demo: 2 workers, star, 1.5-15 Gbit/s, " in text
+    assert "from 9 s the link between s and w1 at 150 Mbit/s" in text
     assert "padded to a 5 MB model; for speed, the payload and all bandwidths were divided by 150" in text
 
 

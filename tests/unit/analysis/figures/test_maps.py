@@ -8,18 +8,22 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import pytest
+from matplotlib.backends.backend_agg import FigureCanvasAgg
+from matplotlib.figure import Figure
 
 from testbed.analysis.figures.comparison import plot_time_to_accuracy
 from testbed.analysis.figures.drawing import map_layout as layout
 from testbed.analysis.figures.drawing.worker_groups import average_similar_workers
+from testbed.analysis.figures.network_panel import draw_network
 from testbed.analysis.figures.paper.breakdown import plot_breakdown
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.report.heatmaps import plot_link_utilisation
 from testbed.analysis.report.network_map import build_network_map
-from testbed.network.model import Channel, Link
+from testbed.network.model import Channel, Link, Network
 from testbed.paths import NETWORKS
 from testbed.record import load_results
 from testbed.spec.network.topology import load_topology
+from testbed.spec.run import Compute
 from tests.support.result_factory import FakeRun, build_star
 
 
@@ -68,3 +72,30 @@ def test_figures_of_many_workers_have_a_bounded_size(tmp_path: Path) -> None:
 def test_grouping_keeps_the_label_skew() -> None:
     counts = pd.DataFrame([[6, 0] * 200, [0, 6] * 200])
     assert average_similar_workers(counts).to_numpy().tolist() == [[6] * 20 + [0] * 20, [0] * 20 + [6] * 20]
+
+
+def draw_panel(network: Network, compute: Compute) -> tuple[list[str], list[int]]:
+    """Return the lines of text in the main figure's network panel, and the sizes of its groups of dashed links."""
+    figure = Figure(figsize=(3, 4))
+    FigureCanvasAgg(figure)
+    axes = figure.add_axes((0, 0.25, 1, 0.75))
+    draw_network(axes, network, compute=compute)
+    dashed = [len(lines.get_paths()) for lines in axes.collections if lines.get_linestyle()[0][1]]
+    return [line for text in axes.texts for line in text.get_text().splitlines()], dashed
+
+
+def test_panel_shows_step_times_if_they_differ() -> None:
+    network = load_topology(NETWORKS / "aws4.yaml").network
+    lines, dashed = draw_panel(network, Compute(0.3, (1, 2, 3, 1, 1, 3, 2, 1)))
+    assert {"w1: 300 ms", "w2: 600 ms", "w6: 900 ms", "sites show step times of 300\N{EN DASH}900 ms"} <= set(lines)
+    assert not dashed
+    assert not any("step" in line for line in draw_panel(network, Compute(0.3, (2,) * 8))[0])
+
+
+def test_maps_mark_idle_links() -> None:
+    network = load_topology(NETWORKS / "aws4.yaml", {"workers": 3}).network  # Sydney has no host
+    lines, dashed = draw_panel(network, Compute(0.3))
+    assert dashed == [3] and "dashed: no route uses the link" in lines
+    assert "5.25" in lines and "3.81" not in lines
+    chart = build_network_map(network, [pd.DataFrame()])
+    assert chart is not None and [text for *_, text in chart.bandwidths].count("unused") == 3

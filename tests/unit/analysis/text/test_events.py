@@ -16,7 +16,8 @@ LINKS = (("hub", "a"), ("hub", "b"))
     [
         (Event("wandering", LINKS, {"start": 0, "period": 300, "least": 2, "most": 100}),
          "every 300 s another link 2\N{EN DASH}100x slower"),
-        (Event("moment", LINKS[:1], {"at": 60, "lasts": 30, "slow": 20}), "from 60 s hub to a 20x slower for 30 s"),
+        (Event("moment", LINKS[:1], {"at": 60, "lasts": 30, "slow": 20}),
+         "from 60 s the link between hub and a 20x slower for 30 s"),
         (Event("moment", LINKS, {"at": 90, "delay": 0.2, "loss": 0.01}), "from 90 s 2 links with 200 ms and 1% loss"),
         (Event("moment", LINKS, {"at": 120, "loss": 1.0}), "from 120 s 2 links cut"),
         (Event("bursts", LINKS, {"every": 60, "last": 2, "loss": 0.2}), "bursts of 20% loss on 2 links"),

@@ -11,6 +11,8 @@ from testbed.analysis.checks.fairness import check_knowledge, find_ranked_struct
 from testbed.analysis.checks.network import find_tied_routes
 from testbed.network.model import Channel, Link, Network, Site, Tcp
 from testbed.record.results import create_empty_results
+from testbed.spec.loader.network_checks import check_idle_links
+from testbed.spec.network.topology import Topology
 from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, star
 
@@ -23,10 +25,13 @@ def build_diamond(first: Channel, second: Channel) -> Network:
 
 @pytest.mark.parametrize(
     ("second", "severities"),
-    [(Channel(1e8, 0.005), ["warning"]), (Channel(1e7, 0.005), ["warning"]), (Channel(1e8, 0.006), [])],
+    [(Channel(1e8, 0.005), ["warning"]), (Channel(1e7, 0.005), ["note"]), (Channel(1e8, 0.006), [])],
 )
 def test_tied_routes_are_named(second, severities):
-    caveats = list(find_tied_routes(build_diamond(Channel(1e7, 0.005), second)))
+    network = build_diamond(Channel(1e7, 0.005), second)
+    caveats = list(find_tied_routes(network))
+    (idle,) = check_idle_links(Topology(network, Tcp()))
+    assert (idle.severity == "warning") == bool(severities)
     assert [caveat.severity for caveat in caveats] == severities
     assert all("takes d > b > a, and never d > c > a" in caveat.text for caveat in caveats)
 

@@ -186,7 +186,7 @@ def test_netmax_racks_has_one_slow_link() -> None:
         ("{topohub: Abilene}", 'topohub: "Abilene" is not a topohub network; did you mean "topozoo/Abilene"?'),
         ("{matrix: none.csv}", 'matrix: no such file: "none.csv"; expected a CSV file, relative to '),
         ("{matrix: mine.gml}", 'matrix: "mine.gml" is a graph, not a table; use "graph: mine.gml".'),
-        ("./mine.CSV", '"./mine.CSV" is a latency table; use "{matrix: mine.CSV}".'),
+        ("./mine.CSV", 'matrix: no such file: "./mine.CSV"; expected a CSV file, relative to '),
         ("./none.yaml", 'no such network file: "./none.yaml"; paths are relative to '),
     ],
 )

@@ -168,7 +168,8 @@ def test_every_quantity_changes_the_link(tmp_path: Path) -> None:
         0: [(4e6, 0.02, 0), (40e6, 0.02, 0)], 2: [(1e6, 0.1, 0.02), (20e6, 0.1, 0.02)],
         4: [(1e6, 0.1, 1), (20e6, 0.1, 1)], 5: [(4e6, 0.02, 0), (40e6, 0.02, 0)],
     }  # fmt: skip
-    assert describe_events(topology.events) == "bandwidth, delay and loss from a trace on site1 to hub"
+    text = describe_events(topology.events)
+    assert text == "bandwidth, delay and loss from a trace on the link between site1 and hub"
     scaled = scale_event(topology.events[0], 0.5).series
     assert (scaled["up"][0], scaled["delay"][0]) == ((0, 2e6), (0, 0.02))
 

@@ -1,4 +1,4 @@
-"""Links that events slowed down, and whether any model crossed them."""
+"""Links that events slowed down, as earlier versions found them; see `analysis.measures.validity.disturbances`."""
 
 from __future__ import annotations
 

@@ -1,0 +1,102 @@
+"""Warnings about networks that differ from what their author probably meant."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from testbed.analysis.text.environment import describe_network
+from testbed.paths import NETWORKS
+from testbed.runner.loading import read_document
+from testbed.spec.loader.ineffective_settings import check_keys
+from testbed.spec.loader.network_checks import check_idle_links, check_networks
+from testbed.spec.network.topology import load_topology, parse_topology
+from testbed.spec.parsing.yaml_loader import Document
+
+TRIANGLE = {
+    "sites": {"a": {"hosts": ["server", "w1"]}, "b": {"hosts": ["w2"]}, "c": {"hosts": ["w3"]}},
+    "links": [
+        {"between": ["a", "b"], "bandwidth": "100 Mbit/s", "rtt": "130 ms"},
+        {"between": ["b", "c"], "bandwidth": "100 Mbit/s", "rtt": "100 ms"},
+        {"between": ["a", "c"], "bandwidth": "10 Mbit/s", "rtt": "240 ms", "loss": "0.5%"},
+    ],
+    "server": "server",
+}
+DIRECT = TRIANGLE | {"routes": "fewest-links"}
+
+
+def list_warnings(network: dict, **sections) -> list[str]:
+    experiment = {
+        "network": network,
+        "workload": {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1},
+        "compute": {"step": "40 ms"},
+        "algorithms": ["fedavg"],
+        "horizon": {"time": "10 s", "target": "80%"},
+    }
+    sweep = read_document(Document("x.yaml", experiment | sections), Path("x.yaml"))
+    return [str(caveat) for caveat in [*check_networks(sweep), *check_keys(sweep)] if caveat.severity == "warning"]
+
+
+@pytest.mark.parametrize("keys", [{}, {"forwarding": "sdn"}])
+def test_bypassed_link_is_named_with_its_detour(keys: dict) -> None:
+    (warning,) = list_warnings(TRIANGLE | keys)
+    assert "a\N{EN DASH}c link: traffic takes the shorter way a > b > c (RTT 230 ms instead of 240 ms)" in warning
+    assert '"routes: fewest-links"' in warning
+
+
+@pytest.mark.parametrize(("routes", "severities"), [("least-delay", ["note"]), ("fewest-links", [])])
+def test_chosen_routes_get_no_warning(routes: str, severities: list[str]) -> None:
+    caveats = check_idle_links(parse_topology(TRIANGLE | {"routes": routes}, []))
+    assert [caveat.severity for caveat in caveats] == severities
+
+
+@pytest.mark.parametrize("path", sorted(NETWORKS.glob("*.yaml")), ids=lambda path: path.stem)
+def test_built_in_networks_use_all_links(path: Path) -> None:
+    assert not list(check_idle_links(load_topology(path)))
+
+
+@pytest.mark.parametrize("name", ["aws10", "centres", "abilene"])
+def test_links_of_sites_without_workers_get_a_note(name: str) -> None:
+    (caveat,) = check_idle_links(parse_topology({"use": name, "workers": 2}, [NETWORKS]))
+    assert caveat.severity == "note"
+
+
+def test_captions_leave_out_idle_links() -> None:
+    assert describe_network(parse_topology(TRIANGLE, []).network).endswith(
+        "custom, 100 Mbit/s, RTT to the server 130\N{EN DASH}230 ms"
+    )
+    assert "loss 0\N{EN DASH}0.5%" in describe_network(parse_topology(DIRECT, []).network)
+
+
+@pytest.mark.parametrize(
+    ("event", "keys", "algorithm", "alternative"),
+    [
+        ({"between": ["a", "c"], "cut": True}, {}, "fedavg", "c > b > a"),
+        ({"between": ["a", "c"], "flap": "1 s"}, {}, "fedavg", "c > b > a"),
+        ({"between": ["b", "c"], "cut": True}, {}, "allreduce", "b > a > c"),
+        ({"between": ["b", "c"], "cut": True}, {}, "fedavg", ""),
+        ({"site": "c", "cut": True}, {}, "allreduce", ""),
+        ({"between": ["a", "c"], "cut": True}, {"forwarding": "sdn"}, "fedavg", ""),
+    ],
+)
+def test_cut_with_an_alternative_suggests_sdn(event: dict, keys: dict, algorithm: str, alternative: str) -> None:
+    warnings = list_warnings(DIRECT | keys | {"events": [{"at": "1 s", **event}]}, algorithms=[algorithm])
+    assert len(warnings) == bool(alternative)
+    assert all(f'{alternative} is intact; "forwarding: sdn"' in warning for warning in warnings)
+
+
+@pytest.mark.parametrize(("rate", "warns"), [(1, False), (25, True), (100, False)])
+def test_event_that_raises_the_slow_direction(rate: int, warns: bool) -> None:
+    link = {"bandwidth": "50 Mbit/s", "rtt": "30 ms", "up": {"bandwidth": "2 Mbit/s"}}
+    events = [{"at": "1 s", "site": "hub", "bandwidth": f"{rate} Mbit/s"}]
+    warnings = list_warnings({"preset": "star", "workers": 2, "links": link, "events": events})
+    assert len(warnings) == warns
+    assert all("from 2 Mbit/s to 25 Mbit/s" in warning and '"slowdown"' in warning for warning in warnings)
+
+
+def test_batch_size_that_costs_no_time() -> None:
+    matrix = {"workload.batch_size": [8, 128]}
+    (warning,) = list_warnings(DIRECT, matrix=matrix)
+    assert '"step: {base: 0 ms, sample: 5 ms}"' in warning
+    assert not list_warnings(DIRECT, matrix=matrix, compute={"step": {"base": "0 ms", "sample": "5 ms"}})
