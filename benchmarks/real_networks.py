@@ -4,18 +4,21 @@
 
 The measurements and their sources are in reference/measurements.yaml. The inputs are the published latencies, rates and
 sizes. Only hivemind's hosts are calibrated, on two further points per model. iperf 2 and iperf3 must be installed.
+A sensitive point is the median of three seeds. With sets, --save replaces only those in the file.
 """
 
 from __future__ import annotations
 
 import json
 import math
+import platform
 import re
 import shlex
 import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import combinations, count
 from pathlib import Path
@@ -26,12 +29,17 @@ from typing import Any, NamedTuple
 import yaml
 from checkpoint import Checkpoint, make_parser
 
+from testbed.engines.preflight import require_kernel
+from testbed.engines.programs.prepare import prepare_programs
+from testbed.engines.programs.supervisor import OutputLine, run_programs
+from testbed.engines.virtual.guest import GUEST_ENV
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
 from testbed.network.model import FRAME_SIZE, MSS
 from testbed.network.nccl import AWS_STREAMS
 from testbed.record.revisions import REVISION_LOG
 from testbed.record.tables import read_rows
 from testbed.runner.loading import read_single
+from testbed.runner.programs import read_programs
 from testbed.tools.calibrate.differential_runs import TIMEOUT, run_in_temp_dir
 from testbed.tools.studies.manual.real_networks import MeasurementSet, Predictions, format_predictions
 
@@ -43,6 +51,10 @@ WINDOW = 3 * 2**20
 AWS_MTU, NCCL_STREAMS = 9001, AWS_STREAMS
 """Defaults between AWS machines."""
 MICRO_BATCHES = 64
+NUM_SEEDS = 3
+"""Seeds of a sensitive point."""
+PATH = GUEST_ENV["PATH"]
+"""The programs' PATH. Searching it takes microseconds of virtual time, which can move a sensitive point."""
 ZONE = DATA["cloud"]["zone"]
 MACHINE_BANDWIDTH = f"{ZONE['goodput'] * FRAME_SIZE / MSS:.0f} Mbit/s"
 
@@ -57,6 +69,8 @@ class Point(NamedTuple):
     formula: float
     experiment: Settings
     predict: Callable[[Path], float]
+    is_sensitive: bool = False
+    """Whether the prediction depends on the seed, through random loss or the time at which programs start."""
 
 
 def time_algorithm(combine: Callable[[list[float]], float], file: Path) -> float:
@@ -75,11 +89,16 @@ def time_pipeline(file: Path) -> float:
 
 def read_output(pattern: str, file: Path) -> float:
     """Run programs and return the last number in their output that matches `pattern`."""
-    command = [sys.executable, "-m", "testbed", "exec", str(file)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False, cwd=file.parent)
-    if done.returncode:
-        raise RuntimeError(done.stdout + done.stderr)
-    return float(re.findall(pattern, done.stdout + done.stderr)[-1])
+    run, (entry,) = read_programs(file)
+    run = replace(run, algorithm=entry)
+    directory = str(file.parent)
+    programs = prepare_programs(entry.programs, run, directory, [f"PATH={PATH}"])
+    lines: list[OutputLine] = []
+    outcome = run_programs(require_kernel([run]), run, programs, directory, timeout=TIMEOUT, on_line=lines.append)
+    output = "\n".join(f"{line.name} {line.text}" for line in lines)
+    if outcome.error or any(outcome.exit_codes.values()):
+        raise RuntimeError(f"{output}\n{outcome.error or outcome.exit_codes}")
+    return float(re.findall(pattern, output)[-1])
 
 
 def make_training(network: Settings, file: str, payload: str, **hyper: float) -> Settings:
@@ -143,7 +162,8 @@ def list_gloo() -> Iterator[Point]:
         copies = {"send": 1, "broadcast": machines - 1}.get(operation, 2 * (machines - 1) / machines)
         formula = copies * 8 * mib * 2**20 / min(rate, compute_window_rate(2 * delay)) / 1e3
         label = f"{operation}, {mib} MiB, {machines} x {rate} Mbit/s, {2 * delay} ms"
-        yield Point(label, milliseconds, formula, experiment, partial(read_output, r"milliseconds: (\S+)"))
+        read = partial(read_output, r"milliseconds: (\S+)")
+        yield Point(label, milliseconds, formula, experiment, read, is_sensitive=machines == 8)
 
 
 def list_nccl(is_paced: bool = False) -> Iterator[Point]:
@@ -244,9 +264,9 @@ def list_bottleneck(key: str) -> Iterator[Point]:
         link = {"bandwidth": f"{rate} Mbit/s", "delay": "0.1 ms", "queue": f"{queue} KiB"}
         link |= {"backward": {"bandwidth": "10 Gbit/s", "delay": f"{rtt} ms"}}
         label = f"{congestion}, {queue} KiB, {rate} Mbit/s, {rtt} ms"
-        yield make_iperf3(
-            label, goodput, rate * MSS / FRAME_SIZE, link, {"congestion": congestion, "buffer": "200 MiB"}
-        )
+        tcp = {"congestion": congestion, "buffer": "200 MiB"}
+        point = make_iperf3(label, goodput, rate * MSS / FRAME_SIZE, link, tcp)
+        yield point._replace(is_sensitive=key == "shallow" and rate >= 500)
 
 
 def list_loss() -> Iterator[Point]:
@@ -254,7 +274,9 @@ def list_loss() -> Iterator[Point]:
         link = {"bandwidth": "2.5 Gbit/s", "rtt": "140 ms", "forward": {"loss": f"{percent}%"}}
         mathis = 8 * MSS / 140e3 * math.sqrt(1.5 / (percent / 100))  # Mathis et al., 1997
         formula = compute_window_rate(140) if congestion == "bbr" else mathis
-        yield make_iperf3(f"{congestion}, {percent}%", goodput, formula, link, STOCK | {"congestion": congestion})
+        label = f"{congestion}, {percent}% loss"
+        point = make_iperf3(label, goodput, formula, link, STOCK | {"congestion": congestion})
+        yield point._replace(is_sensitive=True)
 
 
 SETS: dict[str, tuple[str, Callable[[], Iterator[Point]], str, str]] = {
@@ -306,11 +328,73 @@ PACED = {"nccl": partial(list_nccl, True), "diloco": partial(list_diloco, True)}
 """The sets that `--ring-pacing` changes."""
 
 
-def predict(point: Point) -> float:
+def predict(point: Point, seed: int | None = None) -> float:
+    experiment = point.experiment
+    if seed is not None:
+        experiment = experiment | {"seeds": [seed]}
     with TemporaryDirectory() as directory:
         file = Path(directory, "reference.yaml")
-        file.write_text(yaml.safe_dump(point.experiment, sort_keys=False))
+        file.write_text(yaml.safe_dump(experiment, sort_keys=False))
         return point.predict(file)
+
+
+def describe_software() -> str:
+    """Name the builds and versions that can shift events by microseconds."""
+    iperf3 = subprocess.check_output(["iperf3", "--version"], text=True, timeout=60, env={"PATH": PATH})
+    python = ".".join(platform.python_version_tuple()[:2])
+    kernel = require_kernel([]).parent.name  # includes a digest of the source and the compiler
+    return f"{kernel}, Python {python}, iperf {iperf3.split()[1]}"
+
+
+def round_value(value: float) -> float:
+    return float(f"{value:.5g}")
+
+
+def predict_set(name: str, checkpoint: Checkpoint, is_paced: bool) -> MeasurementSet:
+    """Predict and print the points of a set."""
+    unit, list_points, _, _ = SETS[name]
+    print(f"\n{f'{name} ({unit})':52}{'measured':>10}{'testbed':>10}{'error':>8}{'formula':>10}{'error':>8}")
+    if is_paced:
+        list_points = PACED.get(name, list_points)
+    points: dict[str, Sequence[float]] = {}
+    samples: dict[str, Sequence[float]] = {}
+    for point in list_points():
+        values = []
+        for seed in range(1, NUM_SEEDS + 1) if point.is_sensitive else [1]:
+            key = json.dumps([len(REVISION_LOG), compute_guest_digest(), point.experiment, seed])
+            values.append(checkpoint.get(key, partial(predict, point, seed)))
+        value = median(values)
+        label = f"{point.label} ({len(points) + 1})" if point.label in points else point.label
+        points[label] = [round_value(number) for number in (point.measured, value, point.formula)]
+        line = f"{label:52}{point.measured:10.4g}{value:10.4g}{value / point.measured - 1:+8.1%}"
+        line += f"{point.formula:10.4g}{point.formula / point.measured - 1:+8.1%}"
+        if point.is_sensitive:
+            samples[label] = [round_value(number) for number in values]
+            line += f"  seeds: {min(values):.4g} to {max(values):.4g}"
+        print(line, flush=True)
+    measurements = MeasurementSet("", "", points, samples=samples, software=describe_software())
+    return describe_set(name, replace(measurements, num_revisions=len(REVISION_LOG)))
+
+
+def describe_set(name: str, measurements: MeasurementSet) -> MeasurementSet:
+    """Add to the predictions of a set what the manual says about it."""
+    unit, list_points, title, formula = SETS[name]
+    return replace(
+        measurements,
+        title=title,
+        formula=formula,
+        unit=unit,
+        informed_design=name in INFORMED_DESIGN,
+        is_calibrated=name in CALIBRATED,
+        is_real_wan=name in REAL_WAN,
+        runs_programs=any("programs" in point.experiment for point in list_points()),
+    )
+
+
+def merge_sets(stored: Predictions, sets: dict[str, MeasurementSet]) -> Predictions:
+    """Replace some of the stored sets. The others stay as current or as out of date as they were."""
+    kept = dict(zip(SETS, stored.sets, strict=True))
+    return replace(stored, sets=[describe_set(name, item) for name, item in (kept | sets).items()])
 
 
 def main() -> None:
@@ -324,37 +408,21 @@ def main() -> None:
         parser.error("--save stores the errors of the default settings; omit --ring-pacing")
     if unknown := [name for name in args.sets if name not in SETS]:
         parser.error(f"unknown set {unknown[0]}; choose from {', '.join(SETS)}")
+    stored = None
     if args.save and args.sets:
-        parser.error("--save stores the whole table; omit the sets")
+        stored = Predictions.read(args.save) if args.save.is_file() else None
+        if stored is None or len(stored.sets) != len(SETS):
+            parser.error(f"--save: {args.save} lacks the other sets; omit the sets")
     if args.save and (args.save.is_dir() or not args.save.parent.is_dir()):
         parser.error(f"--save: cannot write {args.save}; name a file in an existing directory")
-    if missing := [name for name in ("iperf", "iperf3") if not shutil.which(name)]:
+    if missing := [name for name in ("iperf", "iperf3") if not shutil.which(name, path=PATH)]:
         parser.error(f"{missing[0]} is not installed; on Debian, run: sudo apt-get install iperf iperf3")
-    checkpoint, sets = Checkpoint(args.output, args.budget), []
-    for name in args.sets or SETS:
-        unit, list_points, title, formula = SETS[name]
-        print(f"\n{f'{name} ({unit})':52}{'measured':>10}{'testbed':>10}{'error':>8}{'formula':>10}{'error':>8}")
-        if args.ring_pacing:
-            list_points = PACED.get(name, list_points)
-        points: dict[str, Sequence[float]] = {}
-        for point in list_points():
-            key = json.dumps([len(REVISION_LOG), compute_guest_digest(), point.experiment])
-            value = checkpoint.get(key, partial(predict, point))
-            label = f"{point.label} ({len(points) + 1})" if point.label in points else point.label
-            points[label] = [float(f"{number:.5g}") for number in (point.measured, value, point.formula)]
-            values = f"{point.measured:10.4g}{value:10.4g}{value / point.measured - 1:+8.1%}{point.formula:10.4g}"
-            print(f"{label:52}{values}{point.formula / point.measured - 1:+8.1%}", flush=True)
-        measurements = MeasurementSet(
-            title,
-            formula,
-            points,
-            informed_design=name in INFORMED_DESIGN,
-            is_calibrated=name in CALIBRATED,
-            is_real_wan=name in REAL_WAN,
-        )
-        sets.append(measurements)
-    predictions = Predictions(sets, len(REVISION_LOG), compute_guest_digest())
+    checkpoint = Checkpoint(args.output, args.budget)
+    sets = {name: predict_set(name, checkpoint, args.ring_pacing) for name in args.sets or SETS}
+    predictions = Predictions(list(sets.values()), len(REVISION_LOG), compute_guest_digest())
     print(f"\n{format_predictions(predictions)}")
+    if stored:
+        predictions = merge_sets(stored, sets)
     if args.save:
         predictions.write(args.save)
 

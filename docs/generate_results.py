@@ -29,7 +29,12 @@ from testbed.tools.studies import published
 from testbed.tools.studies.manual import atlas_tables, link_speed_tables, published_tables
 from testbed.tools.studies.manual.highlights import format_closest_rival, format_highlights
 from testbed.tools.studies.manual.learning import LearningResults, format_frameworks, format_mnist
-from testbed.tools.studies.manual.real_networks import Predictions, format_prediction_groups, format_predictions
+from testbed.tools.studies.manual.real_networks import (
+    Predictions,
+    format_prediction_groups,
+    format_predictions,
+    format_sensitive_predictions,
+)
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARIES = ROOT / "results" / "published"
@@ -44,6 +49,7 @@ TABLES: dict[str, Callable[..., str]] = {
     "highlights": format_highlights,
     "predictions": format_predictions,
     "prediction-groups": format_prediction_groups,
+    "sensitive-predictions": format_sensitive_predictions,
     "frameworks": format_frameworks,
     "mnist": format_mnist,
 }

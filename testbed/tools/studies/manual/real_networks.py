@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from statistics import median
 
+from testbed.analysis.quantities import format_amount
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
@@ -33,6 +34,15 @@ class MeasurementSet:
     """Whether the hosts were calibrated on other points of the same source."""
     is_real_wan: bool = False
     """Whether the traffic crossed a real WAN, as opposed to a local or shaped link."""
+    runs_programs: bool = True
+    """Whether the predictions come from programs, as opposed to algorithms."""
+    unit: str = ""
+    samples: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    """The predictions of each sensitive point with seeds 1, 2 and so on. `points` has their median."""
+    num_revisions: int = 0
+    """Length of the revision log when this set was computed, if that was after the others."""
+    software: str = ""
+    """The builds and versions that computed this set; empty if the file does not record them."""
 
     @property
     def errors(self) -> list[float]:
@@ -51,7 +61,7 @@ class Predictions:
 
     sets: Sequence[MeasurementSet]
     num_revisions: int
-    """Length of the revision log when they were computed."""
+    """Length of the revision log when all of them were last computed together."""
     kernel: str = field(default_factory=compute_guest_digest)
     """Digest of the guest kernel's patch and configuration; empty if the file does not record it."""
 
@@ -74,7 +84,15 @@ class Predictions:
 
     def list_changes(self) -> list[str]:
         """Return the changes that make the predictions out of date."""
-        return list_changes_since(self.num_revisions, self.kernel, COMPONENTS)
+        changes = [change for item in self.sets for change in self.list_set_changes(item)]
+        return list(dict.fromkeys(changes))
+
+    def list_set_changes(self, item: MeasurementSet) -> list[str]:
+        """Return the changes that make one set out of date."""
+        components = COMPONENTS
+        if not item.runs_programs:
+            components = tuple(name for name in COMPONENTS if name != "engine.programs")
+        return list_changes_since(max(self.num_revisions, item.num_revisions), self.kernel, components)
 
 
 def list_changes_since(num_revisions: int, kernel: str, components: tuple[str, ...]) -> list[str]:
@@ -125,3 +143,16 @@ def format_prediction_groups(predictions: Predictions) -> str:
             misses = sum(abs(error) > 0.1 for error in errors)
             rows.append([title, str(len(errors)), _format_errors(errors), str(misses)])
     return format_markdown_table(["Measurements that", "Points", "Error", "Points off by over 10%"], rows)
+
+
+def format_sensitive_predictions(predictions: Predictions) -> str:
+    """Format the median and the range over seeds of each sensitive point."""
+    rows = []
+    for item in predictions.sets:
+        for label, samples in item.samples.items():
+            measured, predicted, _ = item.points[label]
+            spread = f"{format_amount(min(samples))} to {format_amount(max(samples))}"
+            rows.append([label, item.unit, format_amount(measured), format_amount(predicted), spread])
+    if not rows:
+        return "The stored predictions have only one seed."
+    return format_markdown_table(["Point", "Unit", "Measured", "Median prediction", "Range over seeds"], rows)

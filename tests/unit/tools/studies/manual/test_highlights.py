@@ -8,6 +8,7 @@ import pytest
 from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.engines.virtual.kernel import recipe
 from testbed.record import revisions
+from testbed.tools.studies.manual import real_networks
 from testbed.tools.studies.manual.highlights import _format_fidelity, format_speedup_range
 from testbed.tools.studies.manual.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
 from testbed.tools.studies.manual.real_networks import (
@@ -15,6 +16,7 @@ from testbed.tools.studies.manual.real_networks import (
     Predictions,
     format_prediction_groups,
     format_predictions,
+    format_sensitive_predictions,
 )
 
 SETS = [
@@ -40,6 +42,22 @@ def test_predictions_become_out_of_date_only_through_the_network(tmp_path):
         assert stored.list_changes() == ["network.lan has changed (a longer queue)"]
     finally:
         del revisions.REVISION_LOG[-2:]
+
+
+def test_set_is_current_if_it_was_remeasured_or_runs_no_programs(monkeypatch):
+    start = len(revisions.REVISION_LOG)
+    log = [*revisions.REVISION_LOG, ("engine.programs.start", "later")]
+    monkeypatch.setattr(real_networks, "REVISION_LOG", log)
+    current = [replace(SETS[0], runs_programs=False), replace(SETS[1], num_revisions=start + 1)]
+    assert Predictions(current, start).list_changes() == []
+    assert Predictions([*current, *SETS], start).list_changes() == ["engine.programs.start has changed (later)"]
+    log.append(("network.lan", "a longer queue"))
+    assert all(map(Predictions(current, start).list_set_changes, current))
+
+
+def test_sensitive_point_has_its_range():
+    predictions = Predictions([replace(SETS[0], unit="ms", samples={"b": [60, 47.5, 52]}), SETS[1]], 0)
+    assert format_sensitive_predictions(predictions).splitlines()[2:] == ["| b | ms | 50 | 52 | 47.5 to 60 |"]
 
 
 def test_predictions_become_out_of_date_with_the_kernel_patch(tmp_path, monkeypatch):
