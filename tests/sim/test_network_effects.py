@@ -15,17 +15,21 @@ import networkx as nx
 import pandas as pd
 import pytest
 
+import testbed as tb
 from testbed.analysis.checks.disturbances import check_disturbances
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.validity.disturbances import find_unmet
 from testbed.analysis.text.events import name_event, name_flow
+from testbed.analysis.text.sweep import format_sweep_rows
 from testbed.engines.preflight import require_engines
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_document
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.loader.network_checks import check_networks
 from testbed.spec.parsing.yaml_loader import Document
+from tests.support.cli import call_without_report
 
 HORIZON = 4.0
 PAYLOAD = 60_000
@@ -228,3 +232,15 @@ def test_counters_decide_without_messages(tmp_path: Path) -> None:
     results = run(experiment, tmp_path)[1].results
     counters = results.links[results.links["time"] < 2]
     assert find_unmet(results.specs["ssgd", 1], results.messages[:0], counters, HORIZON).events == (1, 2)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(("path", "heading"), [("links[1].rtt", "rtt of a\N{EN DASH}c"), ("bandwidth", "bandwidth")])
+def test_axis_of_a_single_link_names_it(path: str, heading: str, tmp_path: Path) -> None:
+    values = ["10 ms", "30 ms"] if path.endswith("rtt") else ["5 Mbit/s", "10 Mbit/s"]
+    experiment = generate_experiment(0) | {"name": "x", "network": TRIANGLE, "algorithms": ["ssgd"]}
+    experiment |= {"horizon": {"time": "1 s", "target": "30%"}, "matrix": {f"network.{path}": values}}
+    call_without_report(tb.run, experiment, results=tmp_path, progress=False, jobs=1)
+    sweep = compare_directory(tmp_path / "x").sweep
+    assert format_sweep_rows(sweep)[0][0] == heading
+    assert path.rpartition(".")[2] in sweep.to_frame()

@@ -73,7 +73,8 @@ def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[l
     sweep = sweep.with_display_names()
     labels = [] if winners_only or sweep.winners_only else sweep.algorithms
     is_untuned = any(summary.is_untuned for _, summary in sweep.configs)
-    rows = [[*sweep.axes, *(labels or ["Time"]), "Fastest", "Untuned speedup" if is_untuned else "Speedup", "95% CI"]]
+    headings = map(sweep.get_heading, sweep.axes)
+    rows = [[*headings, *(labels or ["Time"]), "Fastest", "Untuned speedup" if is_untuned else "Speedup", "95% CI"]]
     for values, summary in sweep.configs:
         times = {row.algorithm: format_outcome(row) for row in summary.algorithms}
         best = summary.winning_control or summary.algorithms[0]
