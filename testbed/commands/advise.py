@@ -87,6 +87,8 @@ def advise(
     winner = advice.validation.summary.get_name(advice.label)
     if advice.is_conclusive:
         echo(f"\nFastest of {advice.num_candidates} algorithms: {winner}. On the emulated network:")
+    elif advice.validation.summary.winning_control:
+        echo(f"\nNone of the {advice.num_candidates} algorithms beats the control. On the emulated network:")
     else:
         echo(f"\nNo clear winner among {advice.num_candidates} algorithms. On the emulated network:")
     TerminalListener(verbose=verbose).compared(advice.validation)

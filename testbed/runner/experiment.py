@@ -86,7 +86,7 @@ class ExecutionOptions:
     quiet: bool = False
     """Whether to omit remarks on the settings and on finished runs, for a sweep that the user did not write."""
     previews_comparison: bool = True
-    """Whether to warn of an unfair comparison before training; False if the user did not choose the algorithms."""
+    """Whether to log remarks on fairness and tuning; False if the user did not choose the algorithms."""
     sections: Sequence[SectionBuilder] = ()
     """Further sections of the report."""
 
@@ -273,7 +273,7 @@ def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOpt
     """Store the tuned settings, the seeds, the caveats, the experiment's source and the command with the results."""
     from testbed.runner.validation.settings_checks import store_caveats
 
-    record_tuning(plan.sweep, plan.searches, plan.results, quiet=result_follows)
+    record_tuning(plan.sweep, plan.searches, plan.results, quiet=result_follows or not options.previews_comparison)
     record_seeds(plan.sweep, plan.results)
     store_caveats(findings, plan.results)
     update_source(plan.untuned, plan.results)

@@ -26,7 +26,7 @@ def test_recommends_communication_efficient_algorithm(kernel: Path, tmp_path: Pa
     (tmp_path / "mine.yaml").write_text(EXPERIMENT)
     result = run_cli(tmp_path, "advise", "mine.yaml", "--algorithms", "ssgd, fedavg", **{SKIP_REPORT: "1"})
     assert (result.returncode, result.stderr) == (0, "")
-    assert re.search(r" 2 algorithms.* On the emulated network:\n\nFedAvg ", result.stdout)
+    assert re.search(r" 2 algorithms.* On the emulated network:\n\n.*\n\nAlgorithm .*\nFedAvg ", result.stdout)
     assert result.stdout.count("tuned fedavg") <= 1
     stages = re.findall(r"^Stage (\d) of 3, .* left$", result.stdout, re.MULTILINE)
     assert list(dict.fromkeys(stages)) == ["1", "2", "3"]
