@@ -26,7 +26,6 @@ from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats,
 from testbed.record.results import Results
 from testbed.spec.horizon import AVERAGE, CONSENSUS
 
-MAX_WARNING_WORDS = 20
 MAX_QUOTED_WARNINGS = 2
 """Number of warnings that the note of a LaTeX table quotes, in order of consequence. Errors are always quoted."""
 

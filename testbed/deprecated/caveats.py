@@ -29,6 +29,10 @@ from testbed.workload.checks import find_workload_caveats
 from testbed.workload.datasets.registry import get_dataset_info
 from testbed.workload.feature_scale import find_unscaled_features
 
+MAX_WARNING_WORDS = 20
+"""Number of words of warnings that the note of a LaTeX table had room for."""
+MAX_EXPLAINED = 6
+"""Number of algorithms above which the terminal explained only the fastest and the slowest."""
 RESULT_KINDS = ("privacy", "control", "sites")
 """Kinds of caveat that are results, and so are always shown."""
 TRAINING_KINDS = ("algorithm", "data", "privacy", "target", "version", *INCIDENT_KINDS)

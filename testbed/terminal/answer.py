@@ -31,7 +31,6 @@ from testbed.terminal.sweep_table import build_epoch_table, fit_sweep_tables
 
 MAX_CAVEATS = 3
 """Number of errors and warnings beyond which those that algorithms raise are only counted, without `--verbose`."""
-MAX_EXPLAINED = 6
 CAUSE_HEADING = "Limited by"
 
 

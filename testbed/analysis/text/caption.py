@@ -420,7 +420,7 @@ def _summarise_problems(problems: Sequence[Caveat]) -> list[str]:
     first, *others = problems
     text = first.text
     if len(text) > MAX_FOOTNOTE_CHARS:
-        return [f"{format_count(len(problems), 'warning')} in the caption"]
+        text = f"{text[:MAX_FOOTNOTE_CHARS]}\N{HORIZONTAL ELLIPSIS} (continued in the caption)"
     if others:
         return [text, f"{format_count(len(others), 'more warning')} in the caption"]
     return [text]

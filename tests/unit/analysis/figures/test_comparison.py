@@ -244,6 +244,12 @@ def test_spreads_labels_within_axes() -> None:
     assert sorted(positions.values()) == pytest.approx([i / 20 for i in range(21)])
 
 
+def test_footnote_without_warnings_is_one_sentence(tmp_path: Path) -> None:
+    write_demo_results(tmp_path)
+    (footnote,) = plot_time_to_accuracy(Comparison(load_results(tmp_path, "demo"), caveats=[])).subfigs[2].texts
+    assert footnote.get_text() == "Lines and bars show the median of 3 seeds."
+
+
 def test_time_axis_is_logarithmic_if_the_leader_is_early(tmp_path: Path) -> None:
     FakeRun("a", 1, [(1.0, 0.1), (4.0, 0.9)]).write(tmp_path)
     curves = plot_time_to_accuracy(load_results(tmp_path, "demo")).axes[1]
@@ -251,7 +257,7 @@ def test_time_axis_is_logarithmic_if_the_leader_is_early(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize(("repeats", "width"), [(3, 7.0), (9, 7.0), (4, 3.4), (200, 7.0)])
-def test_footnote_never_cuts_a_warning(repeats: int, width: float, tmp_path: Path) -> None:
+def test_footnote_quotes_a_warning_of_any_length(repeats: int, width: float, tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     text = "Something happened" + ", WITH WIDE WORDS" * repeats
     comparison = Comparison(load_results(tmp_path, "demo"), caveats=[Caveat("data", "warning", text)])
@@ -259,6 +265,7 @@ def test_footnote_never_cuts_a_warning(repeats: int, width: float, tmp_path: Pat
     figure.draw_without_rendering()
     (footnote,) = figure.subfigs[2].texts
     shown = " ".join(footnote.get_text().split())
-    assert shown.startswith("1 warning in the caption." if repeats == 200 else f"{text}.") and "3 seeds" in shown
+    assert shown.startswith(text[:400].strip()) and "3 seeds" in shown
+    assert ("(continued in the caption)" if repeats == 200 else f"{text}.") in shown
     box, footer = footnote.get_window_extent(), figure.subfigs[2].bbox
     assert box.x1 <= footer.x1 and box.y1 <= footer.y1 and text in figure.caption
