@@ -45,6 +45,8 @@ class CaveatKind:
     holds for warnings that put the verdict in doubt."""
     is_countable: bool = False
     """Whether the terminal may count surplus warnings of this kind instead of showing them."""
+    has_names_as_details: bool = False
+    """Whether `details` lists names that follow the text, rather than sentences that can replace it."""
     affects_training: bool = False
     """Whether the caveat may explain why nothing was learned."""
     is_captioned: bool = True
@@ -99,8 +101,8 @@ KINDS = {
     "privacy": CaveatKind(Consequence.MINOR, Merge.BY_SUBJECT, is_result=True, affects_training=True),
     "sites": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, asks_for_action=True),
     # Network
-    "idle link": CaveatKind(Consequence.VERDICT, is_captioned=False),
-    "events": CaveatKind(Consequence.VERDICT),
+    "idle link": CaveatKind(Consequence.VERDICT, has_names_as_details=True, is_captioned=False),
+    "events": CaveatKind(Consequence.VERDICT, has_names_as_details=True),
     # Axes usually ascend, and the fastest or longest path needs the largest buffers.
     "buffers": CaveatKind(Consequence.TIMES, Merge.BY_SEVERITY, shows_last=True),
     "queue": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),

@@ -132,6 +132,16 @@ def _matters_without_learning(caveat: Caveat) -> bool:
     return caveat.severity == "error" or kind.affects_training or kind.is_result
 
 
+def _list_texts(caveat: Caveat, verbose: bool) -> Sequence[str]:
+    """Return the lines of a caveat. `verbose` spells out the runs or the names that its text abbreviates."""
+    if get_kind(caveat.kind).has_names_as_details:
+        if verbose and caveat.details:
+            return [f"{caveat}. All of them: {'; '.join(caveat.details)}"]
+    elif caveat.details and (verbose or len(caveat.details) == 1):
+        return caveat.details
+    return [str(caveat)]
+
+
 def _format_caveats(caveats: Sequence[Caveat], verbose: bool, max_shown: int, num_hidden: int = 0) -> Iterator[str]:
     """Yield a paragraph with the errors, the warnings and the notes that matter here, if there are any.
 
@@ -147,10 +157,7 @@ def _format_caveats(caveats: Sequence[Caveat], verbose: bool, max_shown: int, nu
 
     lines = []
     for caveat in shown:
-        texts: Sequence[str] = [str(caveat)]
-        if caveat.details and (verbose or len(caveat.details) == 1):
-            texts = caveat.details
-        for text in texts:
+        for text in _list_texts(caveat, verbose):
             lines.append(f"{capitalise(caveat.severity)}: {text.removesuffix('.')}.")
     if count := num_omitted + num_hidden:
         lines.append(f"{format_count(count, 'more warning')}; see the report or add --verbose.")

@@ -6,11 +6,14 @@ import re
 
 from markdown_it import MarkdownIt
 
+from testbed.analysis.comparison import Comparison
 from testbed.analysis.exports import export_sweep
 from testbed.analysis.text.formatting import escape_markdown, format_code, format_image
-from testbed.record.caveat import encode_caveat
+from testbed.record import load_results
+from testbed.record.caveat import Caveat, encode_caveat
 from testbed.record.tables import write_rows
 from testbed.runner.reporting.stored_runs import compare_directory
+from testbed.terminal.answer import format_answer
 from testbed.terminal.console import measure_width, render_blocks
 from testbed.terminal.listener import TerminalListener, format_result
 from tests.support.result_factory import FakeRun
@@ -55,6 +58,14 @@ def test_causes_get_their_own_table_on_a_narrow_terminal(tmp_path):
         tables = [block for block in format_result(comparison, width=width) if not isinstance(block, str)]
         assert len(tables) == num_tables and all(measure_width(table) <= width for table in tables)
         assert re.search(r"Limited by\nFedAvg .* compute\n", render_blocks(tables))
+
+
+def test_list_of_names_does_not_replace_its_warning(tmp_path):
+    write_runs(tmp_path, times={"fedavg": 36.0})
+    caveat = Caveat("idle link", "warning", "9 links carry no traffic", action="add routes", details=("a-b, c-d",))
+    comparison = Comparison(load_results(tmp_path, "demo"), caveats=[caveat])
+    assert list(format_answer(comparison))[-1] == f"Warning: {caveat}."
+    assert list(format_answer(comparison, verbose=True))[-1] == f"Warning: {caveat}. All of them: a-b, c-d."
 
 
 def test_sweep_tables_give_the_speedup_and_no_advice_in_latex(tmp_path):
