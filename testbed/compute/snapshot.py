@@ -97,6 +97,7 @@ def summarise_sums(objective: Objective, snapshot: Snapshot, sums: ScoreSums) ->
     """Compute a snapshot's scores from its sums over the test set or a subsample."""
     scores = objective.compute_scores(sums)
     metrics, worker_metrics = objective.compute_metrics(sums)
+    metrics = objective.find_disagreement(sums, scores.accuracy) | metrics
     return Evaluation(
         snapshot.node, snapshot.time, snapshot.version, snapshot.samples, scores.loss, scores.accuracy,
         scores.min_accuracy, snapshot.distance, scores.by_worker, metrics, worker_metrics,

@@ -16,13 +16,15 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.base import needs_torch
-from testbed.workload.checks import list_corrections, scores_labels
+from testbed.workload.checks import has_baseline, list_corrections, list_rescorings
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_installed_digest
 from testbed.workload.feature_scale import find_unscaled_features, score_mean
 from testbed.workload.task import iter_data_caveats, score_majority
 
 CHECKED_OUTPUTS = "checked_outputs"
-"""Key of `env.json` that is missing if a run's version did not check the meaning of a model's outputs."""
+"""Key of `env.json` that holds `SCORING_REVISION`. It is missing if a version did not check a model's outputs."""
+SCORING_REVISION = 2
+"""1 (stored as true) checked the meaning of a model's outputs, and 2 also observes the arguments of its loss."""
 
 
 def get_arithmetic(run: RunSpec) -> str:
@@ -46,7 +48,7 @@ def describe_inputs(run: RunSpec) -> dict[str, Any]:
         digests["object_data"] = info.objects_digest
     if run.workload.validation and info.lazy:
         digests["validation_data"] = info.validation_digest or "held out"  # adding a split makes trials stale
-    return digests | describe_data(run) | {CHECKED_OUTPUTS: True}
+    return digests | describe_data(run) | {CHECKED_OUTPUTS: SCORING_REVISION}
 
 
 def describe_data(run: RunSpec) -> dict[str, Any]:
@@ -54,23 +56,26 @@ def describe_data(run: RunSpec) -> dict[str, Any]:
     workload = run.workload
     if run.algorithm.programs or workload.parameters:
         return {}
-    has_baseline = scores_labels(workload)
-    facts: dict[str, Any] = {"majority": score_majority(workload) if has_baseline else {}}
+    is_known = has_baseline(workload)
+    facts: dict[str, Any] = {"majority": score_majority(workload) if is_known else {}}
     if is_user_code(workload.data):
         facts["data_caveats"] = list(iter_data_caveats(workload))
         facts["unscaled"] = find_unscaled_features(workload)
-        facts["mean_prediction"] = score_mean(workload) if has_baseline else {}
+        facts["mean_prediction"] = score_mean(workload) if is_known else {}
     return facts
 
 
 def describe_misread_outputs(run: RunSpec, environment: Mapping[str, Any]) -> str:
     """Describe the version that produced a stored run if it misread this model's outputs, or return an empty string.
 
-    A revision cannot express this, since it depends on what the user's code does rather than on the spec.
+    A component's revision cannot express this, since it depends on what the user's code does rather than on the spec.
     """
-    if environment.get(CHECKED_OUTPUTS) or run.algorithm.programs:
+    revision = environment.get(CHECKED_OUTPUTS, 0)
+    if revision >= SCORING_REVISION or run.algorithm.programs:
         return ""
-    corrections = list_corrections(run.workload)
+    corrections = list_rescorings(run.workload)
+    if not revision:
+        corrections += list_corrections(run.workload)
     return f"a version that {' and '.join(corrections)}" if corrections else ""
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import WORKERS
-from testbed.spec.metric import METRICS
+from testbed.spec.metric import CROSS_ENTROPY_ACCURACY, METRICS
 from testbed.spec.run import RunSpec
 
 Row = dict[str, Any]
@@ -47,6 +47,8 @@ class Evaluations:
         self._workers, self._horizon, self._metric = run.network.workers, run.horizon, METRICS[run.horizon.metric]
         self.metrics: list[Row] = []
         self.by_worker: list[Row] = []
+        self.metric_names = list(run.workload.metric_names)
+        """Additional columns of both tables."""
         self.score: float | None = None
         """Latest value of the target metric; None before the first evaluation."""
         self.score_time = 0.0
@@ -66,6 +68,8 @@ class Evaluations:
         by_worker = evaluation.pop("by_worker")
         worker_metrics = evaluation.pop("worker_metrics", ()) or [{}] * len(by_worker)
         evaluation.update(evaluation.pop("metrics", {}))
+        if CROSS_ENTROPY_ACCURACY in evaluation and CROSS_ENTROPY_ACCURACY not in self.metric_names:
+            self.metric_names.append(CROSS_ENTROPY_ACCURACY)
         time, node, score = evaluation["time"], evaluation["node"], float(self._metric.extract(evaluation))
         position = self._positions.setdefault((time, node, evaluation["version"]), len(self.metrics))
         is_repeated = position < len(self.metrics)

@@ -116,6 +116,8 @@ METRICS = _MetricRegistry(
     mae=Metric("mae", "test MAE", "mae", higher_is_better=False),
     rmse=Metric("rmse", "test RMSE", "rmse", higher_is_better=False),
 )
+CROSS_ENTROPY_ACCURACY = "cross_entropy_accuracy"
+"""Column with the accuracy of what a step passes to cross-entropy, where that of its predictions is far from it."""
 CLASSIFICATION_METRICS, REGRESSION_METRICS = ("auc", "f1", "dice"), ("mae", "rmse")
 OPTIONAL_METRICS = (*CLASSIFICATION_METRICS, *REGRESSION_METRICS)
 """Built-in metrics that are computed only if they are listed in `workload.metrics` or are the target."""

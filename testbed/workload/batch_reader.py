@@ -15,6 +15,8 @@ MAX_CACHE_BYTES = 100_000_000
 MAX_TRAIN_CACHE_BYTES = 20_000_000
 """Maximum size of the preprocessed training inputs that are cached. A short run reads only part of a larger dataset."""
 SAMPLE_SIZE = 2
+SECOND_SAMPLE_SIZE = 7
+"""Size of the batch that confirms what the shapes of the sample suggest."""
 NUM_FURTHER_SAMPLES, FURTHER_BATCH_SIZE = 256, 16
 
 
@@ -77,6 +79,10 @@ class BatchReader:
     def read_sample(self) -> tuple[Any, Any]:
         """Return a small training batch."""
         return self.read_train(np.arange(SAMPLE_SIZE) % len(self._data.train_labels))
+
+    def read_spread(self, size: int, part: slice = slice(None)) -> tuple[Any, Any]:
+        """Return a batch of evenly spaced training samples, or a part of it."""
+        return self.read_train(np.linspace(0, len(self._data.train_labels) - 1, size).astype(np.int64)[part])
 
     def iter_samples(self) -> Iterator[tuple[Any, Any]]:
         """Yield a few batches from all over the training set."""

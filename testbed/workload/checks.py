@@ -31,6 +31,7 @@ from testbed.workload.task import (
     describe_metric,
     describe_task,
     format_list,
+    list_classes,
     resolve_task,
 )
 
@@ -46,6 +47,19 @@ def scores_labels(workload: Workload) -> bool:
     return not workload.training_step or run_dry(workload).scores_labels
 
 
+def has_baseline(workload: Workload) -> bool:
+    """Return whether the scores of trivial models follow from the dataset's metadata."""
+    if (report := _get_report(workload)) is None:
+        return True
+    return report.scores_labels and set(report.ignored_labels).isdisjoint(get_dataset_info(workload.data).majority)
+
+
+def list_rescorings(workload: Workload) -> tuple[str, ...]:
+    """Return what versions that did not observe the arguments of the loss did wrong with a workload."""
+    report = None if workload.parameters else _get_report(workload)
+    return report.rescorings if report else ()
+
+
 def list_corrections(workload: Workload) -> tuple[str, ...]:
     """Return what versions that did not check a model's outputs did wrong with a workload."""
     report = None if workload.parameters else _get_report(workload)
@@ -56,11 +70,11 @@ def list_corrections(workload: Workload) -> tuple[str, ...]:
     return report.corrections
 
 
-def _list_void_labels(workload: Workload) -> list[int]:
+def _list_void_labels(workload: Workload, report: DryRunReport | None) -> list[int]:
     """Return the labels that are neither classes nor ignored. A training step's targets are checked instead."""
-    if workload.training_step:
+    if workload.training_step or report is None:
         return []
-    return sorted(set(get_dataset_info(workload.data).void_labels) - {workload.ignore_index})
+    return sorted(set(get_dataset_info(workload.data).void_labels) - {workload.ignore_index, *report.ignored_labels})
 
 
 def check_model(model: str, data: str, batch_size: int = 2, training_step: str = "") -> str:
@@ -83,14 +97,14 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
         return error.key, str(error)
     if workload.normalise and (info.lazy or info.kind not in (Modality.IMAGE, Modality.TABLE)):
         return "normalise", "applies only to arrays of images or features; use a transform in the dataset."
-    if not is_user_code(workload.loss) and (labels := _list_void_labels(workload)):
-        label = min(labels)
-        hint = f'number the classes from 0, or set "ignore_index: {label}" if it marks missing labels'
-        return "data", f"the label {label} is not a class index; {hint}."
     try:
         report = _get_report(workload)
     except DatasetError as error:
         return "data", str(error)
+    if not is_user_code(workload.loss) and (labels := _list_void_labels(workload, report)):
+        label = min(labels)
+        hint = f'number the classes from 0, or set "ignore_index: {label}" if it marks missing labels'
+        return "data", f"the label {label} is not a class index; {hint}."
     if report and report.error:
         return report.key, report.error
     if workload.flip_labels and not scores_labels(workload):
@@ -205,7 +219,8 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
             std = ", ".join(f"{value:.4g}" for value in data.std)
             text = f"workload.data: uint8 images are divided by 255 and standardised (mean {mean}; std {std})"
             yield Caveat("input", "note", text, action='set "normalise" to true to confirm this, or to false')
-    for label in _list_void_labels(workload):  # possible with a custom loss
+    report = _get_report(workload)
+    for label in _list_void_labels(workload, report):  # possible with a custom loss
         text = f"workload.data: the metrics count the label {label} as a class"
         yield Caveat("data", "warning", text, action=f'set "ignore_index: {label}"')
     placement = find_placement(workload, run.locations)
@@ -216,9 +231,11 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
     if _divides_by_label(workload) and info.lazy and not scores_labels(workload):
         text = "workload.partition: the samples are divided by labels that differ from the targets of training_step"
         yield Caveat("data", "warning", text, action='check that each sample has its class last, or under "label"')
-    if report := _get_report(workload):
+    if report:
         for warning in report.warnings:
             yield Caveat("model", "warning", f"workload.model: {warning}")
+        for note in report.notes:
+            yield Caveat("model", "note", f"workload.model: {note}")
 
 
 def describe_workload(run: RunSpec) -> list[str]:
@@ -247,7 +264,8 @@ def describe_workload(run: RunSpec) -> list[str]:
     loss = report.loss if report else "half the squared error" if is_regression else "cross-entropy"
     metric = METRICS[run.horizon.metric].name
     metrics = list(dict.fromkeys([metric, *workload.metric_names]))
-    if workload.training_step:
+    has_known_labels = (report is None or report.scores_labels) and (is_regression or list_classes(info))
+    if workload.training_step or not has_known_labels:
         task = "regression" if is_regression else "classification"
     else:
         task = describe_task(info, is_regression=is_regression)
@@ -255,7 +273,7 @@ def describe_workload(run: RunSpec) -> list[str]:
     if report and not report.metrics:
         task = "defined by the loss"
     lines.append(f"task: {task}; loss: {loss}; metric: {', '.join(metrics)}")
-    if not is_regression and scores_labels(workload) and (baseline := describe_majority(workload, metric)):
+    if not is_regression and has_baseline(workload) and (baseline := describe_majority(workload, metric)):
         lines.append(f"baseline: {baseline}")
     if report:
         lines.append(f"{Path(workload.model).name}: {report.summary}")

@@ -12,7 +12,7 @@ import math
 import os
 import sys
 from contextlib import redirect_stderr, redirect_stdout, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,7 +30,7 @@ from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.tracebacks import DEBUG_CHECKS, debug_checks, debug_failed_check
 from testbed.usercode.workload_calls import call_workload_code, run_workload_module
-from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
+from testbed.workload.batch_reader import SAMPLE_SIZE, SECOND_SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import Dataset, DatasetError
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, list_workload_code, load_dataset
@@ -46,7 +46,8 @@ if TYPE_CHECKING:
 
 NUM_TEST_SAMPLES = 4
 EVAL_BATCH_SIZE = 32
-SUGGESTION_BATCH_SIZE = 7
+SUGGESTION_BATCH_SIZE = SECOND_SAMPLE_SIZE
+"""A step that passes the checks at this size is accepted, as they refuse only what both sizes confirm."""
 _REPORT_MARKER = "\0report\0"
 """Separates the report from what the user's code prints."""
 
@@ -75,6 +76,11 @@ class DryRunReport:
     """What versions that did not check a model's outputs did wrong with this workload."""
     corrects_auc: bool = False
     """Whether they were also wrong in its AUC, if that is among its metrics."""
+    rescorings: tuple[str, ...] = ()
+    """What versions that did not observe the arguments of the loss did wrong with this workload."""
+    ignored_labels: tuple[int, ...] = ()
+    """Labels that the loss and the scores skip, besides `ignore_index`."""
+    notes: tuple[str, ...] = ()
 
 
 def run_dry(workload: Workload, device: str = "") -> DryRunReport:
@@ -121,6 +127,7 @@ def _show_output_of_failure(report: DryRunReport, output: str) -> None:
 
 def _get_report_path(workload: Workload, device: str) -> Path:
     key = (
+        [field.name for field in fields(DryRunReport)],  # an earlier version's report lacks some
         workload,
         device,
         get_layout_path(workload.model, workload.data).name,
@@ -181,6 +188,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
     from testbed.workload.backends.criterion import LossError
     from testbed.workload.backends.inferred_step import ModelCallError
     from testbed.workload.backends.pytorch import TorchBackend, convert_batch
+    from testbed.workload.backends.score_checks import check_scores
     from testbed.workload.backends.step_checks import check_step, iter_state_warnings
 
     info = resolve_task(workload)
@@ -202,8 +210,9 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
             corrections.append("broadcast the labels against the outputs in a metric")
         if step.num_rows not in (0, SAMPLE_SIZE) and not step.is_built_in and not workload.training_step:
             corrections.append("did not score predictions that have several rows per sample")
-        warnings += iter_state_warnings(step, sample)
-        is_unscored = step.task is None and not workload.training_step and device == "cpu"
+        findings = check_scores(backend, reader)
+        warnings += [*findings.warnings, *iter_state_warnings(step, sample)]
+        is_unscored = step.task is None and not step.is_explicit and device == "cpu"
         suggestion = _suggest_step(workload, data, backend.module) if is_unscored else ""
     shapes = {name: tuple(parameter.shape) for name, parameter in backend.parameters.items()}
     store_layout(workload.model, shapes, get_layout_path(workload.model, workload.data))
@@ -220,6 +229,9 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         scores_labels=step.scores_labels,
         corrections=tuple(corrections),
         corrects_auc=step.corrects_auc,
+        rescorings=tuple(findings.rescorings),
+        ignored_labels=tuple(findings.ignored_labels),
+        notes=tuple(findings.notes),
     )
 
 
@@ -248,11 +260,9 @@ def _suggest_step(workload: Workload, data: Dataset | None, module: nn.Module | 
 
     info = resolve_task(workload)
     reader = BatchReader(replace(workload, training_step="suggested"), info, data)
-    # With an unusual batch size, no other axis is mistaken for that of the samples.
-    indices = np.linspace(0, info.num_samples - 1 if data else 0, SUGGESTION_BATCH_SIZE).astype(np.int64)
     with suppress(UserCodeError), redirect_stdout(io.StringIO()):
         net = build_model(workload.model, info).float() if module is None else module
-        return suggest_step(workload, net, info, convert_batch(info, reader.read_train(indices)))
+        return suggest_step(workload, net, info, convert_batch(info, reader.read_spread(SUGGESTION_BATCH_SIZE)))
     return ""
 
 

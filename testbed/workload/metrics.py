@@ -16,7 +16,7 @@ from testbed.spec.metric import CLASSIFICATION_METRICS, MetricConfig
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import load_function
 from testbed.workload.backends.criterion import Prediction, Task
-from testbed.workload.backends.observation import BroadcastError, LabelTracker, differ_by_unit_axes
+from testbed.workload.backends.observation import BroadcastError, LabelTracker, confirm_broadcasts, differ_by_unit_axes
 from testbed.workload.backends.pytorch import BatchScores, assign_rows
 from testbed.workload.datasets.base import Array
 
@@ -90,13 +90,35 @@ class TestOutputs:
             return function(outputs, targets)
         is_column = outputs.ndim == 2 and targets.ndim == 1
         if not (is_column and _needs_column(function, targets.dtype)):
-            with suppress(BroadcastError), LabelTracker(targets, strict=True):
-                return function(outputs, targets)
+            with suppress(BroadcastError):
+                return _call_without_broadcast(function, outputs, targets)
         self.reshapes_labels = True
         outputs = _select(self._outputs, rows)
         targets = _select(self._targets, rows).reshape(outputs.shape)
-        with LabelTracker(targets, strict=True):
-            return function(outputs, targets)
+        return _call_without_broadcast(function, outputs, targets)
+
+
+def _call_without_broadcast(function: Callable[..., Any], outputs: torch.Tensor, targets: torch.Tensor) -> Any:
+    """Call a custom metric.
+
+    Raises:
+        BroadcastError: If it broadcasts the outputs against the targets, and also does so with one more sample.
+    """
+
+    def run_other_size() -> LabelTracker:
+        labels = torch.cat([targets, targets[:1]])
+        with suppress(BroadcastError, Exception), LabelTracker(labels, strict=True) as other:
+            function(torch.cat([outputs, outputs[:1]]), labels)
+        return other
+
+    labels = targets.clone()
+    try:
+        with LabelTracker(labels, strict=True) as tracker:
+            return function(outputs.clone(), labels)
+    except BroadcastError:
+        if confirm_broadcasts(tracker.broadcasts, run_other_size)[0]:
+            raise
+    return function(outputs, targets)
 
 
 def _needs_column(function: Callable[..., Any], dtype: torch.dtype) -> bool:

@@ -16,6 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api import Vector
+from testbed.spec.metric import CROSS_ENTROPY_ACCURACY
 from testbed.spec.run import RunSpec, Workload
 from testbed.usercode.errors import UserCodeError
 from testbed.workload.backends.base import ModelBackend, is_customised, make_model_backend, uses_numpy
@@ -43,6 +44,8 @@ BN_SAMPLES = 1000
 BN_BATCH_SIZE = 100
 CUSTOM_LOSS_BATCH_SIZE = 100
 """Maximum batch size for a custom loss on a subsample, whose error is estimated from the losses of the batches."""
+MAX_DISAGREEMENT = 0.2
+"""Difference between the accuracies of a step's predictions and of its cross-entropy above which both are recorded."""
 
 
 class NonFiniteError(Exception):
@@ -268,28 +271,38 @@ class Objective:
             parts = self._divide_into_batches(indices, is_subsample=not isinstance(rows, slice))
             with self._seed_evaluation(int(indices[0])):
                 for batch, part in zip(self._score_batches(model, parts, statistics), parts, strict=True):
-                    losses, kept = batch.losses * batch.weights, (batch,) if self.workload.metrics else ()
-                    weighted = strata.accumulate(losses, batch.correct * batch.weights, part)
-                    weights = strata.accumulate(batch.weights, batch.weights, part).losses
-                    sums.append(replace(weighted, weights=weights, total_loss=batch.loss_sum, batches=kept))
-                    of_batch = [[batch.loss_sum], [batch.weights.sum()]]
-                    terms.append(np.array([losses, batch.weights] if net.step.is_built_in else of_batch))
+                    sums.append(self._sum_batch(batch, part))
+                    if net.step.is_built_in:
+                        terms.append(np.array([batch.losses * batch.weights, batch.weights]))
+                    else:
+                        terms.append(np.array([[batch.loss_sum], [batch.loss_weight]]))
             total = reduce(add, sums)
         return total if isinstance(rows, slice) else replace(total, rows=(rows,), loss_terms=tuple(terms))
 
+    def _sum_batch(self, batch: BatchScores, rows: Indices) -> ScoreSums:
+        loss_weights = batch.weights * (batch.loss_weight / (batch.weights.sum() or 1))
+        sums = self.strata.accumulate(batch.losses * loss_weights, batch.correct * batch.weights, rows)
+        totals = self.strata.accumulate(loss_weights, batch.weights, rows)
+        return replace(
+            sums, weights=totals.correct, loss_weights=totals.losses, total_loss=batch.loss_sum,
+            batches=(batch,) if self.workload.metrics else (), loss_hits=batch.loss_hits,
+        )  # fmt: skip
+
     def _divide_into_batches(self, indices: Indices, *, is_subsample: bool) -> list[Indices]:
-        net, has_step = self._torch_net, bool(self.workload.training_step)
+        net, has_step = self._torch_net, self._torch_net.step.is_explicit
         size = self.workload.batch_size if self._info.lazy or has_step else net.get_eval_batch_size(len(indices))
         if is_subsample and not net.step.is_built_in:
             size = min(size, CUSTOM_LOSS_BATCH_SIZE)
         runs = [indices]
+        strata = self.strata.test_ids[indices]
+        by_stratum = np.split(indices, np.flatnonzero(np.diff(strata)) + 1)
         if self.workload.partition == "natural" and self.data.test_groups is not None:
             # Neither a step's loss nor rows of nodes or tokens can be attributed to the groups within a batch.
-            groups = self.strata.test_ids[indices]
-            by_group = np.split(indices, np.flatnonzero(np.diff(groups)) + 1)
-            is_contiguous = len(by_group) == len(np.unique(groups))
+            is_contiguous = len(by_stratum) == len(np.unique(strata))
             if (has_step and is_contiguous) or net.step.num_rows not in (0, SAMPLE_SIZE):
-                runs = by_group
+                runs = by_stratum
+        if net.step.mixes_samples:
+            runs = by_stratum
         return [run[first : first + size] for run in runs for first in range(0, len(run), size)]
 
     def _score_batches(self, model: Vector, parts: list[Indices], statistics: Sequence[Any]) -> Iterator[BatchScores]:
@@ -309,7 +322,9 @@ class Objective:
             (batch,) = net.score(model, [self._read_test_batch(rows)], statistics)
             if net.task is None:
                 return True
-            return batch.prediction is not None and batch.outputs.shape[:1] == batch.prediction.target.shape[:1]
+            if batch.prediction is not None:  # the outputs may be a nested container
+                shape = batch.prediction.target.shape
+                return getattr(batch.outputs, "shape", shape)[:1] == shape[:1]
         return False
 
     def _read_test_batch(self, rows: Indices) -> tuple[Any, Any, Indices]:
@@ -336,6 +351,13 @@ class Objective:
     def compute_scores(self, sums: ScoreSums) -> Scores:
         """Compute the scores from the sums over the test set or a subsample."""
         return self.strata.compute_scores(sums, self._torch_net.has_accuracy if self._is_customised else None)
+
+    def find_disagreement(self, sums: ScoreSums, accuracy: float | None) -> dict[str, float]:
+        """Return the accuracy of a step's cross-entropy as a metric, if that of its predictions is far from it."""
+        hits, total = sums.loss_hits
+        if accuracy is None or not total or abs(hits / total - accuracy) <= MAX_DISAGREEMENT:
+            return {}
+        return {CROSS_ENTROPY_ACCURACY: hits / total}
 
     def compute_metrics(self, sums: ScoreSums) -> tuple[dict[str, float], tuple[dict[str, float], ...]]:
         """Compute the additional metrics on all samples and, if the test set has groups, on each worker's groups."""

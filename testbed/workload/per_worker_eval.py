@@ -38,13 +38,22 @@ class ScoreSums:
     """Indices of the samples, in chunks. Empty if the test set is evaluated in order."""
     loss_terms: tuple[FloatArray, ...] = ()
     """Weighted losses (first row) and weights (second row) of independent samples or batches, if there are `rows`."""
+    loss_weights: FloatArray | None = None
+    """Total weight of the samples in `losses`, if there are `weights`. It differs from those with class weights."""
+    loss_hits: tuple[int, int] = (0, 0)
+    """Correct and all targets in the loss's cross-entropy, if a step returns other predictions."""
 
     def __add__(self, other: ScoreSums) -> ScoreSums:
-        weights = None if self.weights is None or other.weights is None else self.weights + other.weights
+        loss_hits = self.loss_hits[0] + other.loss_hits[0], self.loss_hits[1] + other.loss_hits[1]
         return ScoreSums(
-            self.losses + other.losses, self.correct + other.correct, weights, self.total_loss + other.total_loss,
-            self.batches + other.batches, self.rows + other.rows, self.loss_terms + other.loss_terms,
+            self.losses + other.losses, self.correct + other.correct, _add(self.weights, other.weights),
+            self.total_loss + other.total_loss, self.batches + other.batches, self.rows + other.rows,
+            self.loss_terms + other.loss_terms, _add(self.loss_weights, other.loss_weights), loss_hits,
         )  # fmt: skip
+
+
+def _add(first: FloatArray | None, second: FloatArray | None) -> FloatArray | None:
+    return None if first is None or second is None else first + second
 
 
 @dataclass(frozen=True)
@@ -129,11 +138,13 @@ class Strata:
             weights = np.where(sizes > 0, weights, 0.0)
             weights = np.where(weights.any(axis=1, keepdims=True), weights, sizes)
             weights = weights / np.where(is_sampled & sizes.any(), weights.sum(axis=1), np.nan)[:, np.newaxis]
-        total, sizes = max(sizes.sum(), 1), np.maximum(sizes, 1)
-        losses, accuracies = weights @ (sums.losses / sizes), weights @ (sums.correct / sizes)
+        loss_sizes = sizes if sums.loss_weights is None else sums.loss_weights
+        mean_loss = float(total_loss / (loss_sizes.sum() or 1))
+        losses = weights @ (sums.losses / np.where(loss_sizes > 0, loss_sizes, 1))
+        accuracies = weights @ (sums.correct / np.maximum(sizes, 1))
         if not (self._num_classes if has_accuracy is None else has_accuracy):
-            return Scores(float(total_loss / total), None, tuple((float(loss), None) for loss in losses))
+            return Scores(mean_loss, None, tuple((float(loss), None) for loss in losses))
         by_worker = tuple(
             zip(losses.tolist(), (None if math.isnan(x) else x for x in accuracies.tolist()), strict=True)
         )
-        return Scores(float(total_loss / total), float(sums.correct.sum() / total), by_worker)
+        return Scores(mean_loss, float(sums.correct.sum() / max(sizes.sum(), 1)), by_worker)

@@ -191,6 +191,14 @@ CASES: dict[str, Case] = {
     "workload.loss.binary": {
         "workload": {"data": "./custom.py:soft", "model": "softmax", "loss": "binary_cross_entropy"}
     },
+    "workload.loss.ignored_label": {
+        "workload": {
+            "data": "./custom.py:text",
+            "model": "./custom.py:bigram",
+            "loss": "./custom.py:skip_zeros",
+            "lr": 1,
+        }
+    },
     "partition.natural.custom": {"workload": {"data": "./custom.py:sites", "model": "softmax", "partition": "natural"}},
     "compute.lognormal": {"compute": {"jitter": {"lognormal": 0.3}}},
     "compute.pareto": {"compute": {"jitter": {"pareto": 2}}},

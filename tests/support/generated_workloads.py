@@ -11,6 +11,8 @@ import torch
 from torch import nn
 from torch.nn import functional
 
+from testbed.workload.batch_reader import SAMPLE_SIZE, SECOND_SAMPLE_SIZE
+
 BATCH_SIZE, NUM_TRAIN, PENALTY = 8, 40, 0.05
 ACTIVATIONS = {
     "classes": {
@@ -36,7 +38,7 @@ OWN_LOSS_STRUCTURES = {
     "loss first": "loss, p", "loss second": "p, loss", "named loss": "{'logits': p, 'loss': loss}",
     "total": "{'logits': p, 'total': loss}", "features and loss": "h, p, loss",
 }  # fmt: skip
-AMBIGUOUS = ("features first", "dict of features first", "nested", "features and loss")
+AMBIGUOUS = ("features first", "dict of features first", "nested")
 LOSSES = {
     "cross_entropy": "CrossEntropyLoss", "nll_loss": "NLLLoss", "binary_cross_entropy": "BCELoss",
     "binary_cross_entropy_with_logits": "BCEWithLogitsLoss", "mse_loss": "MSELoss", "smooth_l1_loss": "SmoothL1Loss",
@@ -70,7 +72,7 @@ def load():
 class Net(nn.Module):
     def __init__(self):
         super().__init__()
-        self.body, self.head = nn.Linear(4, 6), nn.Linear(6, {width})
+        self.body, self.head = nn.Linear({num_features}, {hidden}), nn.Linear({hidden}, {width})
 
     def forward(self, {parameters}):
         {unpack}
@@ -111,6 +113,26 @@ class GeneratedWorkload:
     num_test: int
     predictions: str
     """Expression for the predictions that a step returns."""
+    common_size: int = 0
+    """Number of features, hidden units, classes and samples in a batch, or 0 if they all differ."""
+
+    @property
+    def num_features(self) -> int:
+        return self.common_size or 4
+
+    @property
+    def hidden(self) -> int:
+        return self.common_size or 6
+
+    @property
+    def num_classes(self) -> int:
+        return self.common_size or 3
+
+    @property
+    def thresholds(self) -> list[float]:
+        """Thresholds by which a user's regression loss weights the labels. There are as many as samples."""
+        is_weighted = self.task == "regression" and self.route in ("function", "model", "step")
+        return [index / 4 for index in range(self.common_size)] if is_weighted else []
 
     @property
     def has_probabilities(self) -> bool:
@@ -119,21 +141,30 @@ class GeneratedWorkload:
     @property
     def batch_size(self) -> int:
         """Batch size, which is sometimes 1 if the testbed computes the loss."""
-        return 1 if self.route in ("default", "class") and self.is_ordinary and self.seed % 4 == 0 else BATCH_SIZE
+        if self.route in ("default", "class") and self.is_ordinary and self.seed % 4 == 0:
+            return 1
+        return self.common_size or BATCH_SIZE
 
     @property
     def is_ordinary(self) -> bool:
-        """Whether the workload must be accepted as it is."""
-        if self.route == "step":
+        """Whether the workload must be accepted as it is: it is correct in plain PyTorch, or easily made so."""
+        if self.route in ("step", "model"):
             return True
+        if self.route == "function" and self.task == "classes":
+            return True
+        if self.route == "function" and self.structure in AMBIGUOUS:
+            has_one_shape = self.has_column_labels != bool(self.squeeze) and self.container != "table"
+            return has_one_shape and (self.has_float_labels or self.task == "regression")
         pytorch_rejects_labels = self.task == "classes" and self.route == "class" and self.has_column_labels
         return self.structure not in AMBIGUOUS and not pytorch_rejects_labels
 
     def make_data(self) -> tuple[torch.Tensor, torch.Tensor]:
         """Return the inputs and a vector of labels, with the training samples first."""
         rng = np.random.default_rng(self.seed)
-        x = torch.tensor(rng.normal(size=(NUM_TRAIN + self.num_test, 4)), dtype=torch.float32)
-        labels = {"classes": x[:, :3].argmax(1), "binary": (x[:, 0] > 0).long(), "regression": x[:, 0] - x[:, 1]}
+        x = torch.tensor(rng.normal(size=(NUM_TRAIN + self.num_test, self.num_features)), dtype=torch.float32)
+        classes = x[:, : self.num_classes].argmax(1)
+        classes[: self.num_classes] = torch.arange(self.num_classes)
+        labels = {"classes": classes, "binary": (x[:, 0] > 0).long(), "regression": x[:, 0] - x[:, 1]}
         return x, labels[self.task]
 
     def write(self, directory: Path) -> dict[str, object]:
@@ -143,8 +174,9 @@ class GeneratedWorkload:
         settings: dict[str, object] = {"data": ":load", "model": ":Net", "batch_size": self.batch_size}
         if self.container == "table":
             rows = [",".join(map(str, [*row, label])) for row, label in zip(x.tolist(), y.tolist(), strict=True)]
-            (directory / "train.csv").write_text("\n".join(["a,b,c,d,y", *rows[:NUM_TRAIN]]))
-            (directory / "test.csv").write_text("\n".join(["a,b,c,d,y", *rows[NUM_TRAIN:]]))
+            header = ",".join([*"abcdefg"[: self.num_features], "y"])
+            (directory / "train.csv").write_text("\n".join([header, *rows[:NUM_TRAIN]]))
+            (directory / "test.csv").write_text("\n".join([header, *rows[NUM_TRAIN:]]))
             settings["data"] = {"files": "train.csv", "test": "test.csv", "label": "y"}
         by_route = {
             "class": {"loss": f"torch.nn:{LOSSES[self.loss]}"},
@@ -162,6 +194,10 @@ class GeneratedWorkload:
         else:
             loss = f"F.{self.loss}(p, y.float().view_as(p))"
             function_loss = "(p - y).square().mean()" if self.loss == "mse_loss" else f"F.{self.loss}(p, y)"
+        if self.thresholds:
+            extra = f" + ((y.view(-1)[:, None] > torch.tensor({self.thresholds})).sum(1) * p.view(-1)).mean() / 10"
+            loss += extra
+            function_loss += extra
         parameters, own_loss = "x", ""
         output, select = STRUCTURES.get(self.structure) or (OWN_LOSS_STRUCTURES[self.structure], "out")
         if self.route == "model":
@@ -170,7 +206,8 @@ class GeneratedWorkload:
         fields = {"objects": "batch.x, batch.y", "dicts": "batch['x'], batch.pop('y')"}.get(self.container, "batch")
         return SOURCE.format(
             num_train=NUM_TRAIN, x=x.tolist(), y=y.tolist(), container=CONTAINERS[self.container],
-            width=3 if self.task == "classes" else 1, parameters="batch" if is_object else parameters,
+            width=self.num_classes if self.task == "classes" else 1, num_features=self.num_features,
+            hidden=self.hidden, parameters="batch" if is_object else parameters,
             unpack=f"x, y = {fields}" if is_object else "", activation=ACTIVATIONS[self.task][self.activation],
             squeeze=self.squeeze, own_loss=own_loss, output=output, select=select, function_loss=function_loss,
             fields=fields, argument="batch" if is_object else "x", loss=loss, predictions=self.predictions,
@@ -184,6 +221,8 @@ class GeneratedWorkload:
             loss = functional.binary_cross_entropy_with_logits(net(x)[:, 0], y.float())
         else:
             loss = getattr(functional, self.loss)(net(x)[:, 0], y.float())
+        for threshold in self.thresholds:
+            loss = loss + ((y > threshold) * net(x)[:, 0]).mean() / 10
         if self.route == "model":
             return loss + PENALTY * net.head.weight.square().sum()
         return loss / 2 if (self.task, self.route) == ("regression", "default") else loss
@@ -229,4 +268,5 @@ def generate_workload(seed: int) -> GeneratedWorkload:
         loss=loss, route=route, has_column_labels=has_column_labels,
         has_float_labels=task == "binary" and rng.random() < 0.5 and not is_regression_vector,
         container=container, num_test=3 * BATCH_SIZE + rng.choice([0, 1, 1, 5]), predictions=rng.choice(predictions),
+        common_size=rng.choice([0, 0, SAMPLE_SIZE, SECOND_SAMPLE_SIZE]),
     )  # fmt: skip

@@ -18,7 +18,7 @@ from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.spec.horizon import Horizon
-from testbed.spec.metric import METRICS, Metric
+from testbed.spec.metric import CROSS_ENTROPY_ACCURACY, METRICS, Metric
 from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
 
@@ -178,6 +178,20 @@ def check_task(comparison: Checked) -> Iterator[Caveat]:
     initial_rows = results.metrics[results.metrics["time"] == 0]
     initial_scores = METRICS[results.horizon.metric].extract(initial_rows).dropna()
     yield from describe_task(results.horizon, facts, initial_scores.tolist())
+    yield from _check_disagreement(results)
+
+
+def _check_disagreement(results: Results) -> Iterator[Caveat]:
+    """Find a training step whose predictions end far from the accuracy of what it passes to cross-entropy."""
+    if CROSS_ENTROPY_ACCURACY not in results.metrics:
+        return
+    last_rows = results.metrics.sort_values("time").groupby(["algorithm", "seed"], observed=True).tail(1)
+    rows = last_rows.dropna(subset=CROSS_ENTROPY_ACCURACY)
+    if not rows.empty:
+        row = rows.iloc[-1]
+        text = f"The predictions that training_step returns have an accuracy of {row['accuracy']:.1%}"
+        text += f", but the arguments of its cross-entropy have {row[CROSS_ENTROPY_ACCURACY]:.1%}"
+        yield Caveat("data", "warning", text, action="shift and mask the predictions and targets as the loss does")
 
 
 def describe_task(

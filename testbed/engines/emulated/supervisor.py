@@ -193,7 +193,7 @@ class SupervisedRun(RunHandle):
     def _write_tables(self) -> list[str]:
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
         for name, rows in {**self._evaluations.tables, "classes": count_classes(self.run)}.items():
-            write_rows(self.run_dir.table_path(name), name, rows, self.run.workload.metric_names)
+            write_rows(self.run_dir.table_path(name), name, rows, self._evaluations.metric_names)
         return [table for table in TABLES if jsonl_to_parquet(self.run_dir.path, table).num_dropped]
 
     def _write_results(self) -> None:

@@ -166,7 +166,7 @@ def _simulate_and_write(
             if recorded := result.rows.get(table):
                 write_columns(path, table, {name: recorded.get_column(name) for name in recorded.columns})
             else:
-                write_rows(path, table, rows.get(table, []), run.workload.metric_names)
+                write_rows(path, table, rows.get(table, []), evaluations.metric_names)
         output.close()
         run_dir.remove_records()
 

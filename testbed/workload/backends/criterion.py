@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import warnings
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import product
@@ -15,7 +17,7 @@ from testbed.spec.run import LOSSES
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
 from testbed.usercode.loader import load_function
 from testbed.workload.backends.calling import FirstSuccessful, find_activation, get_logits, get_model_loss, list_outputs
-from testbed.workload.backends.observation import BroadcastError, LabelTracker
+from testbed.workload.backends.observation import LabelTracker, confirm_broadcasts
 from testbed.workload.datasets.base import DatasetInfo, Encoding
 from testbed.workload.task import get_loss_family
 
@@ -91,6 +93,34 @@ class Prediction:
             return self.logits
         return self.logits.argmax(-1) if self.task is Task.MULTI_CLASS else (self.logits > 0).long()
 
+    def reshape_rows(self, num_rows: int) -> Prediction:
+        """Return a multi-class prediction whose targets are a matrix."""
+        logits = self.logits.reshape(num_rows, -1, self.logits.shape[-1])
+        target = self.target.reshape(num_rows, -1)
+        return replace(self, logits=logits, target=target, valid=self.valid.reshape(target.shape))
+
+    def has_same_outcomes(self, other: Prediction) -> bool:
+        """Return whether two predictions from class scores have the same confusion matrix."""
+        if self.task is not other.task or self.logits.shape[-1] != other.logits.shape[-1] or not self.has_scores:
+            return False
+        width = self.logits.shape[-1]
+        first, second = ((item.target * width + item.labels)[item.valid].sort().values for item in (self, other))
+        return torch.equal(first, second)
+
+    def shift(self) -> Prediction:
+        """Return the prediction of each next label, as in a causal language model."""
+        return replace(self, logits=self.logits[:, :-1], target=self.target[:, 1:], valid=self.valid[:, 1:])
+
+    def is_shifted_in(self, loss: torch.Tensor) -> bool:
+        """Return whether a loss has the value of the shifted cross-entropy. It may be written without that function."""
+        is_sequence = self.task is Task.MULTI_CLASS and self.target.ndim == 2 and self.has_scores
+        if not is_sequence or self.probabilities is not None:
+            return False
+        if (self.target[self.valid] >= self.logits.shape[-1]).any() or (self.target[self.valid] < 0).any():
+            return False
+        unshifted, shifted = (abs(item.compute_mean_loss() - loss.mean()) for item in (self, self.shift()))
+        return bool(shifted < unshifted and shifted < 1e-3 * loss.mean())
+
 
 class Criterion:
     """Loss of a workload: the configured function, else the model's own loss, else the default for the task."""
@@ -106,6 +136,8 @@ class Criterion:
         self.uses_model_loss = False
         self.loss_path = ""
         """Path of the model's own loss among its outputs, unless it comes first or is named `loss`."""
+        self.logits_path = ""
+        """Path of the predictions among the outputs, unless they come first."""
         self.estimates_labels = self._family == "mse"
         """Whether the loss fits the outputs to the values of the labels."""
         self._reshapes_labels = False
@@ -115,57 +147,70 @@ class Criterion:
         """Return the loss that the model computed itself, or None."""
         return list_outputs(output).get(self.loss_path) if self.loss_path else get_model_loss(output)
 
-    def match_labels(self, output: Any, target: Any) -> bool:
+    def get_logits(self, output: Any) -> torch.Tensor | None:
+        """Return the output that is scored, or None."""
+        if self.logits_path and (logits := list_outputs(output).get(self.logits_path)) is not None:
+            return logits
+        return get_logits(output)
+
+    def match_labels(
+        self, output: Any, target: Any, run_other_size: Callable[[], tuple[Any, Any]] | None = None
+    ) -> bool:
         """Find the shape and type in which the loss function takes one label per output, preferring the given ones.
 
-        Returns:
-            Whether the function would broadcast the labels as they are given.
+        Args:
+            output: The model's output for a batch.
+            target: The labels of that batch.
+            run_other_size: Function that returns both for a batch of another size.
 
-        Raises:
-            LossError: If it broadcasts them in either shape.
+        Returns:
+            Whether the function would broadcast the labels as they are given, but not in that shape.
         """
-        info, logits = self._info, get_logits(output)
+        info, logits = self._info, self.get_logits(output)
         if self._function is None or logits is None or logits.squeeze().shape != target.squeeze().shape:
             return False
         if self._family.endswith("entropy") and info.encoding:  # see `_convert_for_pytorch`
             return False
-        broadcast = ""
+        track_other_size = None if run_other_size is None else lambda: self._track(*run_other_size())
+        has_broadcast = False
         are_probabilities = target.is_floating_point() or (info.binary_labels and not info.encoding)
         for casts, reshapes in product((False, True), repeat=2):
             self._casts_labels = casts and not info.void_labels
             self._reshapes_labels = reshapes
-            labels = target.clone()
             try:
-                with LabelTracker(labels, strict=True) as tracker:
-                    loss = self(output, labels)
-                if self._family and loss.requires_grad:  # some losses check types only in the backward pass
-                    torch.autograd.grad(loss, logits, retain_graph=True)
-            except BroadcastError as error:
-                broadcast = broadcast or str(error)
-                continue
+                tracker = self._track(output, target)
             except (LossError, RuntimeError):
+                continue
+            if confirm_broadcasts(tracker.broadcasts, track_other_size)[0]:
+                has_broadcast = True
                 continue
             names = {name for name, _ in tracker.losses}
             needs_probabilities = any("entropy" in name for name in names)
             is_softmax_of_one = "cross_entropy" in names and not info.class_axis
             if not (casts or reshapes) or not (is_softmax_of_one or (needs_probabilities and not are_probabilities)):
-                return bool(broadcast)
+                return has_broadcast
         self._casts_labels = False
         self._reshapes_labels = False
-        if broadcast:
-            raise LossError(f"{self._loss} {broadcast}; give both the same shape")
         return False
+
+    def _track(self, output: Any, target: torch.Tensor) -> LabelTracker:
+        """Compute the loss, and return what it did with the labels."""
+        labels = target.clone()
+        with LabelTracker(labels) as tracker, warnings.catch_warnings(action="ignore"):
+            loss = self(output, labels)
+        logits = self.get_logits(output)
+        if self._family and loss.requires_grad and logits is not None and not tracker.broadcasts:
+            torch.autograd.grad(loss, logits, retain_graph=True)  # some losses check types only in the backward pass
+        return tracker
 
     def calibrate(self, output: Any, target: Any) -> None:
         """Determine the model's conventions from its output on a training batch."""
-        logits, loss = get_logits(output), self.get_model_loss(output)
+        logits, loss = self.get_logits(output), self.get_model_loss(output)
         self.activation = "" if logits is None else find_activation(logits)
         self.uses_model_loss = loss is not None and not self._loss
-        prediction = self.align(output, target)
-        if loss is None or prediction is None or prediction.task is not Task.MULTI_CLASS or prediction.target.ndim != 2:
-            return
-        unshifted, shifted = (abs(item.compute_mean_loss() - loss.mean()) for item in (prediction, _shift(prediction)))
-        self.shifts_labels = bool(shifted < unshifted and shifted < 1e-3 * loss.mean())
+        self.shifts_labels = False
+        if loss is not None and (prediction := self.align(output, target)):
+            self.shifts_labels = prediction.is_shifted_in(loss)
 
     @property
     def is_built_in(self) -> bool:
@@ -174,7 +219,7 @@ class Criterion:
 
     def align(self, output: Any, target: Any) -> Prediction | None:
         """Return the output as a prediction of the target, or None if their shapes do not correspond."""
-        logits, info = get_logits(output), self._info
+        logits, info = self.get_logits(output), self._info
         if logits is None or not isinstance(target, torch.Tensor) or logits.shape[:1] != target.shape[:1]:
             return None
         if info.class_axis and target.ndim == logits.ndim and (prediction := self._align_vectors(logits, target)):
@@ -194,7 +239,7 @@ class Criterion:
             return None
         logits = logits.clamp(min=EPSILON).log() if self.activation == "softmax" else logits
         prediction = self._predict(Task.MULTI_CLASS, logits, target.long(), logits.shape[-1])
-        return _shift(prediction) if self.shifts_labels else prediction
+        return prediction.shift() if self.shifts_labels else prediction
 
     def _align_vectors(self, logits: torch.Tensor, target: torch.Tensor) -> Prediction | None:
         """Align outputs with one-hot labels or class probabilities. Either may have its classes first or last."""
@@ -245,7 +290,7 @@ class Criterion:
             OutputError: If the output does not fit the target.
             LossError: If the configured loss does not fit the task.
         """
-        info, logits = self._info, get_logits(output)
+        info, logits = self._info, self.get_logits(output)
         if logits is None:
             raise OutputError(f"returns {describe_type(output)}; expected a tensor of logits")
         if not isinstance(target, torch.Tensor):
@@ -285,7 +330,7 @@ class Criterion:
                 problem = f"{self._loss} needs one class per sample or pixel, but some have none or several"
                 raise LossError(f'{problem}; use binary_cross_entropy, or confirm this loss with "task: multi_label"')
             target = self._convert_for_pytorch(prediction, output) if self._info.encoding else target
-        if (logits := get_logits(output)) is not None:
+        if (logits := self.get_logits(output)) is not None:
             if self._reshapes_labels:
                 target = target.reshape(logits.shape)
             if self._casts_labels:
@@ -300,7 +345,7 @@ class Criterion:
 
     def _convert_for_pytorch(self, prediction: Prediction, output: Any) -> torch.Tensor:
         """Return the target in the form that PyTorch's cross-entropy losses require."""
-        logits = get_logits(output)
+        logits = self.get_logits(output)
         assert logits is not None
         if prediction.task is not Task.MULTI_CLASS:
             target = prediction.target if prediction.probabilities is None else prediction.probabilities
@@ -309,11 +354,6 @@ class Criterion:
             return prediction.target.masked_fill(~prediction.valid, -100)
         target = prediction.probabilities
         return target.movedim(-1, 1) if target.movedim(-1, 1).shape == logits.shape else target
-
-
-def _shift(prediction: Prediction) -> Prediction:
-    logits, target, valid = prediction.logits[:, :-1], prediction.target[:, 1:], prediction.valid[:, 1:]
-    return Prediction(prediction.task, logits, target, valid, positive_class=prediction.positive_class)
 
 
 def _load_loss(name: str, device: str = "cpu") -> FirstSuccessful:

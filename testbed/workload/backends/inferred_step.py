@@ -6,8 +6,10 @@
 from __future__ import annotations
 
 import copy
+import warnings
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import Any
 
 import torch
@@ -16,7 +18,7 @@ from torch.utils._pytree import tree_map
 
 from testbed.spec.metric import CLASSIFICATION_METRICS, REGRESSION_METRICS
 from testbed.spec.user_code import is_user_code
-from testbed.usercode.errors import UserCodeError, format_call_error
+from testbed.usercode.errors import UserCodeError
 from testbed.workload.backends.buffers import Buffers
 from testbed.workload.backends.calling import (
     Call,
@@ -24,7 +26,6 @@ from testbed.workload.backends.calling import (
     find_activation,
     find_last_operation,
     find_target_parameter,
-    get_logits,
     list_outputs,
     to_device,
 )
@@ -39,15 +40,14 @@ class ModelCallError(UserCodeError):
 
 
 class InferredStep(Step):
-    """Step whose predictions are the model's first output."""
+    """Step whose predictions are the model's first output, unless the loss uses another instead."""
 
     def __init__(
         self, name: str, module: nn.Module, info: DatasetInfo, loss: str, ignore_index: int, device: str
     ) -> None:
-        super().__init__(module, info, device)
+        super().__init__(module, info, device, ignore_index)
         self.name = name
         self.loss_name = loss
-        self.ignore_index = ignore_index
         self.multi_label = info.multi_label
         self._train_criterion = Criterion(info, loss, ignore_index, device)
         self._eval_criterion = self._train_criterion
@@ -78,7 +78,7 @@ class InferredStep(Step):
         except (Exception, SystemExit) as error:
             if not is_user_code(self.name) and not self.info.lazy:
                 raise
-            raise ModelCallError(format_call_error(self.name, "running the model", error)) from error
+            raise ModelCallError(self.format_failure(self.name, "running the model", error)) from error
 
     def run(self, inputs: Any, labels: Any) -> StepResult:
         return self._run(inputs, labels, self._target_parameter)
@@ -92,7 +92,7 @@ class InferredStep(Step):
             output = self._restore_sample_axis(output)
         if labels is None and self.loss_name:
             labels = inputs
-        return StepResult(output, get_logits(output), labels, self.criterion.get_model_loss(output))
+        return StepResult(output, self.criterion.get_logits(output), labels, self.criterion.get_model_loss(output))
 
     def _restore_sample_axis(self, output: Any) -> Any:
         """Add the axis that a model's `squeeze` has removed from its outputs for a single sample."""
@@ -157,17 +157,45 @@ class InferredStep(Step):
         criterion = self._train_criterion
         if not self.loss_name and first.loss is None:
             self._locate_loss(sample, first)
+        criterion.uses_model_loss = criterion.get_model_loss(first.output) is not None and not self.loss_name
+        others = [item for item in list_outputs(first.output).values() if item.ndim and item is not first.predictions]
+        if others and not self.is_built_in:
+            with suppress(UserCodeError):  # training reports errors
+                self._locate_predictions(self._read_second(sample))
+            first = replace(first, predictions=criterion.get_logits(first.output))
         with torch.no_grad():
             criterion.calibrate(first.output, first.targets)
+        self._calibrate_shapes(sample, first, buffers)
+        if not self.is_built_in:
+            fits_labels = self.task is not None
+            with buffers.evaluation_mode():
+                self.observe_cross_entropy(sample)
+            self.scores_labels = fits_labels or self.scored_calls is None  # the loss may have derived others
+
+    def _read_second(self, sample: Batch) -> Batch:
+        return self.read_second_sample() if self.read_second_sample else copy_batch(sample)
+
+    def _calibrate_shapes(self, sample: Batch, first: StepResult, buffers: Buffers) -> None:
+        """Find the task from the shapes of the predictions and the labels."""
+        criterion = self._train_criterion
+        with torch.no_grad():
             prediction = criterion.align(first.output, first.targets)
         if prediction is None:
             return
         outputs = list_outputs(first.output)
         self._ndims = {path: item.ndim for path, item in outputs.items() if item.shape[:1] == first.targets.shape[:1]}
-        if criterion.match_labels(first.output, first.targets):
+
+        def run_other_size() -> tuple[Any, Any]:
+            result = self.run(*self._read_second(sample))
+            return result.output, result.targets
+
+        if criterion.match_labels(first.output, first.targets, run_other_size):
             self.corrections.append("broadcast the labels against the outputs")
-        if not self.is_built_in and self.count_spare_classes(first.predictions, first.targets) is None:
-            self._is_scored = False  # such as an embedding, which has too few columns to be class scores
+        if not self.is_built_in:
+            self._is_scored = self.count_spare_classes(first.predictions, first.targets) is not None
+            with buffers.evaluation_mode(), suppress(UserCodeError):
+                self._is_scored &= criterion.align(*run_other_size()) is not None
+        if not self._is_scored:  # such as an embedding, which has too few columns to be class scores
             return
         self.task = prediction.task
         self.num_rows = len(prediction.target)
@@ -188,6 +216,8 @@ class InferredStep(Step):
             result = self.run(inputs, labels)
         losses = list_losses(result.output)
         paths = [path for path, loss in losses.items() if tracker.depends_on_labels(loss)]
+        if len(paths) > 1 and any(self.is_default_loss(losses[path], result) for path in paths):
+            return  # the others may be for logging, and get a warning
         if len(paths) > 1:
             with self.attribute_errors():
                 raise OutputError(f"returns several losses, {' and '.join(paths)}; set workload.training_step")
@@ -199,6 +229,38 @@ class InferredStep(Step):
         if not self.is_default_loss(loss, result):  # which is also known for each sample
             self.criterion.loss_path = paths[0]
             self.corrections.append("ignored the loss that the model returns")
+
+    def _locate_predictions(self, batch: Batch) -> None:
+        """Score another output than the first if the loss uses it instead, as with `(features, logits)`."""
+        with LabelTracker() as tracker, warnings.catch_warnings(action="ignore"):
+            result = self.run(*batch)
+            loss = self.compute_loss(result)
+        if not isinstance(result.targets, torch.Tensor):
+            return
+        used = Ancestry(loss)
+        first = result.predictions
+        spare = None if first is None else self.count_spare_classes(first, result.targets)
+        outputs = list_outputs(result.output)
+        candidates = []
+        for path, other in outputs.items():
+            other_spare = self.count_spare_classes(other, result.targets)
+            if other_spare is None or other not in used:
+                continue
+            if other.numel() == result.targets.numel() and self.info.num_classes > 2:  # such as a loss for each label
+                continue
+            if first is not None and not _replaces(other, first, loss, tracker):
+                continue
+            layers = Ancestry(other).parameters
+            if spare is None or other_spare < spare or not layers <= Ancestry(first).parameters:
+                candidates.append((other_spare, -len(layers), path))
+        if not candidates:
+            return
+        *_, path = min(candidates)  # the best fit, and of those the last layer
+        self.criterion.logits_path = path
+        name = next((name for name, item in outputs.items() if item is first), "the whole output")
+        self.notes.append(f"{path} is scored, as the loss uses it; custom metrics receive {name}")
+        if spare is not None:
+            self.rescorings.append("scored an output that the loss does not use")
 
     def is_default_loss(self, loss: torch.Tensor, result: StepResult) -> bool:
         """Return whether a model's loss is PyTorch's unweighted cross-entropy of the predictions."""
@@ -244,6 +306,30 @@ class InferredStep(Step):
             self.corrections.append("took the model's outputs for logits")
 
 
+def _replaces(other: torch.Tensor, first: torch.Tensor, loss: torch.Tensor, tracker: LabelTracker) -> bool:
+    """Return whether a loss takes its predictions from another output than the first."""
+    if are_equivalent(first, other):
+        return False
+    if first not in Ancestry(loss, excluded=[other]):
+        return True
+    # A hidden state may also have a penalty, so that the loss uses both.
+    is_classified = len(tracker.losses) == 1 and tracker.list_losses_of(other) & {"cross_entropy", "nll_loss"}
+    return bool(is_classified) and (first.numel() > other.numel() or first in Ancestry(other))
+
+
 def list_losses(output: Any) -> dict[str, torch.Tensor]:
     """Return the single numbers among a model's outputs that were computed from its parameters, by path."""
     return {path: item for path, item in list_outputs(output).items() if item.numel() == 1 and item.grad_fn}
+
+
+def are_equivalent(first: torch.Tensor, other: torch.Tensor) -> bool:
+    """Return whether two outputs predict the same, as logits and their probabilities do."""
+    layers = Ancestry(first).parameters
+    has_more_layers = bool(layers) and not Ancestry(other).parameters <= layers
+    first, other = first.detach().squeeze(), other.detach().squeeze()
+    if first.shape != other.shape or not first.is_floating_point():
+        return False
+    if has_more_layers:  # two classifiers may agree on a few samples by chance
+        return torch.equal(first, other)
+    class_axes = (-1, 1) if first.ndim > 2 else (-1,)
+    return any(torch.equal(first.argsort(axis), other.argsort(axis)) for axis in class_axes)

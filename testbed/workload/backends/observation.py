@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import copy
+import traceback
+import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from dataclasses import dataclass
+from typing import Any, Self, TypeVar
 
 import torch
 from torch import nn
@@ -28,14 +31,25 @@ TOLERANCE = 1e-3
 """Tolerance on the range and the sum of probabilities, to which models often add a small constant."""
 
 
+@dataclass(frozen=True)
+class Broadcast:
+    """An operation that combines N labels with N x 1 other values, or the reverse."""
+
+    location: tuple[Any, int]
+    """Code object and instruction that called it."""
+    text: str
+    is_trained: bool
+    """Whether gradients flow through it."""
+
+
 class BroadcastError(BaseException):
     """Raised when outputs would be broadcast against labels. It passes through the handlers of user code."""
 
 
 class LabelTracker(TorchFunctionMode):
-    """Context that follows labels through PyTorch's functions, and records the inputs of its losses.
+    """Context that follows labels through PyTorch's functions, and records their broadcasts and the inputs of losses.
 
-    With `strict`, it raises `BroadcastError` when N labels are combined with N x 1 other values, or the reverse.
+    With `strict`, it raises `BroadcastError` instead of carrying out a broadcast, which may need much memory.
     """
 
     def __init__(self, labels: Any = None, *, strict: bool = False) -> None:
@@ -44,6 +58,11 @@ class LabelTracker(TorchFunctionMode):
         self._derived = {id(labels): labels}  # the references keep the IDs unique
         self.losses: list[tuple[str, torch.Tensor]] = []
         """Name and input of each call of a loss in `torch.nn.functional`."""
+        self.broadcasts: list[Broadcast] = []
+
+    def __enter__(self) -> Self:
+        super().__enter__()  # type: ignore[no-untyped-call]
+        return self
 
     def depends_on_labels(self, tensor: torch.Tensor) -> bool:
         """Return whether a tensor was computed from the labels."""
@@ -55,14 +74,14 @@ class LabelTracker(TorchFunctionMode):
 
     def __torch_function__(self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None) -> Any:
         name = getattr(func, "__name__", "").strip("_")
-        operands = _list_tensors((args, kwargs))
-        if self._strict and len(operands) > 1:
+        operands = list_tensors((args, kwargs))
+        if len(operands) > 1:
             self._check_shapes(name, operands[0], operands[1])
         if name in _LOSSES:
             self.losses.append((name, operands[0]))
         result = func(*args, **(kwargs or {}))
         if any(map(self.depends_on_labels, operands)):
-            for tensor in _list_tensors(args[0] if name == "setitem" else result):
+            for tensor in list_tensors(args[0] if name == "setitem" else result):
                 self._derived[id(tensor)] = tensor
         return result
 
@@ -75,10 +94,42 @@ class LabelTracker(TorchFunctionMode):
         with suppress(RuntimeError):  # the function itself reports shapes that are incompatible
             if torch.broadcast_tensors(first, second)[0].numel() > first.numel():  # type: ignore[no-untyped-call]
                 shapes = f"shape {tuple(first.shape)} against {tuple(second.shape)}"
-                raise BroadcastError(f"broadcasts {shapes}, which compares every output with every label")
+                text = f"broadcasts {shapes}, which compares every output with every label"
+                self.broadcasts.append(Broadcast(_locate_caller(), text, first.requires_grad or second.requires_grad))
+                if self._strict:
+                    raise BroadcastError(text)
 
 
-def _list_tensors(value: Any) -> list[torch.Tensor]:
+def _locate_caller() -> tuple[Any, int]:
+    """Return the innermost code object and instruction outside PyTorch and this module."""
+    for frame, _ in traceback.walk_stack(None):
+        module = frame.f_globals.get("__name__", "")
+        if module != __name__ and not module.startswith("torch."):
+            return frame.f_code, frame.f_lasti
+    return None, 0
+
+
+def confirm_broadcasts(
+    found: list[Broadcast], run_other_size: Callable[[], LabelTracker] | None
+) -> tuple[list[Broadcast], bool]:
+    """Return the broadcasts that recur with another number of samples, and whether that could be tested.
+
+    An axis is that of the samples only if it follows their number. Any other may have the same length by chance.
+    """
+    if not found:
+        return [], True
+    if run_other_size is None:
+        return found, False
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            locations = {broadcast.location for broadcast in run_other_size().broadcasts}
+    except UserCodeError:
+        return found, False
+    return [broadcast for broadcast in found if broadcast.location in locations], True
+
+
+def list_tensors(value: Any) -> list[torch.Tensor]:
+    """Return the tensors in nested containers."""
     return [leaf for leaf in tree_leaves(value) if isinstance(leaf, torch.Tensor)]
 
 

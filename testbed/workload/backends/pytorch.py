@@ -5,25 +5,28 @@ Frozen parameters and buffers stay in the module, of which each compute process 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
 import numpy as np
 import torch
+from torch.utils._pytree import tree_map_only
 
 from testbed.api import Vector
 from testbed.spec.run import IGNORE_INDEX, Workload
 from testbed.workload.backends.buffers import Buffers
-from testbed.workload.backends.calling import to_device
+from testbed.workload.backends.calling import get_logits, to_device
 from testbed.workload.backends.criterion import Criterion, LossError, Prediction, Task
+from testbed.workload.backends.cross_entropy import CrossEntropyCall, record_cross_entropy
 from testbed.workload.backends.inference import make_inference_context
 from testbed.workload.backends.inferred_step import InferredStep
+from testbed.workload.backends.lightning import OPTIMISER_NOTE, LightningStep, disable_logging, is_lightning_module
 from testbed.workload.backends.malloc_tuning import tune_malloc
 from testbed.workload.backends.observation import preserve_parameters
 from testbed.workload.backends.step import Batch, Step, StepResult
 from testbed.workload.backends.user_step import UserStep
-from testbed.workload.batch_reader import BatchReader
+from testbed.workload.batch_reader import SECOND_SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import Array, DatasetInfo, Modality
 from testbed.workload.models.checkpoint import load_checkpoint
 from testbed.workload.models.custom import check_parameters, prepare_precision
@@ -49,10 +52,14 @@ class BatchScores:
     weights: Array
     """Number of targets that are not ignored."""
     loss_sum: float
-    """Loss of the batch, multiplied by the sum of the weights."""
+    """Loss of the batch, multiplied by `loss_weight`."""
     prediction: Prediction | None
     outputs: Any
     targets: Any
+    loss_weight: float = 0.0
+    """Total weight of the targets over which the loss is a mean."""
+    loss_hits: tuple[int, int] = (0, 0)
+    """Correct and all targets in the loss's first cross-entropy, if a step returns other predictions."""
 
     def drop_duplicate(self) -> BatchScores:
         """Return the scores of one sample, given those of a batch that holds it twice."""
@@ -64,7 +71,8 @@ class BatchScores:
             return values[: len(values) // 2] if has_rows else values
 
         prediction = self.prediction and Prediction(**halve(vars(self.prediction)))
-        return replace(BatchScores(**halve(vars(self))), loss_sum=self.loss_sum / 2, prediction=prediction)
+        halved = replace(BatchScores(**halve(vars(self))), prediction=prediction, loss_hits=(0, 0))
+        return replace(halved, loss_sum=self.loss_sum / 2, loss_weight=self.loss_weight / 2)
 
 
 class TorchBackend:
@@ -77,10 +85,12 @@ class TorchBackend:
         self, model: str, data: DatasetInfo, seed: int, device: str = "cpu", *, loss: str = "",
         ignore_index: int = IGNORE_INDEX, checkpoint: str = "", sample: tuple[Any, Any] | None = None,
         mark_used: bool = False, training_step: str = "", further: Iterable[Batch] = (),
+        read_second_sample: Callable[[], Batch] | None = None,
     ) -> None:  # fmt: skip
         """Build the model. `sample` is a training batch, from which the conventions of custom code are inferred.
 
         `further` has more batches, in case the targets of a `training_step` on the sample leave its task open.
+        `read_second_sample` returns a batch of another size, which confirms what the shapes of the first suggest.
         With `mark_used`, only a tensor that the forward pass did not use has a gradient that is zero throughout.
 
         Raises:
@@ -94,14 +104,16 @@ class TorchBackend:
             self.module = build_model(model, data)
             self.notes = prepare_precision(self.module)
             """Warnings about adjustments to the model."""
+            conversion = "".join(self.notes)
+            if conversion and not isinstance(self.module, torch.jit.ScriptModule):
+                self.module.register_forward_pre_hook(_convert_inputs, with_kwargs=True)
             self.notes += load_checkpoint(self.module, checkpoint) if checkpoint else []
             check_parameters(model, self.module)
             self.buffers = Buffers(self.module.to(device))
-            self.step: Step
-            if training_step:
-                self.step = UserStep(training_step, self.module, data, ignore_index, device)
-            else:
-                self.step = InferredStep(model, self.module, data, loss, ignore_index, device)
+            self.step = self._make_step(model, training_step, ignore_index)
+            self.step.conversion = conversion
+            if read_second_sample:
+                self.step.read_second_sample = lambda: convert_batch(data, read_second_sample())
             if sample is not None:
                 self._probe(model, sample, further)
         self.parameters = {name: p for name, p in self.module.named_parameters() if p.requires_grad}
@@ -134,8 +146,23 @@ class TorchBackend:
         return cls(
             workload.model, data, seed, device, loss=workload.loss, ignore_index=workload.ignore_index,
             checkpoint=workload.checkpoint, sample=sample, mark_used=mark_used, training_step=workload.training_step,
-            further=reader.iter_samples(),
+            further=reader.iter_samples(), read_second_sample=lambda: reader.read_spread(SECOND_SAMPLE_SIZE),
         )  # fmt: skip
+
+    def _make_step(self, model: str, training_step: str, ignore_index: int) -> Step:
+        is_lightning = is_lightning_module(self.module)
+        step: Step
+        if training_step:
+            step = UserStep(training_step, self.module, self._info, ignore_index, self._device)
+        else:
+            step_class = LightningStep if is_lightning and not self._loss else InferredStep
+            step = step_class(model, self.module, self._info, self._loss, ignore_index, self._device)
+        if is_lightning:
+            disable_logging(self.module)
+            step.notes.append(OPTIMISER_NOTE)
+            if self._loss:
+                step.notes.append("workload.loss replaces the module's training_step")
+        return step
 
     @property
     def task(self) -> Task | None:
@@ -217,29 +244,46 @@ class TorchBackend:
         inference = make_inference_context(self.module, self._device)
         with self.buffers.evaluation_mode():
             for inputs, labels, strata in batches:
-                with inference:
-                    result = self.forward(inputs, labels)
+                with record_cross_entropy() as calls:
+                    with inference:
+                        result = self.forward(inputs, labels)
+                    loss = None if self.step.is_built_in else float(self.step.compute_loss(result))
                 with self.step.attribute_errors():
-                    scores = self._score_batch(result, strata)
+                    scores = self._score_batch(result, loss, calls, strata)
                 yield scores
 
-    def _score_batch(self, result: StepResult, strata: Array) -> BatchScores:
+    def _score_batch(
+        self, result: StepResult, loss: float | None, calls: list[CrossEntropyCall], strata: Array
+    ) -> BatchScores:
+        """Score a batch. `loss` is None if it is built in, and otherwise made the given calls of cross-entropy."""
         size = len(strata)
-        prediction = self.step.align(result)
+        prediction = self.step.align(result) if loss is None else self.step.read_prediction(result, calls)
         weights, correct = np.ones(size), np.zeros(size)
         if prediction is not None:
             weights = _sum_by_sample(prediction.valid, size)
             is_correct = (prediction.labels == prediction.target) & prediction.valid
             correct = _sum_by_sample(is_correct, size) / weights.clip(1)
-        if self.step.is_built_in and prediction is not None:
+        loss_weight = float(weights.sum())
+        loss_hits = (0, 0)
+        if loss is None:
+            assert prediction is not None
             losses = _sum_by_sample(prediction.compute_losses(self._loss), size) / weights.clip(1)
             loss_sum = float(losses @ weights)
         else:
-            loss = float(self.step.compute_loss(result)) if weights.any() else 0.0
+            # Arrays are otherwise evaluated in large batches, whose number of labels is a close enough weight.
+            has_small_batches = self.step.is_explicit or self._info.lazy
+            if len(calls) == 1 and calls[0].is_mean and loss_weight and has_small_batches:
+                loss_weight = float(calls[0].weights.sum(dtype=torch.float64))
+            if calls and self.step.is_explicit and self.step.scored_calls is None:
+                loss_hits = calls[0].count_hits()
+            loss = loss if loss_weight else 0.0  # the mean of no targets is NaN
             losses = self._split_loss(loss, result, prediction, strata)
-            loss_sum = loss * weights.sum()
-        outputs = result.output if result.predictions is None else result.predictions
-        return BatchScores(losses, correct, weights, loss_sum, prediction, outputs, result.targets)
+            loss_sum = loss * loss_weight
+        outputs = get_logits(result.output) if isinstance(self.step, InferredStep) else result.predictions
+        outputs = result.output if outputs is None else outputs
+        return BatchScores(
+            losses, correct, weights, loss_sum, prediction, outputs, result.targets, loss_weight, loss_hits
+        )
 
     def _split_loss(self, loss: float, result: StepResult, prediction: Prediction | None, strata: Array) -> Array:
         """Return the loss of each sample's stratum, given a loss function that only returns a mean."""
@@ -292,6 +336,15 @@ class TorchBackend:
             elif isinstance(value, torch.Tensor):
                 state[name] = value.detach().cpu()
         return state
+
+
+def _convert_inputs(module: torch.nn.Module, args: Any, kwargs: Any) -> Any:
+    """Convert half-precision inputs to float32, like the parameters of the module."""
+
+    def convert(tensor: torch.Tensor) -> torch.Tensor:
+        return tensor.float() if tensor.dtype in (torch.float16, torch.bfloat16) else tensor
+
+    return tree_map_only(torch.Tensor, convert, (args, kwargs))
 
 
 def convert_batch(info: DatasetInfo, batch: Batch) -> Batch:

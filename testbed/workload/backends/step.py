@@ -5,23 +5,28 @@
 
 from __future__ import annotations
 
+import warnings
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 import torch
 from torch import nn
 
-from testbed.usercode.errors import UserCodeError
+from testbed.spec.metric import CLASSIFICATION_METRICS
+from testbed.spec.run import IGNORE_INDEX
+from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.workload.backends.buffers import Buffers
 from testbed.workload.backends.criterion import Prediction, Task
+from testbed.workload.backends.cross_entropy import CrossEntropyCall, Lineage, read_calls, record_cross_entropy
 from testbed.workload.backends.observation import (
     NUM_TRIALS,
     REGRESSION_LOSSES,
     LabelTracker,
     copy_batch,
+    have_equal_values,
     is_regression_loss,
     observe_activation,
     perturb_parameters,
@@ -47,10 +52,15 @@ class StepResult:
 class Step(ABC):
     """A way to obtain the loss, the predictions and the targets of a batch."""
 
-    def __init__(self, module: nn.Module, info: DatasetInfo, device: str) -> None:
+    def __init__(self, module: nn.Module, info: DatasetInfo, device: str, ignore_index: int = IGNORE_INDEX) -> None:
         self.module = module
         self.info = info
         self.device = device
+        self.ignore_index = ignore_index
+        self.read_second_sample: Callable[[], Batch] | None = None
+        """Function that returns a batch of another size than the sample, to confirm what shapes suggest."""
+        self.conversion = ""
+        """Description of a change to the model's precision, which may explain a failure."""
         self.task: Task | None = None
         """Task of the sample batch, or None if its predictions do not correspond to its targets."""
         self.metrics: tuple[str, ...] = ()
@@ -65,6 +75,19 @@ class Step(ABC):
         """Whether versions that did not check a model's outputs were wrong only in the AUC."""
         self.corrections: list[str] = []
         """What versions that did not check a model's outputs did wrong with this one."""
+        self.rescorings: list[str] = []
+        """What versions that did not observe the arguments of the loss did wrong with it."""
+        self.warnings: list[str] = []
+        self.notes: list[str] = []
+        self.scored_calls: slice | None = None
+        """Calls of cross-entropy in an evaluation whose arguments are taken from the predictions and the targets."""
+        self.mixes_samples = False
+        """Whether those arguments cannot be attributed to the samples of a batch."""
+
+    @property
+    def is_explicit(self) -> bool:
+        """Whether the user's code takes a whole batch and returns its loss."""
+        return False
 
     @property
     def is_built_in(self) -> bool:
@@ -89,11 +112,76 @@ class Step(ABC):
 
     @abstractmethod
     def align(self, result: StepResult) -> Prediction | None:
-        """Return the predictions in the form in which they are scored, or None if no built-in metric applies."""
+        """Pair the predictions with the targets by their shapes, or return None if no built-in metric applies."""
 
     @abstractmethod
     def attribute_errors(self) -> AbstractContextManager[None]:
         """Return a context that converts errors to messages that point to the user's code."""
+
+    def format_failure(self, name: str, action: str, error: BaseException) -> str:
+        """Describe an error in the user's code, and how the testbed's call may differ from the user's own."""
+        if self.module.training:
+            message = format_call_error(name, action, error)
+        else:
+            message = format_call_error(name, f"{action} in evaluation mode", error)
+            message += "; it worked in training mode, so test model.training if the two differ"
+        if self.conversion and any(word in str(error) for word in ("BFloat16", "Half", "float16")):
+            message += f"; {self.conversion}, so remove the casts to half precision or use torch.autocast"
+        return message
+
+    def observe_cross_entropy(self, sample: Batch) -> None:
+        """Find the call of cross-entropy, if any, that scores the predictions in the current mode."""
+        try:
+            lineage, result, calls = self._trace(copy_batch(sample))
+            if not calls and self.read_second_sample:  # the loss may skip a batch without labels
+                lineage, result, calls = self._trace(self.read_second_sample())
+        except UserCodeError:  # an evaluation reports its own errors
+            return
+        matches = [
+            index
+            for index, call in enumerate(calls)
+            if lineage.is_taken_from(call.scores, result.predictions)
+            and lineage.is_taken_from(call.targets, result.targets)
+        ]
+        if len(matches) != 1 or self.info.task == "regression":
+            return
+        self.scored_calls = slice(matches[0], None, len(calls))  # a larger batch may be processed in chunks
+        self.mixes_samples = lineage.mixes_rows(calls[matches[0]].targets)
+        self.task = Task.MULTI_CLASS
+        self.metrics = ("accuracy", *CLASSIFICATION_METRICS)
+        self.multi_label = False
+        self.num_rows = self.num_rows or _count_rows(result.targets)
+
+    def _trace(self, batch: Batch) -> tuple[Lineage, StepResult, list[CrossEntropyCall]]:
+        with Lineage() as lineage, record_cross_entropy() as calls, warnings.catch_warnings(action="ignore"):
+            result = self.run(*batch)
+            self.compute_loss(result)
+        return lineage, result, calls
+
+    def read_prediction(self, result: StepResult, calls: Sequence[CrossEntropyCall]) -> Prediction | None:
+        """Return what is scored, given the calls of cross-entropy that computed the loss."""
+        if len(calls) == 1 and self.task is not Task.REGRESSION and have_equal_values(calls[0].targets, result.targets):
+            is_ignored = (calls[0].weights == 0).reshape(result.targets.shape)
+            if is_ignored.any():
+                result = replace(result, targets=result.targets.long().masked_fill(is_ignored, self.ignore_index))
+        if self.scored_calls is None:
+            return self.align(result)
+        num_rows = _count_rows(result.targets)
+        if not (scored := calls[self.scored_calls]):  # the loss skips a batch without labels
+            scored = [CrossEntropyCall(torch.zeros(0, 1), torch.zeros(0), None, 0, self.ignore_index)]
+        seen = read_calls(scored, num_rows, self.ignore_index)
+        aligned = self.try_align(result)
+        if aligned is None:
+            return replace(seen, positive_class=self.info.positive_class)
+        if aligned.probabilities is None and aligned.has_same_outcomes(seen):
+            return aligned.reshape_rows(num_rows)  # it has the scale of the outputs, and the sample of each
+        return replace(seen, positive_class=aligned.positive_class)
+
+    def try_align(self, result: StepResult) -> Prediction | None:
+        """Like `align`, but return None if the predictions do not fit the targets."""
+        with suppress(UserCodeError, RuntimeError):
+            return self.align(result)
+        return None
 
     def run_copy(self, sample: Batch) -> StepResult:
         """Run the model on a batch that is needed again."""
@@ -134,3 +222,7 @@ class Step(ABC):
             if not is_regression_loss(loss, result.predictions, result.targets):
                 return False
         return True
+
+
+def _count_rows(targets: torch.Tensor) -> int:
+    return max(1, len(targets)) if targets.ndim else 1

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from warnings import catch_warnings
 
 import torch
 from torch import nn
 
+from testbed.spec.user_code import is_user_code
 from testbed.usercode.errors import UserCodeError
 from testbed.workload.backends.buffers import Buffers
 from testbed.workload.backends.calling import find_target_parameter, list_outputs
-from testbed.workload.backends.criterion import OutputError, Task
-from testbed.workload.backends.inferred_step import InferredStep, ModelCallError, list_losses
+from testbed.workload.backends.criterion import LossError, OutputError, Task
+from testbed.workload.backends.inferred_step import InferredStep, ModelCallError, are_equivalent, list_losses
 from testbed.workload.backends.observation import (
     Ancestry,
-    BroadcastError,
+    Broadcast,
     LabelTracker,
+    confirm_broadcasts,
     copy_batch,
     is_regression_loss,
     is_same_loss,
@@ -25,6 +28,7 @@ from testbed.workload.backends.observation import (
 from testbed.workload.backends.step import Batch, Step, StepResult
 
 _HINT = "set workload.training_step"
+_BROADCAST_HINT = "give both the same shape, for example with squeeze(1)"
 
 
 def check_step(step: Step, sample: Batch, buffers: Buffers) -> list[str]:
@@ -34,33 +38,69 @@ def check_step(step: Step, sample: Batch, buffers: Buffers) -> list[str]:
         UserCodeError: If it would not train or score the model correctly.
     """
     with step.attribute_errors():
-        if problem := find_broadcast(step, sample):
-            if step.task is None and step.info.lazy:  # pairs may be intended, as when boxes are matched
-                return [f"the loss {problem}"]
-            raise OutputError(f"has a loss that {problem}")
-        if not isinstance(step, InferredStep):
-            return []
-        warnings = _check_predictions(step, sample)
+        warnings = _check_broadcasts(step, sample)
+        if not isinstance(step, InferredStep) or step.is_explicit:
+            return warnings
+        doubts = _confirm_predictions(step, sample)
         with buffers.evaluation_mode(), torch.enable_grad(), suppress(ModelCallError):  # it may need `no_grad`
-            warnings += _check_predictions(step, sample)
-        return warnings[:1] + _check_loss(step, sample)
+            doubts += _confirm_predictions(step, sample)
+        return warnings + doubts[:1] + _check_loss(step, sample)
+
+
+def _check_broadcasts(step: Step, sample: Batch) -> list[str]:
+    """Return a warning if the loss may broadcast outputs against labels.
+
+    Raises:
+        OutputError: If it does so at two batch sizes.
+    """
+    broadcasts, is_confirmed = _list_broadcasts(step, sample)
+    if not broadcasts:
+        return []
+    worst = max(broadcasts, key=lambda broadcast: broadcast.is_trained)
+    may_be_pairs = step.task is None and step.info.lazy  # as when boxes are matched
+    if is_confirmed and worst.is_trained and not may_be_pairs:
+        raise OutputError(f"has a loss that {worst.text}; {_BROADCAST_HINT}")
+    return [f"the loss {worst.text}; unless that is intended, {_BROADCAST_HINT}"]
 
 
 def find_broadcast(step: Step, sample: Batch) -> str:
     """Describe how a step's loss broadcasts outputs against labels, or return an empty string."""
-    if step.is_built_in or step.task is Task.MULTI_CLASS:
-        return ""
-    inputs, labels = copy_batch(sample)
-    try:
-        with suppress(UserCodeError), LabelTracker(labels, strict=True):  # training reports any other error
+    broadcasts, _ = _list_broadcasts(step, sample)
+    return f"{broadcasts[0].text}; {_BROADCAST_HINT}" if broadcasts else ""
+
+
+def _list_broadcasts(step: Step, sample: Batch) -> tuple[list[Broadcast], bool]:
+    """Return the broadcasts in a step, and whether a second batch size has confirmed them."""
+    if step.is_built_in or (step.task is Task.MULTI_CLASS and not step.info.class_axis):
+        return [], True
+
+    def track(batch: Batch) -> LabelTracker:
+        inputs, labels = copy_batch(batch)
+        with LabelTracker(labels) as tracker, catch_warnings(action="ignore"):
             step.compute_loss(step.run(inputs, labels))
-    except BroadcastError as error:
-        return f"{error}; give both the same shape, for example with squeeze(1)"
-    return ""
+        return tracker
+
+    try:
+        found = track(sample).broadcasts
+    except UserCodeError:  # training reports it
+        return [], True
+    read_second = step.read_second_sample
+    return confirm_broadcasts(found, None if read_second is None else lambda: track(read_second()))
+
+
+def _confirm_predictions(step: InferredStep, sample: Batch) -> list[str]:
+    """Like `_check_predictions`, but omit findings that a second batch size does not confirm."""
+    with suppress(OutputError):
+        if not _check_predictions(step, sample):
+            return []
+    with suppress(OutputError, ModelCallError):
+        if step.read_second_sample and not _check_predictions(step, step.read_second_sample()):
+            return []
+    return _check_predictions(step, sample)
 
 
 def _check_predictions(step: InferredStep, sample: Batch) -> list[str]:
-    """Check that the first output holds the predictions in the current mode, and return warnings.
+    """Check that the scored output holds the predictions in the current mode, and return warnings.
 
     Raises:
         OutputError: If it does not.
@@ -73,7 +113,10 @@ def _check_predictions(step: InferredStep, sample: Batch) -> list[str]:
     name = next((path for path, item in outputs.items() if item is first), "output")
     scored = f"{name} of shape {tuple(first.shape)}"
     history = Ancestry(first)
-    loss = first if step.is_built_in or not step.module.training else step.compute_loss(result)
+    loss = first
+    if not step.is_built_in:
+        with suppress(LossError):  # training or an evaluation reports it
+            loss = step.compute_loss(result)
     used = Ancestry(loss)
     warnings = []
     for path, other in outputs.items():
@@ -85,19 +128,16 @@ def _check_predictions(step: InferredStep, sample: Batch) -> list[str]:
         if other.numel() < first.numel() and other.numel() == result.targets.numel() and step.info.num_classes > 2:
             other_spare = other_spare if has_more_layers else spare  # such as a loss or a confidence per label
         is_computed_from_first = first in other_history or (has_more_layers and not history.parameters)
-        replaces_first = other in used and first not in Ancestry(loss, excluded=[other])
-        if other in used and other_spare <= spare and not step.is_built_in:
-            replaces_first |= _classifies_only(step, sample, path)
         rival = f"{path} of shape {tuple(other.shape)}"
-        if _is_equivalent(first, other) and (not has_more_layers or torch.equal(first, other)):
+        if are_equivalent(first, other):
             continue
-        if replaces_first and (has_more_layers or other_spare < spare):
-            raise OutputError(f"returns {scored} first, but the loss uses {rival}; {_HINT}")
-        if other_spare < spare and is_computed_from_first:
+        are_both_trained = step.scored_calls is not None and other in used
+        if other_spare < spare and is_computed_from_first and has_more_layers and not are_both_trained:
             problem = f"{rival} is computed from it and fits the labels better"
             raise OutputError(f"returns {scored} first, but {problem}; {_HINT}")
-        is_hidden_state = other_spare > 0 and not has_more_layers
-        if other_spare <= spare and not is_hidden_state:
+        is_earlier_layer = other in history and other_history.parameters < history.parameters
+        is_hidden_state = not has_more_layers and (other_spare > 0 or (is_earlier_layer and other_spare == spare))
+        if other_spare <= spare and not is_hidden_state and not step.criterion.logits_path:
             warnings.append(f"{scored} is scored, but {rival} also fits the labels; to choose, {_HINT}")
     if not step.module.training:
         return warnings
@@ -105,30 +145,15 @@ def _check_predictions(step: InferredStep, sample: Batch) -> list[str]:
         hint = "compute them from the parameters, without detach or no_grad"
         raise OutputError(f"returns logits that do not require grad; {hint}")
     if used.parameters and not history.parameters <= used.parameters:
-        raise OutputError(f"returns {scored} first, but the loss does not use it; {_HINT}")
+        warnings.insert(0, f"{scored} is scored, but the loss does not train all of its layers; to choose, {_HINT}")
+    is_square = first.ndim > 2 and len(set(first.shape[1:])) == 1 and first.shape[:-1] == result.targets.shape
+    if is_square and step.is_built_in and is_user_code(step.name):
+        axis = "last" if first.ndim == 3 else "second"
+        warnings.append(f"the {axis} axis of {scored} is taken for the classes; to choose, set workload.loss")
     if spare and step.info.has_class_labels and not used.parameters <= history.parameters:
         classes = f"the labels have {step.info.num_classes} classes"
         warnings.append(f"{scored} is scored, but {classes} and the loss uses further layers; to choose, {_HINT}")
     return warnings
-
-
-def _classifies_only(step: InferredStep, sample: Batch, path: str) -> bool:
-    """Return whether the only cross-entropy in the loss is that of a narrower or later output than the first.
-
-    The first output is then a hidden state, even if the loss also has a penalty on it.
-    """
-    with LabelTracker() as tracker:
-        result = step.run_copy(sample)
-        step.compute_loss(result)
-    other = list_outputs(result.output)[path]
-    is_classified = len(tracker.losses) == 1 and tracker.list_losses_of(other) & {"cross_entropy", "nll_loss"}
-    is_wider = result.predictions.numel() > other.numel()
-    return bool(is_classified) and (is_wider or result.predictions in Ancestry(other))
-
-
-def _is_equivalent(first: torch.Tensor, other: torch.Tensor) -> bool:
-    """Return whether two outputs rank their values alike, as logits and their probabilities do."""
-    return first.numel() == other.numel() and torch.equal(first.squeeze().argsort(), other.squeeze().argsort())
 
 
 def _check_loss(step: InferredStep, sample: Batch) -> list[str]:

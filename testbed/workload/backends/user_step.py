@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import chain
 from typing import Any
 
@@ -12,12 +12,12 @@ import torch
 from torch import nn
 
 from testbed.spec.metric import CLASSIFICATION_METRICS, REGRESSION_METRICS
-from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
+from testbed.usercode.errors import UserCodeError, describe_type
 from testbed.usercode.loader import load_function
 from testbed.workload.backends.buffers import Buffers
 from testbed.workload.backends.calling import to_device
 from testbed.workload.backends.criterion import EPSILON, OutputError, Prediction, Task
-from testbed.workload.backends.observation import have_equal_values
+from testbed.workload.backends.observation import have_equal_values, perturb_parameters
 from testbed.workload.backends.step import Batch, Step, StepResult
 from testbed.workload.datasets.base import DatasetInfo
 from testbed.workload.datasets.labels import SUM_TOLERANCE
@@ -28,15 +28,14 @@ class StepError(UserCodeError):
 
 
 class UserStep(Step):
-    """Step that calls the user's function. Only the predictions and targets that it returns determine the scores."""
+    """Step that calls the user's function."""
 
     def __init__(
         self, name: str, module: nn.Module, info: DatasetInfo, ignore_index: int, device: str,
         function: Callable[..., Any] | None = None,
     ) -> None:  # fmt: skip
-        super().__init__(module, info, device)
+        super().__init__(module, info, device, ignore_index)
         self._name = name
-        self._ignore_index = ignore_index
         try:
             self._function = function or load_function(name)
         except UserCodeError as error:
@@ -45,6 +44,13 @@ class UserStep(Step):
         """Axis of the class scores in the predictions, or 0 if there is one prediction per target."""
         self._activation = ""
         self._threshold = 0.0
+        self._shifts_labels = False
+        self._is_aligned = False
+        """Whether the shapes of the predictions and the targets correspond."""
+
+    @property
+    def is_explicit(self) -> bool:
+        return True
 
     @contextmanager
     def attribute_errors(self) -> Iterator[None]:
@@ -55,7 +61,7 @@ class UserStep(Step):
         except UserCodeError:
             raise
         except (Exception, SystemExit) as error:
-            raise StepError(format_call_error(self._name, "running the step", error)) from error
+            raise StepError(self.format_failure(self._name, "running the step", error)) from error
 
     def run(self, inputs: Any, labels: Any) -> StepResult:
         batch = inputs if self.info.lazy else (inputs, labels)
@@ -107,11 +113,23 @@ class UserStep(Step):
                 self._calibrate_elementwise(sample, result, further)
             if self._class_axis:
                 self._activation = self.observe_activation(sample, result, self._class_axis)
+            self._is_aligned = self.task is not None
+            self.observe_cross_entropy(sample)
+            if self.scored_calls is None and self._is_shifted(result):
+                # Initial logits are nearly equal, so that any loss may be close to the shifted one.
+                with perturb_parameters(self.module), suppress(UserCodeError):
+                    self._shifts_labels = self._is_shifted(self.run_copy(sample))
+        if self._shifts_labels:
+            self.rescorings.append("did not shift the labels as the loss does")
         if self.task is Task.REGRESSION:
             self.metrics = REGRESSION_METRICS
         elif self.task is not None:
             has_scores = predictions.is_floating_point()
             self.metrics = tuple(name for name in ("accuracy", *CLASSIFICATION_METRICS) if has_scores or name != "auc")
+
+    def _is_shifted(self, result: StepResult) -> bool:
+        prediction = self.try_align(result)
+        return prediction is not None and prediction.is_shifted_in(self.compute_loss(result))
 
     def _calibrate_elementwise(self, sample: Batch, result: StepResult, further: Iterable[Batch]) -> None:
         """Find the task of predictions that have the shape of their targets, from the values of the latter."""
@@ -144,19 +162,20 @@ class UserStep(Step):
 
     def _drop_ignored(self, targets: torch.Tensor) -> torch.Tensor:
         values = targets.detach().flatten().float()
-        return values[values != self._ignore_index]
+        return values[values != self.ignore_index]
 
     def align(self, result: StepResult) -> Prediction | None:
-        if self.task is None:
+        if self.task is None or not self._is_aligned:
             return None
         predictions, targets = result.predictions.detach(), result.targets.detach()
         targets = targets.reshape(targets.shape or 1)
         if self._class_axis:
-            return self._align_scores(predictions, targets)
+            prediction = self._align_scores(predictions, targets)
+            return prediction.shift() if self._shifts_labels else prediction
         predictions = predictions.reshape(targets.shape)
         if self.task is Task.REGRESSION:
             return Prediction(self.task, predictions.float(), targets, torch.ones_like(targets, dtype=torch.bool))
-        valid = targets.long() != self._ignore_index
+        valid = targets.long() != self.ignore_index
         positive = self.info.positive_class
         if not predictions.is_floating_point():
             return Prediction(Task.MULTI_CLASS, predictions.long(), targets.long(), valid, positive_class=positive)
@@ -177,7 +196,7 @@ class UserStep(Step):
         if self._activation == "softmax":
             logits = logits.clamp(min=EPSILON).log()
         targets = targets.long().reshape(logits.shape[:-1])
-        valid = targets != self._ignore_index
+        valid = targets != self.ignore_index
         num_classes = logits.shape[-1]
         if len(invalid := targets[valid & ((targets < 0) | (targets >= num_classes))]):
             problem = f"returns scores for {num_classes} classes, but a target is {int(invalid[0])}"

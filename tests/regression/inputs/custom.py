@@ -29,6 +29,12 @@ def bigram(data):
     return torch.nn.Embedding(data.classes, data.classes)
 
 
+def skip_zeros(logits, labels):
+    import torch
+
+    return torch.nn.functional.cross_entropy(logits.transpose(1, 2), labels, ignore_index=0)
+
+
 def sites():
     return {**images(), "train_groups": ["w3", "w1", "w1", "w2", "w4", "w1", "w2", "w1"] * 4}
 

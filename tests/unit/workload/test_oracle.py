@@ -1,20 +1,26 @@
-"""Tests that generated workloads match a plain PyTorch loop, or are refused with a step that then does.
+"""Tests that generated workloads match a plain PyTorch loop.
 
-`GENERATED_WORKLOADS` sets the number of workloads.
+Only an incorrect or ambiguous workload may be refused or get a warning, and then a step matches.
+
+`GENERATED_WORKLOADS` sets the number of workloads of each kind.
 """
 
 from __future__ import annotations
 
 import os
 from collections import OrderedDict
+from dataclasses import replace
 
 import pytest
 import torch
+from sklearn.metrics import f1_score
 from torch import nn
 
 from testbed.spec.parsing.diagnostics import SpecError
+from testbed.usercode.loader import import_file
 from testbed.workload.dry_run import run_dry
 from testbed.workload.objective import Objective
+from tests.support import generated_sequences
 from tests.support.custom_workload import make_run, paste_step, score
 from tests.support.generated_workloads import NUM_TRAIN, generate_workload
 
@@ -24,16 +30,21 @@ SEEDS = [pytest.param(seed, marks=[] if seed < NUM_QUICK else pytest.mark.exhaus
 
 
 def load_plain(state):
-    head = nn.Linear(6, len(state["head.bias"]))
-    net = nn.Sequential(OrderedDict(body=nn.Linear(4, 6), tanh=nn.Tanh(), head=head))
+    head = nn.Linear(*reversed(state["head.weight"].shape))
+    body = nn.Linear(*reversed(state["body.weight"].shape))
+    net = nn.Sequential(OrderedDict(body=body, tanh=nn.Tanh(), head=head))
     net.load_state_dict(state)
     return net
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_matches_plain_pytorch(tmp_path, monkeypatch, seed):
+@pytest.fixture(autouse=True)
+def private_cache(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.setenv("TESTBED_CONFINE", "0")  # its processes would take most of the time
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_matches_plain_pytorch(tmp_path, seed):
     case = generate_workload(seed)
     print(case)
     settings = case.write(tmp_path) | {"lr": LR, "target": {"rmse": 0.1} if case.task == "regression" else "99%"}
@@ -42,6 +53,11 @@ def test_matches_plain_pytorch(tmp_path, monkeypatch, seed):
     except SpecError as error:
         assert not case.is_ordinary, error
         run = make_run(tmp_path, **paste_step(str(error), settings))
+    if not case.is_ordinary and (warnings := run_dry(run.workload).warnings):
+        assert case.common_size and "also fits the labels" in warnings[0]  # the features are as wide as the logits
+        case = replace(case, route="step")
+        import_file.cache_clear()
+        run = make_run(tmp_path, lr=LR, target=settings["target"], **case.write(tmp_path))
     assert not run_dry(run.workload).warnings
 
     objective = Objective.from_run(run)
@@ -62,3 +78,33 @@ def test_matches_plain_pytorch(tmp_path, monkeypatch, seed):
     row, test = score(objective, model), (x[NUM_TRAIN:], y[NUM_TRAIN:])
     assert row.loss == pytest.approx(case.compute_loss(saved, *test).item(), rel=1e-4)
     assert row.metrics.get("rmse", row.accuracy) == pytest.approx(case.compute_score(saved, *test), rel=1e-5)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_sequences_are_scored_as_the_loss_sees_them(tmp_path, seed):
+    case = generated_sequences.generate_sequences(seed)
+    print(case)
+    run = make_run(tmp_path, "99%", lr=LR, metrics=["f1"], **case.write(tmp_path))
+    report = run_dry(run.workload)
+    assert not report.warnings and not report.notes
+
+    objective = Objective.from_run(run)
+    table = objective.export_state(objective.initial)["weight"].requires_grad_()
+    optimiser = torch.optim.SGD([table], LR)
+    x, y = case.make_data()
+    for step in range(NUM_STEPS):
+        rows = objective._batches[0][step]
+        optimiser.zero_grad()
+        case.compute_loss(table, x[rows], y[rows]).backward()
+        optimiser.step()
+    model, _ = objective.train(objective.initial, 0, 0, NUM_STEPS)
+    torch.testing.assert_close(objective.export_state(model)["weight"], table.detach())
+
+    row = score(objective, model)
+    test = x[generated_sequences.NUM_TRAIN :], y[generated_sequences.NUM_TRAIN :]
+    logits, labels = case.list_counted(table.detach(), *test)
+    predicted = logits.argmax(1)
+    assert row.loss == pytest.approx(case.compute_loss(table, *test).item(), rel=1e-4)
+    assert row.accuracy == pytest.approx((predicted == labels).float().mean().item())
+    average = "binary" if case.num_classes == 2 else "macro"
+    assert row.metrics == pytest.approx({"f1": f1_score(labels, predicted, average=average)})

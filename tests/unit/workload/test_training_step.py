@@ -101,6 +101,29 @@ def pair(model, batch): return step(model, batch)[:2]
 def backwards(model, batch): return step(model, batch)[::-1]
 def constant(model, batch): return only_loss(model, batch).detach()
 def broadcasting(model, batch): return error(model(batch[0]), batch[1])
+def paired(outputs, targets): return (outputs.view(-1, 1) - targets.view(-1)).square().mean()
+def above(outputs, targets): return ((targets[:, None] > torch.arange(40) / 10).sum(1) * outputs[:, 0]).mean().item()
+def half(): return two().bfloat16()
+def half_step(model, batch): return step(model, (batch[0].bfloat16(), batch[1]))
+
+def half_features():
+    x = torch.randn(60, 4).bfloat16()
+    return random_split(TensorDataset(x, (x[:, 0] > 0).long()), [40, 20])
+
+def logging(model, batch):
+    outputs = model(batch[0])
+    model.error = (outputs.detach() - batch[1]).abs().mean()
+    return error(outputs[:, 0], batch[1]), outputs, batch[1]
+
+def losses_in_training(model, batch):
+    return sum(({"loss": only_loss(model, batch)} if model.training else []).values())
+
+class HalfInside(nn.Linear):
+    def __init__(self):
+        super().__init__(4, 2, dtype=torch.bfloat16)
+
+    def forward(self, x):
+        return super().forward(x.bfloat16())
 
 class Heads(nn.Module):
     def __init__(self):
@@ -266,6 +289,7 @@ def test_metric_does_not_broadcast(tmp_path, user, name):
         ({"model": ":synchronised"}, "SyncBatchNorm is not synchronised"),
         ({"model": ":scripted"}, ""),
         ({"model": ":ProbabilitiesFirst", "loss": ":second"}, ""),
+        ({"model": ":one", "data": ":quantities", "training_step": ":logging"}, "unless that is intended"),
     ],
 )
 def test_warnings(tmp_path, settings, warning):
@@ -273,11 +297,31 @@ def test_warnings(tmp_path, settings, warning):
     assert [warning in text for text in texts] == ([True] if warning else [])
 
 
+@pytest.mark.parametrize(("model", "loss"), [("Heads", ":second"), ("Projection", ":penalised")])
+def test_output_that_the_loss_uses_is_scored(tmp_path, user, model, loss):
+    run, net = make_run(tmp_path, "90%", model=f":{model}", loss=loss), getattr(user, model)()
+    row = train(run, net)
+    x, y = get_test_set(user.features())
+    assert row.accuracy == pytest.approx((net(x)[1].argmax(1) == y).float().mean().item())
+    assert ["output[1] is scored" in caveat.text for caveat in find_workload_caveats(run)] == [True]
+
+
+def test_metric_with_as_many_thresholds_as_test_samples(tmp_path, user):
+    net, metric = user.one(), {"function": "./user.py:above", "direction": "min"}
+    row = train(make_run(tmp_path, data=":quantities", model=":one", metrics=[metric]), net)
+    x, y = get_test_set(user.quantities())
+    assert row.metrics["above"] == pytest.approx(user.above(net(x.float()), y), rel=1e-5)
+
+
+@pytest.mark.parametrize("settings", [{"training_step": ":half_step"}, {"data": ":half_features"}])
+def test_half_precision_inputs_are_converted_with_the_model(tmp_path, settings):
+    objective = Objective.from_run(make_run(tmp_path, model=":half", **settings))
+    assert score(objective, objective.train(objective.initial, 0, 0, 40)[0]).loss < score(objective).loss
+
+
 @pytest.mark.parametrize(
     ("settings", "cause", "line"),
     [
-        ({"model": ":Heads", "loss": ":second"}, "the loss uses output[1]", "predictions = output[1]"),
-        ({"model": ":Projection", "loss": ":penalised"}, "the loss uses output[1]", "predictions = output[1]"),
         ({"model": ":FeaturesInTraining"}, "fits the labels better", "output[1] if model.training else output"),
         ({"model": ":PenaltyFirst"}, "does not receive the labels", "targets) + output[0]"),
         ({"model": ":two", "data": ":indexed"}, "running the model failed", "targets = batch[1]"),
@@ -304,6 +348,9 @@ def test_refusal_has_a_step_that_works(tmp_path, settings, cause, line):
         ({"training_step": ":step", "loss": "mse"}, "does not apply with training_step"),
         ({"training_step": ":only_loss", "target": "90%"}, "returns no predictions"),
         ({"training_step": ":broadcasting", "model": ":one"}, "broadcasts shape (2, 1) against (2,)"),
+        ({"loss": ":paired", "model": ":one", "data": ":quantities"}, "broadcasts shape (2, 1) against (2,)"),
+        ({"training_step": ":losses_in_training"}, "running the step in evaluation mode failed with AttributeError"),
+        ({"model": ":HalfInside"}, "the model is converted from torch.bfloat16 to float32"),
     ],
 )
 def test_rejects_invalid_step(tmp_path, settings, message):
@@ -320,8 +367,8 @@ def run_experiment(directory, settings):
 
 @pytest.mark.exhaustive
 def test_printed_step_runs_and_its_edits_make_runs_stale(tmp_path):
-    (tmp_path / "losses.py").write_text("from user import second\n")
-    settings = {"model": ":Heads", "loss": "./losses.py:second"}
+    (tmp_path / "losses.py").write_text("from user import focal\n")
+    settings = {"model": ":FeaturesInTraining", "loss": "./losses.py:focal"}
     (tmp_path / "custom.yaml").write_text(json.dumps(make_sections(**settings)))
     refusal = run_cli(tmp_path, "check", "custom.yaml")
     assert refusal.returncode == 2

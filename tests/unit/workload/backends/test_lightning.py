@@ -1,0 +1,122 @@
+"""Tests that a module of the real Lightning package is trained with the loss of its own `training_step`."""
+
+from __future__ import annotations
+
+import pytest
+import torch
+from torch.nn import functional
+
+from testbed.usercode.loader import import_file
+from testbed.workload.checks import find_workload_caveats, list_rescorings
+from testbed.workload.objective import Objective
+from tests.support import custom_workload
+from tests.support.custom_workload import make_run, score
+
+pytestmark = [pytest.mark.exhaustive, pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::FutureWarning")]
+
+SOURCE = """
+import pytorch_lightning as pl
+from torch.utils.data import StackDataset
+from torchmetrics.classification import BinaryAccuracy
+
+WEIGHTS = torch.tensor([1.0, 9.0])
+
+def datasets(make=TensorDataset):
+    arrays = {name: torch.tensor(array) for name, array in features().items()}
+    return tuple(make(arrays[f"{split}_inputs"], arrays[f"{split}_labels"]) for split in ("train", "test"))
+
+def dicts():
+    return datasets(lambda x, y: StackDataset(x=x, y=y))
+
+class WithoutForward(pl.LightningModule):
+    def __init__(self):
+        super().__init__()
+        self.save_hyperparameters()
+        self.net, self.criterion, self.accuracy = nn.Linear(4, 2), nn.CrossEntropyLoss(WEIGHTS), BinaryAccuracy()
+
+    def training_step(self, batch, batch_idx):
+        x, y = (batch["x"], batch["y"]) if isinstance(batch, dict) else batch
+        logits = self.net(x)
+        loss = self.criterion(logits, y)
+        self.log_dict({"loss": loss, "accuracy": self.accuracy(logits.argmax(1), y)}, prog_bar=True)
+        return {"loss": loss}
+
+    def configure_optimizers(self):
+        return torch.optim.Adam(self.parameters())
+
+class Plain(WithoutForward):
+    def forward(self, x):
+        return self.net(x)
+
+    def training_step(self, batch):
+        return F.cross_entropy(self(batch[0]), batch[1])
+
+class Weighted(Plain):
+    def training_step(self, batch, batch_idx):
+        return F.cross_entropy(self.forward(batch[0]), batch[1], WEIGHTS)
+
+class NeedsTrainer(Plain):
+    def training_step(self, batch, batch_idx):
+        self.log("lr", self.trainer.optimizers[0].param_groups[0]["lr"])
+        return super().training_step(batch)
+
+class Autoencoder(pl.LightningModule):
+    def __init__(self):
+        super().__init__()
+        self.encoder, self.decoder = nn.Linear(4, 2), nn.Linear(2, 4)
+
+    def training_step(self, batch, batch_idx):
+        x, _ = batch
+        return F.mse_loss(self.decoder(self.encoder(x)), x)
+"""
+
+
+@pytest.fixture(autouse=True)
+def user(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    (tmp_path / "user.py").write_text(custom_workload.SOURCE + SOURCE)
+    return import_file(tmp_path / "user.py")
+
+
+@pytest.mark.parametrize(
+    ("model", "data", "is_weighted"),
+    [
+        ("Weighted", "features", True),
+        ("WithoutForward", "datasets", True),
+        ("WithoutForward", "dicts", True),
+        ("Plain", "datasets", False),
+        ("NeedsTrainer", "features", False),
+    ],
+)
+def test_matches_the_plain_loop(tmp_path, user, model, data, is_weighted):
+    run = make_run(tmp_path, "99%", data=f":{data}", model=f":{model}")
+    texts = {caveat.severity: caveat.text for caveat in find_workload_caveats(run)}
+    assert "the algorithm replaces the optimiser" in texts.pop("note")
+    assert ("replaces the module's training_step" in texts.pop("warning", "")) == (model == "NeedsTrainer")
+    assert bool(list_rescorings(run.workload)) == is_weighted
+
+    objective = Objective.from_run(run)
+    state = objective.export_state(objective.initial)
+    parameters = [state[name].requires_grad_() for name in ("net.weight", "net.bias")]
+    optimiser = torch.optim.SGD(parameters, 0.1)
+    arrays = {name: torch.tensor(array) for name, array in user.features().items()}
+    weights = user.WEIGHTS if is_weighted else None
+    for step in range(10):
+        rows = objective._batches[0][step]
+        optimiser.zero_grad()
+        logits = functional.linear(arrays["train_inputs"][rows], *parameters)
+        functional.cross_entropy(logits, arrays["train_labels"][rows], weights).backward()
+        optimiser.step()
+    row = score(objective, objective.train(objective.initial, 0, 0, 10)[0])
+    logits, labels = functional.linear(arrays["test_inputs"], *parameters), arrays["test_labels"]
+    assert row.loss == pytest.approx(functional.cross_entropy(logits, labels, weights).item(), rel=1e-5)
+    assert row.accuracy == pytest.approx((logits.argmax(1) == labels).float().mean().item())
+
+
+def test_loss_without_labels_has_no_accuracy(tmp_path, user):
+    objective = Objective.from_run(make_run(tmp_path, data=":datasets", model=":Autoencoder"))
+    net = user.Autoencoder()
+    net.load_state_dict(objective.export_state(objective.initial))
+    row = score(objective)
+    assert row.accuracy is None
+    assert row.loss == pytest.approx(net.training_step(user.datasets()[1][:], 0).item(), rel=1e-5)
