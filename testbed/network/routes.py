@@ -250,10 +250,18 @@ def find_idle_links(network: Network) -> tuple[Link, ...]:
     if network.forwarding == "sdn":
         return ()
     ends = _list_host_sites(network)
-    links = network.links
-    if network.routes == "fewest-links" or _is_tree(network):  # saves finding the routes of a large mesh or star
-        links = tuple(link for link in links if link.a not in ends or link.b not in ends)
-    return tuple(link for link in links if frozenset((link.a, link.b)) not in _find_routed_links(network))
+    costs = _compute_hop_costs(network)
+    cheapest = {site: min(incoming.values()) for site, incoming in costs.items()}
+    cheapest_hop = min(cheapest.values(), default=0.0)
+    idle = []
+    for link in network.links:
+        # A detour has at least two hops. Ruling it out saves finding all the routes of a large network.
+        has_no_detour = _is_tree(network) or costs[link.b][link.a] < cheapest_hop + cheapest[link.b] - _COST_TOLERANCE
+        if has_no_detour and link.a in ends and link.b in ends:
+            continue
+        if frozenset((link.a, link.b)) not in _find_routed_links(network):
+            idle.append(link)
+    return tuple(idle)
 
 
 @_cache_by_network

@@ -23,6 +23,8 @@ MAX_SITES = 13
 MAX_NAMED_HOPS = 4
 MAX_PAIRED_SITES = 60
 """Maximum number of sites whose pairs are all compared."""
+MAX_ROUTED_SITES = 200
+"""Number of sites above which a network with loops is sampled, because each site needs a search of its own."""
 
 
 @dataclass(frozen=True)
@@ -72,12 +74,17 @@ def render_paths(network: Network, compute: Compute | None = None) -> Renderable
     for worker in network.workers:
         workers.setdefault(network.get_site(worker).name, []).append(worker)
     steps = _list_steps(network, compute)
+    num_sites = len(workers)
+    if num_sites > MAX_ROUTED_SITES and len(network.links) >= len(network.sites):
+        workers = dict(list(workers.items())[:: math.ceil(num_sites / MAX_PAIRED_SITES)])
     if network.server is not None:
         parts = [_render_sites(network, network.server, workers, steps)]
     else:
         parts = _render_pairs(network, workers)
         if steps:
             parts.append(Text(f"steps take {_describe_steps(steps)}"))
+    if len(workers) < num_sites:
+        parts.append(Text(f"These are the paths of {len(workers)} of the {num_sites:,} sites."))
     if network.has_unknown_routes:
         parts.append(Text("These are the shortest paths. ECMP or the controller may choose others."))
     return Group(*parts)
