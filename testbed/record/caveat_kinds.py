@@ -66,7 +66,7 @@ KINDS = {
     "degraded": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
     "subsample": CaveatKind(Consequence.TIMES),
     "analysis": CaveatKind(Consequence.TIMES, affects_training=True),  # a failed check could have found anything
-    "algorithm": CaveatKind(Consequence.MINOR, is_countable=True, affects_training=True),
+    "algorithm": CaveatKind(Consequence.MINOR, asks_for_action=True, is_countable=True, affects_training=True),
     "saved": CaveatKind(Consequence.MINOR),
     # Incidents
     "stall": _INCIDENT,

@@ -1,5 +1,6 @@
 """Tests of `fair: true`, of schedules with units, and that no setting causes a verdict unnoticed."""
 
+import json
 import math
 import random
 from pathlib import Path
@@ -14,7 +15,7 @@ from testbed.runner.loading import read_document
 from testbed.runner.validation.settings_checks import log_caveats, preview_caveats
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.workload.datasets.registry import DATASETS
-from tests.support.cli import call_without_report
+from tests.support.cli import call_without_report, run_without_report
 from tests.support.generated_experiments import ALGORITHMS, list_cases
 
 pytestmark = pytest.mark.exhaustive
@@ -184,3 +185,11 @@ def test_the_limit_that_stopped_a_rival_is_named(samples, key, tmp_path):
     if key == "horizon.rounds":
         assert math.isfinite(summary.ranked[0].time.value) and summary.verdict == "undecided"
         assert [caveat.subject for caveat in summary.caveats if caveat.kind == "limit"] == [("ssgd",)]
+
+
+def test_note_if_the_common_graph_is_beyond_a_paper(tmp_path):
+    horizon = HORIZON | {"time": "0.5 s"}
+    (tmp_path / "x.yaml").write_text(json.dumps(BASE | {"algorithms": ["netmax", "adpsgd"], "horizon": horizon}))
+    note = "Note: AD-PSGD: its paper covers only bipartite graphs"
+    assert note in run_without_report(tmp_path, "x.yaml", "--set", "fair=true").stdout
+    assert note not in run_without_report(tmp_path, "x.yaml", "--name", "own-graphs").stdout
