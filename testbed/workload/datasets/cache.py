@@ -65,14 +65,6 @@ def save_arrays(name: str, arrays: Mapping[str, Array], metadata: Mapping[str, A
         write_atomically(directory / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
 
 
-def update_metadata(name: str, changes: Mapping[str, Any]) -> None:
-    """Replace entries in the metadata of a cached dataset."""
-    directory = _get_dataset_dir(name)
-    with ensure_writable(directory):
-        metadata = json.loads((directory / _METADATA_FILE).read_bytes())
-        write_atomically(directory / _METADATA_FILE, json.dumps({**metadata, **changes}))
-
-
 def load_metadata(name: str) -> dict[str, Any] | None:
     """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:
