@@ -43,6 +43,7 @@ ENGINE_CAPTIONS = {
     "virtual": "virtual time: emulated network, Linux TCP",
     "sim": "virtual time: simulated network",
     "live": "wall-clock time: emulated network, Linux TCP",
+    "hosts": "wall-clock time: real hosts, Linux TCP",
 }
 MAX_FOOTNOTE_CHARS = 400
 """Number of characters of a warning that a footnote quotes."""
@@ -124,6 +125,8 @@ def format_setup_line(configs: Sequence[Results], by_size: bool = False) -> str:
     tasks = dict.fromkeys(_name_task(run, by_size) for run in runs)
     network = _merge(name_network(run.network) for run in runs)
     engine = "simulated" if ENGINES[runs[0].engine].simulated else "emulated"
+    if ENGINES[runs[0].engine].real_network:
+        engine = "measured"
     return f"{join_truncated(list(tasks))}; {network}; {count_seeds(finished)}, {engine}"
 
 
@@ -400,6 +403,8 @@ def format_footnote(
     seeds = count_seeds(configs)
     if any(ENGINES[run.engine].simulated for run in runs):
         seeds = f"Simulated, {seeds}"
+    elif any(ENGINES[run.engine].real_network for run in runs):
+        seeds = f"Real hosts, {seeds}"
     text = ". ".join(filter(None, [*_summarise_problems(problems), key, seeds]))
 
     is_size_only = compares_sizes and all(item.payload for item in workloads)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 import secrets
+import select
 import shutil
 import time
 from collections import defaultdict
@@ -43,6 +44,8 @@ from testbed.workload.layout import get_layout
 
 START_DELAY = 1.0
 """Seconds between announcing the start and starting, in addition to two round trips."""
+LOAD_TIMEOUT = 60.0
+"""Seconds to wait for the evaluator to load before starting anyway."""
 STALL_FACTOR = 3
 """After the loss of a host, a run is stopped if no worker computes for this multiple of its longest normal pause."""
 _RUN_IDS = count()
@@ -62,6 +65,7 @@ class HostsEngine:
         torch = runs[0].torch
         gpus = list_gpus(torch.device)
         with ComputeService(1, list_slow_imports(runs), arithmetic=torch.arithmetic, gpus=gpus) as service:
+            select.select(service.sockets, [], [], LOAD_TIMEOUT)  # its imports must not compete with the first run
 
             def create(run: RunSpec, run_dir: RunDir, _: Sequence[HostsRun]) -> HostsRun:
                 return HostsRun(run, run_dir, self._coordinator, service)
