@@ -61,7 +61,7 @@ class Uploads:
             yield from self._send_file(path, MODELS, name)
             path.unlink()
             del self._offsets[path]
-        self._link.send(kind, run=self._run_id, name=name, **fields)
+        self._link.send(kind, b"", run=self._run_id, name=name, **fields)
 
     def _send_file(self, path: Path, folder: str, name: str) -> Iterator[None]:
         with path.open("rb") as file:
