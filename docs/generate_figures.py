@@ -1,4 +1,8 @@
-"""Draw the figures of link-speed.md, atlas.md and claims.md from the summaries in results/published."""
+"""Draw the figures of link-speed.md, atlas.md and claims.md from the summaries in results/published.
+
+Summaries have no curves, so the figure of held models in default-experiment.md is redrawn only if its runs are in
+results/. `generate_results.py rerun default-horizon` puts them there.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,9 @@ from testbed.analysis.figures.drawing.styles import GREY
 from testbed.analysis.figures.sweeps.link_speed import draw_panels
 from testbed.analysis.figures.sweeps.winners import GRID_KEY, draw_winners, get_grid_height
 from testbed.analysis.sweep import SweepSummary
+from testbed.record import load_results
 from testbed.tools.studies.claims_figure import plot_claim
+from testbed.tools.studies.manual.held_models import plot_held_models
 from testbed.tools.studies.manual.link_speed_tables import group_by_path
 from testbed.tools.studies.manual.published_tables import find_claim, get_columns
 from testbed.tools.studies.profile_figure import plot_performance_profile
@@ -50,9 +56,16 @@ def save_claims() -> None:
     plot_claim(find_claim(netmax), rows).savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
 
 
+def save_held_models() -> None:
+    if (SUMMARIES.parent / "default-horizon").is_dir():
+        figure = plot_held_models(load_results(SUMMARIES.parent, "default-horizon"))
+        figure.savefig(DOCS / "default-experiment" / "held_models.png", dpi=DPI)
+
+
 if __name__ == "__main__":
     atlas = read_publication(SUMMARIES / "atlas.json")
     plot_performance_profile(atlas.sweep).savefig(DOCS / "atlas" / "profile.png", dpi=DPI)
     plot_link_speed().savefig(DOCS / "link-speed" / "link-speed.png", dpi=DPI)
     plot_winners(atlas.sweep).savefig(DOCS / "atlas" / "winners.png", dpi=DPI)
     save_claims()
+    save_held_models()
