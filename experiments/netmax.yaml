@@ -1,34 +1,35 @@
-# On three servers with slower links between them, what does NetMax gain by favouring the links within a server?
+# On three servers with slower links between them, does NetMax gain more than pulling less often does?
 #
 #   testbed run experiments/netmax.yaml
 #
-# This is the first network of protocol/netmax-networks.yaml, with half of its seeds. slow_link.png in the results shows
-# NetMax's probabilities.
+# This emulates protocol/netmax-classes.yaml, with half of its seeds. slow_link.png in the results shows NetMax's
+# probabilities.
 
-name: netmax-servers
+name: netmax-traffic
 
 network: three-servers
 
+# Each server holds a third of the label-sorted data, so a model needs the other servers.
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, partition: {dirichlet: 1}, payload: resnet18,
+  {data: digits, model: mlp, batch_size: 16, lr: 0.05, partition: {shards: 1}, partition_by: site, payload: resnet18,
    scale: 1/200}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
-# The best of 8 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
+# The best of 6 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
+# "Equal traffic" and "Rare pulls" ignore the links. The former pulls from other servers as often as NetMax does.
 algorithms:
-  - netmax: {lr: 0.097, sgd_momentum: 0.9, period: 8.11, tuned: true}
-  - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0,
-     lr: 0.182, sgd_momentum: 0.9, initial_weight: 0.375, tuned: true}
-  - {use: adpsgd, graph: complete, lr: 0.0516, sgd_momentum: 0.9, tuned: true}
-  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all,
-     lr: 0.097, sgd_momentum: 0.9, tuned: true}
-  - prague: {lr: 0.097, sgd_momentum: 0.9, size: 2, lag: 11, tuned: true}
-  - allreduce: {lr: 0.133, sgd_momentum: 0.9, chunks: 1, tuned: true}
+  - netmax: {lr: 0.182, sgd_momentum: 0.9, consensus_fraction: 0.559, tuned: true}
+  - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0, pull_fraction: 0.57,
+     lr: 0.182, sgd_momentum: 0.9, initial_weight: 0.463, tuned: true}
+  - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05,
+     lr: 0.05, sgd_momentum: 0.9, initial_weight: 0.5, tuned: true}
+  - {use: adpsgd, graph: complete, lr: 0.0707, sgd_momentum: 0.9, tuned: true}
+  - {use: adpsgd, label: adpsgd-in-turn, display_name: AD-PSGD in turn, graph: complete, wait_free: false,
+     lr: 0.0707, sgd_momentum: 0.9, tuned: true}
 
-seeds: 101..103
+seeds: 401..403
 
-horizon:
-  {time: 300 s, evaluate_every: 2 s, evaluation: adaptive, target: 82.5%, sustain: 3, score: average, until_target: true}
+horizon: {time: 200 s, evaluate_every: 1 s, target: 95%, sustain: 3, score: average, until_target: true}
 
 engine: virtual

@@ -35,7 +35,12 @@ engine: sim
 
 @pytest.mark.parametrize(
     ("name", "search", "num_trials"),
-    [("default", "default-tuning", 12), ("nbsync", "nbsync-tuning", 12), ("netmax", "netmax-networks", 8)],
+    [
+        ("default", "default-tuning", 12),
+        ("nbsync", "nbsync-tuning", 12),
+        ("netmax", "netmax-classes", 6),
+        ("protocol/netmax-servers", "netmax-networks", 8),
+    ],
 )
 def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name, search, num_trials):
     experiment, _ = read_single(EXPERIMENTS / f"{name}.yaml")

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import Speedup
+from testbed.analysis.text.outcomes import format_speedup
 from testbed.tools.studies.manual.learning import LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH
 from testbed.tools.studies.manual.real_networks import Predictions, format_median
@@ -84,10 +85,14 @@ def _format_nbsync(publication: Publication) -> str:
 
 
 def _format_netmax(publication: Publication) -> str:
+    ((_, summary),) = publication.sweep.configs
+    rows = {row.algorithm: row for row in summary.algorithms}
+    over_control = format_speedup(compute_speedup(rows["netmax"], rows["equal-traffic"]))
     return (
-        f"**NetMax {_compare_with_closest_rival(publication, 'netmax')}**, its closest rival, on "
-        "[three servers](docs/claims.md#netmax) and by the same score. Its workers favour peers on fast links, which "
-        f"is {_format_speedup(publication, 'netmax', 'no-monitor')} choosing them uniformly. Try `testbed run netmax`."
+        f"**NetMax is {_format_speedup(publication, 'netmax', 'adpsgd')} wait-free AD-PSGD** on "
+        "[three simulated servers](docs/claims.md#netmax) and by the same score. It favours peers on fast links. Over "
+        "a control that ignores the links but sends as much between servers, its speedup and 95% interval are "
+        f"{over_control}. Try `testbed run netmax`."
     )
 
 

@@ -146,6 +146,17 @@ def format_leads(*publications: Publication) -> str:
     return f"{table}\n{format_caption(*publications)}"
 
 
+def format_rivals(publication: Publication, algorithm: str) -> str:
+    """Format the speedup of one algorithm over each other one, in an experiment with one configuration."""
+    ((_, summary),) = publication.sweep.configs
+    (own,) = (result for result in summary.ranked if result.algorithm == algorithm)
+    rows = []
+    for other in summary.ranked:
+        if other is not own:
+            rows.append([summary.get_name(other.algorithm), format_speedup(compute_speedup(own, other))])
+    return format_markdown_table([f"{summary.get_name(algorithm)} vs", "Speedup"], rows)
+
+
 def find_claim(publication: Publication) -> Claim:
     """Return the claim in `experiments/claims.yaml` that an experiment tests."""
     claims = read_claims(EXPERIMENTS / "claims.yaml").claims
@@ -228,6 +239,7 @@ TABLES: Mapping[str, Callable[..., str]] = {
     "graph-times": format_graph_times,
     "headline": format_headline,
     "leads": format_leads,
+    "netmax-rivals": partial(format_rivals, algorithm="netmax"),
     "results": format_results,
     "scaling": format_scaling,
     "speedups": format_speedups,

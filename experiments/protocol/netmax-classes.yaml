@@ -1,0 +1,44 @@
+# On a task that needs communication, does NetMax gain anything over pulling less often, and does it beat AD-PSGD?
+#
+#   testbed run experiments/protocol/netmax-classes.yaml
+#
+# The task was chosen before NetMax ran on it: pulling in one step of 20 took twice as long as pulling in one of 4.
+
+network: three-servers
+
+# Each site holds a third of the label-sorted data, so a model needs the other sites.
+workload:
+  {data: digits, model: mlp, batch_size: 16, lr: 0.05, momentum: 0.9, partition: {shards: 1}, partition_by: site,
+   payload: resnet18, scale: 1/200}
+
+compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
+
+# The gossip methods share the complete graph. In its selected trial and that trial's repeat, NetMax pulls 0.43 models
+# per step from other servers. So does "Equal traffic", since three quarters of its pulls leave the server.
+algorithms:
+  - netmax
+  - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0, pull_fraction: 0.57}
+  - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05}
+  - {use: adpsgd, graph: complete}
+  - {use: adpsgd, label: adpsgd-in-turn, display_name: AD-PSGD in turn, graph: complete, wait_free: false}
+  - local: {lr: 0.05, max_seeds: 1}
+
+matrix:
+  network:
+    three servers: {network: three-servers}
+
+tune:
+  trials: 6
+  effective_lr: {min: 0.2, max: 2.5}
+  momentum: [0.9]
+  validation: 20%
+  space:
+    equal-traffic: {initial_weight: {min: 0.2, max: 0.5}}
+    rare-pulls: {initial_weight: {min: 0.2, max: 0.5}}
+
+seeds: 401..406
+
+horizon:
+  {time: 200 s, evaluate_every: 1 s, target: 95%, sustain: 3, score: average, until_target: true}
+
+engine: sim
