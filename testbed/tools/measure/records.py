@@ -48,6 +48,8 @@ class FlowRecord(BaseModel):
     """Times, and the bytes that had arrived by then."""
     sender: list[tuple[float, int, float]]
     """The end of each of the sender's intervals, its retransmissions, and the smoothed RTT."""
+    backlog: int | None = None
+    """Bytes that were written but had not arrived at the time limit; None if the test ended before it."""
 
 
 class ExchangeRecord(BaseModel):

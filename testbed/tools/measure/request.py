@@ -45,9 +45,15 @@ class Request:
         """The file of raw measurements."""
         return self.output.with_suffix(".measurements.json")
 
-    def compute_exchange_size(self, send_buffer: int) -> int:
-        """Return the bytes to write, so that a message arrives although iperf3 discards what its buffer holds last."""
-        return self.model_size + min(send_buffer, 2 * self.model_size)
+    def compute_exchange_size(self, send_buffer: int, backlog: int | None) -> int:
+        """Return the bytes to write, so that a message arrives although iperf3 discards what its buffer holds last.
+
+        `backlog` is what the buffer held in an earlier test, if that is known.
+        """
+        excess = min(send_buffer, 2 * self.model_size)
+        if backlog:
+            excess = min(excess, 2 * backlog)
+        return self.model_size + excess
 
     def compute_exchange_traffic(self, send_buffer: int) -> float:
         """Return the traffic to reserve for one exchange between hosts with this largest send buffer."""

@@ -150,18 +150,16 @@ class Survey:
 
     def _run_exchange(self) -> ExchangeRecord:
         request = self._request
-        if self.traffic + self._compute_exchange_traffic() > request.max_traffic:
-            raise MeasurementError(_LIMIT_REACHED)
         sessions = []
         sequential_time = 0.0
         for pair in permutations(request.names, 2):
             source, target = pair
             rtt = self._measurements.get_rtt(pair)
-            size = request.compute_exchange_size(self._measurements.hosts[source].send_buffer)
+            (single,) = self._measurements.find_test([pair], is_parallel=False)
+            size = request.compute_exchange_size(self._measurements.hosts[source].send_buffer, single.backlog)
             block_size = _limit_block_size(request.model_size / _BLOCKS_PER_MESSAGE)
             sessions.append(Session(self._shells[source], self._shells[target], rtt, 1, size, block_size))
-            goodput = estimate_goodput(self._measurements.find_test([pair], is_parallel=False))
-            sequential_time += 8 * size / goodput
+            sequential_time += 8 * size / estimate_goodput([single])
         flows = self._run_sessions(sessions, 30 + 2 * sequential_time, _read_message)
         for flow in flows:
             _, arrived = flow.received[-1]
@@ -181,22 +179,20 @@ class Survey:
             size = session.size + session.num_streams * session.block_size
             planned[session.client] += size * (WIRE_OVERHEAD - _ACK_FRACTION)
             planned[session.server] += size * _ACK_FRACTION
-        guard = TrafficGuard(planned, self._request.max_traffic - self.traffic)
+        available = self._request.max_traffic - self.traffic
+        if sum(planned.values()) > available:
+            raise MeasurementError(_LIMIT_REACHED)
+        guard = TrafficGuard(planned, available)
         results = run_iperf(sessions, self._request.port, duration, guard)
-        # The counters miss a host's second interface, and the reports may be wrong.
-        self.traffic += max(sum(guard.sent.values()), sum(_estimate_traffic(sender) for sender, _ in results))
+        # The counters miss a host's second interface. TCP's count of retransmissions is of no use here, because it
+        # includes packets that the host's own queue dropped.
+        written = sum(report.size for sender, _ in results for report in list_reports(sender))
+        self.traffic += max(sum(guard.sent.values()), written * WIRE_OVERHEAD)
         return [read(session, *outputs) for session, outputs in zip(sessions, results, strict=True)]
 
 
 def _limit_block_size(size: float) -> int:
     return min(MAX_BLOCK_SIZE, max(_MIN_BLOCK_SIZE, int(size)))
-
-
-def _estimate_traffic(sender: Any) -> float:
-    """Return the traffic of what a sender reports to have written and retransmitted."""
-    written = sum(report.size for report in list_reports(sender))
-    num_retransmitted = sum(interval["sum"].get("retransmits", 0) for interval in sender["intervals"])
-    return float(written * WIRE_OVERHEAD + num_retransmitted * _read_mtu(sender))
 
 
 def _read_mtu(sender: Any) -> int:
@@ -212,12 +208,15 @@ def _read_flow(session: Session, sender: Any, receiver: Any) -> FlowRecord:
         problem = f"the test from {source} to {target} failed ({get_last_line(error)})"
         raise MeasurementError(f"{problem}; check that the path still works")
     writes = list_reports(sender)
-    is_truncated = round(sum(report.size for report in writes)) >= session.size
+    written = round(sum(report.size for report in writes))
+    is_truncated = written >= session.size
     reports = list_reports(receiver)
+    backlog = None
     if not is_truncated:  # the receiver may have waited for the news that the sender had stopped
         reports = [report for report in reports if report.end <= writes[-1].end]
+        backlog = max(0, written - round(sum(report.size for report in reports)))
     else:
-        reports = _drop_idle_end(reports, writes)
+        reports = _drop_idle_end(reports, written)
     if not any(report.size for report in reports[len(reports) // 2 :]):
         raise MeasurementError(f"the test from {source} to {target} stalled; check the path and its MTU")
     times = [round(report.end, 6) for report in reports]
@@ -233,12 +232,12 @@ def _read_flow(session: Session, sender: Any, receiver: Any) -> FlowRecord:
         is_truncated=is_truncated,
         received=[(0, 0), *zip(times, totals, strict=True)],
         sender=samples,
+        backlog=backlog,
     )
 
 
-def _drop_idle_end(reports: list[Report], writes: Sequence[Report]) -> list[Report]:
+def _drop_idle_end(reports: list[Report], written: int) -> list[Report]:
     """Omit the reports from the one in which everything had arrived. From version 3.16, a sender then idles."""
-    written = round(sum(report.size for report in writes))
     totals = accumulate(round(report.size) for report in reports)
     busy = [report for report, total in zip(reports, totals, strict=True) if total < written]
     return busy or reports[:1]
