@@ -85,7 +85,15 @@ def format_sweep_answer(
     timed = (summary for _, summary in sweep.configs if summary.is_timing_only)
     yield from dict.fromkeys(f"{line}." for summary in timed for line in summary.program_usage)
     yield from filter(None, [build_epoch_table(sweep)] if verbose else [])
-    yield from _format_caveats([item for item in sweep.caveats if item.text not in headline], verbose, max_caveats)
+    caveats = [item for item in sweep.caveats if item.text not in headline]
+    if not any(_has_close_control(summary) for _, summary in sweep.configs):  # the headline counts the control's wins
+        caveats = [item for item in caveats if item.kind != "control" or item.severity == "note"]
+    yield from _format_caveats(caveats, verbose, max_caveats)
+
+
+def _has_close_control(summary: Summary) -> bool:
+    """Return whether the control does not win, although no algorithm is clearly faster."""
+    return not summary.winning_control and any(item.kind == "control" for item in select_caveats(summary.caveats))
 
 
 def build_answer_table(summary: Summary, causes: Mapping[str, str] | None = None) -> Table:

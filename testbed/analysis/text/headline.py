@@ -164,7 +164,9 @@ def _describe_beaten_algorithms(summary: Summary, control: AlgorithmSummary, adv
         sentences = [f"{_describe_missed_target(summary)}."]
     if summary.unfinished:
         sentences.append(f"{join_truncated(summary.unfinished)} cannot be compared yet.")
-    if control.num_seeds == 1 and math.isfinite(first.time.value):
+    if math.isinf(first.time.value):  # a harder target would not help
+        return sentences
+    if control.num_seeds == 1:
         sentences.append("With one seed, this order is uncertain.")
     if advice:
         sentences.append("To compare algorithms, use a harder target.")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from collections.abc import Mapping
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.significance import compute_speedup
@@ -44,7 +45,7 @@ def _describe_outcome(sweep: SweepSummary, brief: bool) -> str:
         return _describe_step_times(sweep)
     if all(summary.learned_nothing for _, summary in sweep.configs):
         return f"Nothing was learned in any of the {len(sweep.configs)} configurations."
-    ranking = " ".join(filter(None, [_describe_wins(sweep), *_describe_control_wins(sweep)]))
+    ranking = _describe_wins(sweep)
     uncertain = [summary for _, summary in sweep.configs if summary.verdict is Verdict.UNCERTAIN]
     if uncertain and all(summary.has_one_seed for _, summary in sweep.configs):
         ranking += " With one seed, the leads are uncertain."
@@ -99,12 +100,14 @@ def _describe_wins(sweep: SweepSummary) -> str:
     wins = Counter(summary.winners[0].algorithm for _, summary in sweep.configs if len(summary.winners) == 1)
     verdicts = Counter(summary.verdict for _, summary in sweep.configs)
     total = len(sweep.configs)
+    needs = {need: verdicts[verdict] for verdict, need in CONTROL_NEEDS.items() if verdicts[verdict]}
     if sweep.winners_only and (leaders := group_by_leader(sweep)):
         counts = [(label, len(configs)) for label, configs in leaders.items()][:MAX_NAMED]
         rank = "first or ties for first"
         suffix = ""
         if len(leaders) > MAX_NAMED:
             suffix = ", among others"
+        suffix += _list_needs(needs)
         num_clear = sum(bool(find_winner(summary)) for _, summary in sweep.configs)
         suffix += f". {num_clear or 'None'} {'has' if num_clear < 2 else 'have'} a clear winner"
     elif wins:
@@ -112,14 +115,15 @@ def _describe_wins(sweep: SweepSummary) -> str:
         suffix = ""
         if num_ties := verdicts[Verdict.TIE]:
             suffix += "; 1 is a tie" if num_ties == 1 else f"; {num_ties} are ties"
+        suffix += _list_needs(needs)
         if num_missed := verdicts[Verdict.MISSED]:
             suffix += f"; in {num_missed}, no algorithm reaches it"
         if num_undecided := verdicts[Verdict.UNDECIDED]:
             suffix += f"; in {num_undecided}, a limit stopped a rival too early"
         if num_unlearned := verdicts[Verdict.NOT_LEARNED]:
             suffix += f"; in {num_unlearned}, nothing was learned"
-    elif all(summary.winning_control for _, summary in sweep.configs):
-        return ""
+    elif needs:
+        return _describe_control_wins(sweep, needs)
     else:
         return f"No algorithm clearly reaches {sweep.goal} first in any of {total} configurations."
     (best, num_wins), *rest = counts
@@ -127,15 +131,18 @@ def _describe_wins(sweep: SweepSummary) -> str:
     return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} configurations{others}{suffix}."
 
 
-def _describe_control_wins(sweep: SweepSummary) -> list[str]:
-    """Count the configurations in which the control is at least as fast as every algorithm."""
-    verdicts = Counter(summary.verdict for _, summary in sweep.configs)
-    sentences = []
-    for verdict, need in CONTROL_NEEDS.items():
-        if count := verdicts[verdict]:
-            scope = f"{count} of {len(sweep.configs)} configurations"
-            sentences.append(f"Reaching {sweep.goal} needs {need} in {scope}, where no algorithm beats the control.")
-    return sentences
+def _describe_control_wins(sweep: SweepSummary, needs: Mapping[str, int]) -> str:
+    """Describe a sweep in which no algorithm wins alone. `needs` counts what the target needs if the control wins."""
+    (need, count), *others = needs.items()
+    text = f"Reaching {sweep.goal} needs {need} in {count} of {len(sweep.configs)} configurations"
+    text += _list_needs(dict(others))
+    if sum(needs.values()) < len(sweep.configs):
+        text += "; no algorithm clearly reaches it first in the others"
+    return f"{text}."
+
+
+def _list_needs(needs: Mapping[str, int]) -> str:
+    return "".join(f"; in {count}, it needs {need}" for need, count in needs.items())
 
 
 def format_fastest(summary: Summary) -> str:
