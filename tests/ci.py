@@ -52,7 +52,10 @@ OPTIONAL_PARTS = {
     "spec/importers": ["virtual/test_mininet_topology.py::test_tc_verbs_agree_with_the_kernel"],
     "templates": ["e2e/test_fine_tuning.py::test_fine_tuned_model_reloads_with_its_score"],
     "tools/calibrate": ["virtual/test_calibrate.py::test_runs_first_seed_on_both_engines"],
-    "tools/dashboard": ["browser/test_serve.py::test_navigates_from_overview_to_comparison"],
+    "tools/dashboard": [
+        "browser/test_serve.py::test_navigates_from_overview_to_comparison",
+        "unit/record/annotations/test_files.py::test_outputs_agree_after_each_change[experiment]",
+    ],
     "tools/measure": ["virtual/test_network_measure.py::test_round_times_match_those_of_the_true_network"],
     "tools/studies": ["virtual/test_advise.py::test_recommends_communication_efficient_algorithm"],
     "tools/trace": ["unit/tools/trace/test_timeline.py::test_command_selects_run_or_reports_error"],

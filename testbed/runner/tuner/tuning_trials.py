@@ -1,4 +1,4 @@
-"""One tuning trial: its runs, their execution and its score.
+"""Tuning trials: their runs, their execution, their scores and their ranking.
 
 Trials are evaluated on validation data, never on the test set, and stop when they reach the target. A trial that
 diverges has missed the target.

@@ -1,1 +1,1 @@
-"""What failures did to finished runs. Start with `resilience.py`; `stalls.py` detects runs that stop progressing."""
+"""What failures did to finished runs. Start with `resilience.py`; `stalls.py` detects a stall after a failure."""
