@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from xml.etree import ElementTree
@@ -81,10 +81,10 @@ class Job:
         self.environment = {**os.environ, "PYTEST": " ".join(PYTEST_OPTIONS), "TESTBED_REQUIRE_KERNEL": "1"}
         self.outcomes: list[tuple[str, bool, float]] = []
 
-    def make(self, target: str, variables: Mapping[str, str] = {}) -> None:
+    def run_command(self, command: str, **variables: str) -> None:
         start = time.monotonic()
-        status = subprocess.call(["make", target], env={**self.environment, **variables})
-        self.outcomes.append((f"make {target}", status == 0, time.monotonic() - start))
+        status = subprocess.call(command.split(), env={**self.environment, **variables})
+        self.outcomes.append((command, status == 0, time.monotonic() - start))
 
     def run_tests(self, name: str, tests: Sequence[str], *options: str) -> None:
         """Run tests, of which none may be skipped."""
@@ -118,22 +118,23 @@ def main(names: Sequence[str]) -> int:
     tests = [test for name in names or PARTS for test in PARTS[name]]
     os.environ.setdefault("MYPY_CACHE_DIR", str(get_cache_dir() / "ci" / "mypy"))
     job = Job()
-    job.make("setup", {"TESTBED_EXTRAS": "test-core"})
+    job.run_command("make setup", TESTBED_EXTRAS="test-core")
     if not names:
-        job.make("test")
+        job.run_command("make test")
     with ExitStack() as docker:
         with ExitStack() as image_build:
             if any(test.startswith("containers/") for test in tests):
                 job.start_docker(docker)
                 # Installations leave the cores partly idle. The image's tests report any failure of this build.
                 image_build.enter_context(subprocess.Popen(["make", "test-image"], env=job.environment))
-            job.make("long-test-tools", {"TESTBED_EXTRAS": "test,huggingface"})
+            job.run_command("make bytecode", TESTBED_EXTRAS="test,huggingface")
+            job.run_command("testbed/setup/programs.sh")
         parallel = [test for test in tests if not test.startswith(SERIAL_TESTS)]
         job.run_tests("end to end", parallel, "-n", "auto", "--dist", "loadfile", "--no-loadscope-reorder")
         job.run_tests("in real time", [test for test in tests if test.startswith(SERIAL_TESTS)])
     print()
     for name, has_passed, duration in job.outcomes:
-        print(f"{name:21} {'passed' if has_passed else 'FAILED'} {duration:6.0f} s")
+        print(f"{name:26} {'passed' if has_passed else 'FAILED'} {duration:6.0f} s")
     return int(not all(has_passed for _, has_passed, _ in job.outcomes))
 
 
