@@ -44,6 +44,11 @@ OPTIONAL_PARTS = {
     "cluster": ["e2e/test_cluster.py::test_workers_receive_every_kind_of_dependency"],
     "deprecated": ["regression/test_deprecated.py"],
     "emulation/sdn": ["virtual/test_sdn.py::test_transfer_fails_over"],
+    "engines/hosts": [
+        "virtual/test_hosts.py::test_short_runs_with_a_schedule_on_lossy_links_have_the_losses_of_the_simulator",
+        "e2e/test_hosts.py::test_five_algorithms_under_torchrun_ignore_strangers",
+        "e2e/test_hosts.py::test_killing_a_worker_and_then_rank_0_leaves_no_process_and_keeps_finished_runs",
+    ],
     "engines/live": [
         "live/test_run.py::test_ssgd_matches_single_process_training",
         "containers/test_workers.py::test_workers_train_in_isolated_containers",
@@ -56,7 +61,8 @@ OPTIONAL_PARTS = {
         "browser/test_serve.py::test_navigates_from_overview_to_comparison",
         "unit/record/annotations/test_files.py::test_outputs_agree_after_each_change[experiment]",
     ],
-    "tools/measure": ["virtual/test_network_measure.py::test_round_times_match_those_of_the_true_network"],
+    "tools/measure": ["virtual/test_network_measure.py::test_pair_is_measured_and_checked_within_the_limit"],
+    "tools/prediction": ["unit/tools/prediction/test_prediction.py"],
     "tools/studies": ["virtual/test_advise.py::test_recommends_communication_efficient_algorithm"],
     "tools/trace": ["unit/tools/trace/test_timeline.py::test_command_selects_run_or_reports_error"],
     "tools/trackers": [
@@ -66,9 +72,15 @@ OPTIONAL_PARTS = {
     "tools/what_if": ["virtual/test_what_if_advice.py::test_emulated_advice_gives_its_time"],
     "workload/datasets/user": ["virtual/test_custom_workload.py::test_saved_model_reproduces_score"],
 }
-PARTS = {**WAYS_IN, **OPTIONAL_PARTS, "core-alone": ["virtual/test_core_alone.py"]}
+PARTS = {
+    **WAYS_IN,
+    **OPTIONAL_PARTS,
+    "core-alone": ["virtual/test_core_alone.py"],
+    "lightning": ["unit/workload/backends/test_lightning.py"],
+    "published-points": ["virtual/test_published_points.py"],
+}
 """The tests of each part, relative to this directory."""
-SERIAL_TESTS = ("live/", "containers/test_workers.py")
+SERIAL_TESTS = ("live/", "containers/test_workers.py", "e2e/test_hosts.py")
 """The tests that run in real time, and therefore alone."""
 PYTEST_OPTIONS = ("--durations=30", "-o", "tmp_path_retention_count=10")
 """By default, the fourth pytest session would spend a minute deleting the temporary files of the first."""
