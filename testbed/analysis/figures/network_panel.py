@@ -45,7 +45,8 @@ class _Speeds:
         """Return the speeds, or None if they are all equal."""
         if compute is None or len(set(compute.slowdown)) < 2:
             return None
-        return cls(dict(zip(network.workers, compute.slowdown, strict=True)), compute.step)
+        slowdowns = dict.fromkeys(network.workers, 1.0) | dict(zip(network.workers, compute.slowdown, strict=False))
+        return cls(slowdowns, compute.step)
 
     def format(self, hosts: Iterable[str]) -> str:
         """Format the range of the step times of the workers among `hosts`."""

@@ -97,7 +97,9 @@ def test_marks_ties_missed_targets_and_failures(tmp_path: Path) -> None:
     assert bars.get_xlabel() == "Final test accuracy" and bars.patches[0].get_width() == pytest.approx(0.7)
 
 
-@pytest.mark.parametrize("cause, subject, red", [("bandwidth", "s0>centre", "10"), ("straggler", "w1", "s1\nw1")])
+@pytest.mark.parametrize(
+    "cause, subject, red", [("bandwidth", "s0>centre", "10"), ("straggler", "w1", "s1\nw1: 120 ms")]
+)
 def test_marks_the_bottleneck_of_the_slowest(cause: Cause, subject: str, red: str, tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     comparison = Comparison(load_results(tmp_path, "demo"))
