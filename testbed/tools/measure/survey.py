@@ -10,7 +10,8 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from testbed.network.model import Channel
-from testbed.spec.importers.tabular.iperf import Report, list_reports
+from testbed.spec.importers.tabular.iperf import list_reports
+from testbed.spec.importers.tabular.send_buffer import Report
 from testbed.tools.measure.estimates import align_flows, estimate_goodput, format_rate, scales_with_streams
 from testbed.tools.measure.probes import MAX_BLOCK_SIZE, Session, inspect_host, run_iperf, run_pings
 from testbed.tools.measure.records import (

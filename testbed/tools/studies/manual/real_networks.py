@@ -89,7 +89,7 @@ class Predictions:
 
     def list_set_changes(self, item: MeasurementSet) -> list[str]:
         """Return the changes that make one set out of date."""
-        components = COMPONENTS
+        components: tuple[str, ...] = COMPONENTS
         if not item.runs_programs:
             components = tuple(name for name in COMPONENTS if name != "engine.programs")
         return list_changes_since(max(self.num_revisions, item.num_revisions), self.kernel, components)
