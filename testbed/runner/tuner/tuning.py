@@ -21,6 +21,7 @@ from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, skip_if_read_only
 from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.annotations.search_edges import EDGES_KEY, describe_edges
+from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.run_dir import RunDir
 from testbed.runner.staleness import check_conflicts, is_legacy_trial, warn_once
@@ -204,7 +205,7 @@ def _format_time(result: TrialResult) -> str:
 
 def _log_winners(sweep: Sweep, searches: Mapping[str, SearchState]) -> None:
     """Log the selected settings of a single configuration, and warn of those at the edge of their search."""
-    warnings = []
+    warnings: list[Caveat] = []
     for state in searches.values():
         warnings += describe_edges(find_edges(state), {})
         if sweep.has_matrix:
