@@ -101,7 +101,7 @@ programs: setup
 QUICK ?=
 CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim)) nbsync-grid nbsync-grid-virtual
 CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster
-CLAIMS += netmax-networks netmax-servers
+CLAIMS += netmax-networks netmax-servers netmax-classes
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif

@@ -87,12 +87,14 @@ def _format_nbsync(publication: Publication) -> str:
 def _format_netmax(publication: Publication) -> str:
     ((_, summary),) = publication.sweep.configs
     rows = {row.algorithm: row for row in summary.algorithms}
-    over_control = format_speedup(compute_speedup(rows["netmax"], rows["equal-traffic"]))
+    over_control = compute_speedup(rows["netmax"], rows["equal-traffic"])
+    over_rival = compute_speedup(rows["netmax"], rows["adpsgd"])
+    has_gain = over_control and over_control.interval and over_control.interval[0] > 1
     return (
-        f"**NetMax is {_format_speedup(publication, 'netmax', 'adpsgd')} wait-free AD-PSGD** on "
-        "[three simulated servers](docs/claims.md#netmax) and by the same score. It favours peers on fast links. Over "
-        "a control that ignores the links but sends as much between servers, its speedup and 95% interval are "
-        f"{over_control}. Try `testbed run netmax`."
+        f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** in a small study of "
+        "[three simulated servers](docs/claims.md#netmax). A control ignores the links, but sends as much between "
+        f"servers. NetMax's speedup over it is {format_speedup(over_control)}, with the 95% interval. Over wait-free "
+        f"AD-PSGD, it is {format_speedup(over_rival)}. Try `testbed run netmax`."
     )
 
 
