@@ -63,7 +63,8 @@ def guards_imports() -> bool:
 def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
     if is_confined():
-        return call_outside(partial(call_workload_code, names, function, *args, **kwargs))
+        result: T = call_outside(partial(call_workload_code, names, function, *args, **kwargs))
+        return result
     if _needs_confinement(names):
         return call_confined(function, *args, **kwargs)
     with keep_output_settings():

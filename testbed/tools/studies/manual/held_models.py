@@ -26,7 +26,9 @@ def plot_held_models(results: Results) -> Figure:
         paper.set_title(axes, title)
         _draw_panel(axes, results, score, styles)
     panels[0].set_ylabel("Test accuracy", size=paper.LABEL_SIZE)
-    handles = [Line2D([], [], color=style.colour, linestyle=style.dash, label=style.name) for style in styles.values()]
+    handles = []
+    for style in styles.values():
+        handles += panels[0].plot([], [], color=style.colour, linestyle=style.dash, label=style.name)
     handles.append(Line2D([], [], color=GREY, linestyle=":", label=f"Target, {results.horizon.target:.0%}"))
     paper.add_legend(figure, handles, len(handles))
     return figure
