@@ -49,6 +49,7 @@ LONGEST_FILES = (
 enable_determinism()
 allow_fork()
 os.environ["TESTBED_STRICT"] = "1"  # a failing explanation or figure raises, also in subprocesses
+os.environ.pop("COLUMNS", None)  # readline sets it for xdist's workers, which would narrow the printed tables
 settings.register_profile("no_deadline", deadline=None)  # deadlines are flaky under load
 settings.load_profile("no_deadline")
 # Background jobs ignore SIGINT and their children inherit that, but some tests need to interrupt subprocesses.

@@ -25,7 +25,7 @@ def check(
     settings: Settings = None,
     name: Name = None,
 ) -> None:
-    """Validate an experiment file and summarise its runs and its network.
+    """Validate an experiment, and summarise its runs and network.
 
     Smoke-tests custom algorithms for one second, and reports missing datasets and conflicting results. Data loaders
     and model factories run as in plain Python, so they can write files.

@@ -68,7 +68,7 @@ def run(
     The first emulated run builds the guest kernel if necessary. If this machine cannot emulate, the experiment runs on
     the sim engine with a warning, unless an engine is specified.
 
-    With `--engine hosts`, start the same command on each of your machines, for example with torchrun.
+    For the hosts engine, start the same command on each of your machines, for example with torchrun.
     """
     from testbed.runner.captures import request_captures
     from testbed.runner.experiment import ExecutionOptions

@@ -70,7 +70,8 @@ def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
     assert tidy.loc[("fedavg", "time"), ["factor_low", "factor_high"]].tolist() == pytest.approx([2.24, 3.05], abs=1e-3)
     assert tidy.loc[("fedavg", "bytes"), "factor"] == 8.0
     heading, _, fedavg, *_, note = (" ".join(line.split()) for line in markdown.read_text().splitlines())
-    assert note.startswith("Medians with the range over seeds; speedups with the 95% confidence interval.")
+    assert note.startswith("FedAvg reaches 80% first, in 22 s.")
+    assert "Medians with the range over seeds; speedups with the 95% confidence interval." in note
     assert heading.startswith("| algorithm | time to 80% (s) | speedup over SSGD |")
     assert fedavg.startswith("| FedAvg | 22 [20, 24] | 2.50 [2.24, 3.05] | 1.0")
     assert fedavg.endswith("| 2 | 640 |")

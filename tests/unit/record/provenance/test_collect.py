@@ -134,4 +134,5 @@ def test_helper_of_a_built_in_algorithm_is_covered_by_its_revision() -> None:
     """As user code, every edit of the solver would make NetMax's stored runs stale."""
     run = make_run_spec("netmax", 1)
     assert hash_user_files(run) == {}
-    assert set(hash_built_in_algorithms(run)) == {"algorithms/netmax.py", "algorithms/_netmax_policy.py"}
+    names = ("netmax", "_netmax_grid", "_netmax_planner", "_netmax_policy")
+    assert set(hash_built_in_algorithms(run)) == {f"algorithms/{name}.py" for name in names}
