@@ -138,7 +138,8 @@ def main(names: Sequence[str]) -> int:
             if any(test.startswith("containers/") for test in tests):
                 job.start_docker(docker)
                 # Installations leave the cores partly idle. The image's tests report any failure of this build.
-                image_build.enter_context(subprocess.Popen(["make", "test-image"], env=job.environment))
+                command = [".venv/bin/python", "-m", "tests.containers.image"]
+                image_build.enter_context(subprocess.Popen(command, env=job.environment))
             job.run_command("make bytecode", TESTBED_EXTRAS="test,huggingface")
             job.run_command("testbed/setup/programs.sh")
         parallel = [test for test in tests if not test.startswith(SERIAL_TESTS)]
