@@ -57,10 +57,7 @@ OPTIONAL_PARTS = {
     "spec/importers": ["virtual/test_mininet_topology.py::test_tc_verbs_agree_with_the_kernel"],
     "templates": ["e2e/test_fine_tuning.py::test_fine_tuned_model_reloads_with_its_score"],
     "tools/calibrate": ["virtual/test_calibrate.py::test_runs_first_seed_on_both_engines"],
-    "tools/dashboard": [
-        "browser/test_serve.py::test_navigates_from_overview_to_comparison",
-        "unit/record/annotations/test_files.py::test_outputs_agree_after_each_change[experiment]",
-    ],
+    "tools/dashboard": ["browser/test_serve.py::test_navigates_from_overview_to_comparison"],
     "tools/measure": ["virtual/test_network_measure.py::test_pair_is_measured_and_checked_within_the_limit"],
     "tools/prediction": ["unit/tools/prediction/test_prediction.py"],
     "tools/studies": ["virtual/test_advise.py::test_recommends_communication_efficient_algorithm"],

@@ -19,7 +19,7 @@ from tests.support.web_server import read_loaded, serve_results
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 40 ms}}
-workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1, payload: 200 kB, scale: 1/2}
 compute: {step: 50 ms}
 algorithms: [{fedavg: {display_name: First name}}, {ssgd: {max_seeds: 1, tuned: true}}]
 tune: {lr: [0.1, 0.2]}
@@ -124,4 +124,5 @@ def test_outputs_agree_after_each_change(matrix, tmp_path, monkeypatch):
                 if caveat.severity != "note":
                     assert caveat.text in dashboard, name
     for text in (report, dashboard, str(loaded)):
-        assert all(phrase in text for phrase in ("A planted warning", "Scaling distorts", "Untuned"))
+        for phrase in ("A planted warning", "Scaling distorts", "untuned"):
+            assert phrase in text
