@@ -109,7 +109,7 @@ def _try_import(name: str, file: Path) -> bool:
 def _import_in_confinement(name: str, file: Path) -> bool:
     assert PROCESS.ask_parent is not None
     announce_user_code(file)
-    sys.stdin = io.StringIO()  # nobody would see a prompt
+    sys.stdin = io.StringIO()  # output is discarded, so input() must not block
     _map_arrays_read_only()
     try:
         _import(name)

@@ -92,7 +92,7 @@ def test_files_arrive_whole_although_they_grow_and_the_receiver_is_slow(pair, tm
     for end in (100, 1_000_000, len(content)):
         source.write_bytes(content[:end])
         uploads.add_file(source, RECORDS, "copy")
-        for _ in range(100):  # nobody reads yet, and no call may block
+        for _ in range(100):  # the peer is not reading yet, and send must not block
             uploads.send_chunk()
     sender_done, deadline = False, time.monotonic() + 60
     while not any(message["kind"] == "end" for message in receiver.messages):
