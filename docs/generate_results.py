@@ -38,6 +38,13 @@ from testbed.tools.studies.manual.real_networks import (
 
 ROOT = Path(__file__).resolve().parents[1]
 SUMMARIES = ROOT / "results" / "published"
+PAGES = [
+    ROOT / "README.md",
+    *sorted(ROOT.glob("docs/*.md")),
+    *sorted(ROOT.glob("experiments/*/README.md")),
+    *ROOT.glob("benchmarks/README.md"),
+]
+"""The manual, and the pages that describe its studies and benchmarks in detail."""
 REAL_NETWORKS = "real-networks"
 LEARNING = "learning"
 """Names of the two summaries that come from a benchmark instead of an experiment."""
@@ -87,7 +94,7 @@ def render_block(match: re.Match[str]) -> str:
 
 def iter_changed_pages() -> Iterator[tuple[Path, str]]:
     """Yield each page whose tables differ from the summaries, with its new text."""
-    for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]:
+    for page in PAGES:
         if (text := BLOCK.sub(render_block, page.read_text())) != page.read_text():
             yield page, text
 

@@ -19,7 +19,9 @@ from pathlib import Path
 
 from tests.support.orphans import ROOT
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+STUDY_PAGES = [*sorted(ROOT.glob("experiments/*/README.md")), *ROOT.glob("benchmarks/README.md")]
+"""The methods and detailed tables behind the manual's evidence."""
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), *STUDY_PAGES]
 _BLOCK = re.compile(
     r"(?:^<!-- (?P<directive>[^\n]+) -->\n)?^```(?P<language>\w*)\n(?P<text>.*?)^```$", re.DOTALL | re.MULTILINE
 )

@@ -23,7 +23,7 @@ from testbed.spec.network.topology import load_topology
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.parsing.section import Section
 from testbed.spec.sections.profiles import read_profile
-from tests.support.manual import PAGES, Block, iter_blocks, write_files
+from tests.support.manual import PAGES, STUDY_PAGES, Block, iter_blocks, write_files
 from tests.support.orphans import ROOT
 
 DEFAULT_SECTIONS = {
@@ -213,7 +213,7 @@ def list_anchors(page: Path) -> set[str]:
 
 def test_readme_links_resolve() -> None:
     """Links in docs/ are checked by the site build."""
-    for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "experiments" / "README.md"):
+    for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "experiments" / "README.md", *STUDY_PAGES):
         for link in re.findall(r"\]\((?!https?:)([^)]+)\)", page.read_text()):
             assert_link_resolves(link, page.parent)
 

@@ -25,6 +25,7 @@ from testbed.tools.studies.pages.rankings import format_profile_table, format_ti
 from testbed.tools.studies.performance_profile import compute_profiles
 from testbed.tools.studies.published import Publication, list_changes, publish, read_publication, write_publication
 from tests.support.cli import run_cli
+from tests.support.manual import PAGES
 
 INF = float("inf")
 EXPERIMENT = """
@@ -184,7 +185,7 @@ def test_pages_match_their_summaries():
     command = [sys.executable, PROJECT / "docs" / "generate_results.py", "check"]
     result = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
     assert (result.stderr, "regenerate" in result.stdout) == ("", False), result.stdout
-    assert not [page.name for page in (PROJECT / "docs").glob("*.md") if "**Not measured:**" in page.read_text()]
+    assert not [page for page in PAGES if "**Not measured:**" in page.read_text()]
 
 
 def test_warning_fields_of_a_stored_summary_become_caveats(tmp_path):
