@@ -24,73 +24,125 @@ PUBLIC = {
     "testbed.runner.events": ["Listener"],
 }  # fmt: skip
 """Public names by module. None selects the module's `__all__`."""
+DETAILED = {
+    "testbed": PUBLIC["testbed"],
+    "testbed.api": ["Algorithm", "Message", "Node", "Range"],
+}
+"""The names that users call directly, by module. All others get only their signature and summary."""
+OBVIOUS_WORDS = 2
+"""Length up to which the description of a parameter, such as "Worker name.", only repeats its name."""
 MIXINS = {"testbed.scripting.plots.Plots"}
 """Internal base classes whose members are documented with their subclass."""
 HEADER = """\
 <!-- Generated from docstrings by docs/generate_api.py. Do not edit. -->
 # API reference
 
-This page defines the public Python API, which remains backward compatible. `testbed.Algorithm` and `testbed.Node` are
-aliases of the classes in `testbed.api`.
+This page lists the public Python API, which remains backward compatible. Everything else is internal, and may change or
+be removed. Renamed internals, which `testbed/compat.json` lists, keep their old names and arguments, with a
+`DeprecationWarning`.
 
-Two classes are named `Results`. `testbed.run` and `testbed.load` return `testbed.Results`, which has the answer and the
-plots. `testbed.record.Results` holds only the stored runs, and is the one that `Comparison` takes.
+`Algorithm`, `Node` and the names in `testbed` are described in detail. Most others have only a signature and a summary.
+Use `help()` for the full description of any class or function, and see its source for that of each attribute.
 
-Everything else is internal, and may change or be removed. Internal modules, classes, functions, members and keyword
-arguments that were renamed remain available under their old names, with a `DeprecationWarning`. `testbed/compat.json`
-lists them. Where a replacement takes other arguments, the names that this file maps to `testbed.deprecated` accept the
-old ones."""
-
-
-def format_docstring(member: Any) -> Iterator[str]:
-    """Yield the sections of a Google-style docstring as Markdown."""
-    for section in member.docstring.parse("google", warnings=False, returns_multiple_items=False):
-        if isinstance(section.value, str):
-            yield section.value
-        elif section.kind.value == "admonition":
-            yield f"**{section.title}**\n\n```text\n{section.value.description}\n```"
-        else:
-            yield f"**{section.kind.value.capitalize()}**"
-            yield "\n".join(
-                format_item(item.annotation if section.kind.value == "raises" else item.name, item.description)
-                for item in section.value
-            )
+`testbed.Algorithm` and `testbed.Node` are aliases of the classes in `testbed.api`. Two classes are named `Results`.
+`testbed.Results` has the answer and the plots, whereas `testbed.record.Results` holds only the stored runs."""
 
 
-def format_item(name: object, description: str) -> str:
-    """Format one list item."""
-    return f"* {f'`{name}`: ' if name else ''}{' '.join(description.split())}"
-
-
-def format_member(name: str, member: Any, level: int = 3) -> Iterator[str]:
-    """Yield the Markdown blocks for a class, function or attribute.
+def parse_docstring(member: Any) -> list[Any]:
+    """Return the sections of a Google-style docstring.
 
     Raises:
         ValueError: If a public name has no docstring.
     """
-    if member.is_attribute and not member.docstring and isinstance(member.value, griffe.ExprName):
-        yield f"{'#' * level} {name}\n\nAlias of `{member.value}`."
-        return
     if not member.docstring:
         raise ValueError(f"{member.path} is public but has no docstring")
-    yield f"{'#' * level} {name}"
+    return member.docstring.parse("google", warnings=False, returns_multiple_items=False)
+
+
+def get_summary(member: Any) -> str:
+    """Return the first paragraph of a docstring."""
+    paragraphs = parse_docstring(member)[0].value.split("\n\n")
+    return " ".join(paragraphs[0].split())
+
+
+def format_docstring(member: Any) -> Iterator[str]:
+    """Yield the sections of a docstring as Markdown, without the parameters whose names explain them."""
+    for section in parse_docstring(member):
+        kind = section.kind.value
+        if isinstance(section.value, str):
+            yield section.value
+        elif kind == "admonition":
+            yield f"**{section.title}**\n\n```text\n{section.value.description}\n```"
+        elif kind == "parameters":
+            if items := [item for item in section.value if len(item.description.split()) > OBVIOUS_WORDS]:
+                yield "**Parameters**"
+                yield "\n".join(format_item(item.name, item.description) for item in items)
+        elif kind == "raises":
+            yield "**Raises**"
+            yield "\n".join(format_item(item.annotation, item.description) for item in section.value)
+        else:
+            text = " ".join(item.description for item in section.value)
+            yield f"**{kind.capitalize()}:** {' '.join(text.split())}"
+
+
+def format_item(name: object, description: str) -> str:
+    """Format one list item."""
+    return f"* `{name}`: {' '.join(description.split())}"
+
+
+def get_signature(member: Any) -> str:
+    """Return the signature of a function or a constructor, or an empty string."""
+    if member.is_function and "async" in member.labels:
+        return f"async {member.signature()}"
     if member.is_function:
-        yield f"`{'async ' if 'async' in member.labels else ''}{member.signature()}`"
-    elif member.is_class and "__init__" in member.members and "dataclass" not in member.labels:
-        yield f"`{member.signature()}`"
+        return member.signature()
+    if member.is_class and "__init__" in member.members and "dataclass" not in member.labels:
+        return member.signature()
+    return ""
+
+
+def list_children(member: Any) -> tuple[list[Any], list[Any]]:
+    """Return the documented attributes and the public methods of a class."""
+    if not member.is_class:
+        return [], []
+    members = dict(member.members)
+    for base in member.resolved_bases:
+        if base.path in MIXINS:
+            members |= base.members
+    children = [child for child in members.values() if not child.name.startswith("_")]
+    attributes = [child for child in children if child.is_attribute and child.docstring]
+    methods = [child for child in children if child.is_function]
+    return attributes, methods
+
+
+def format_details(name: str, member: Any, level: int = 3) -> Iterator[str]:
+    """Yield the Markdown blocks that describe a class or function in detail."""
+    yield f"{'#' * level} {name}"
+    if signature := get_signature(member):
+        yield f"`{signature}`"
     yield from format_docstring(member)
-    if member.is_class:
-        members = dict(member.members)
-        for base in member.resolved_bases:
-            if base.path in MIXINS:
-                members |= base.members
-        children = [child for child in members.values() if not child.name.startswith("_")]
-        if attributes := [child for child in children if child.is_attribute and child.docstring]:
-            yield "**Attributes**"
-            yield "\n".join(format_item(child.name, child.docstring.value) for child in attributes)
-        for child in children:
-            if child.is_function:
-                yield from format_member(f"{name}.{child.name}", child, level + 1)
+    attributes, methods = list_children(member)
+    if attributes:
+        yield "**Attributes**"
+        yield "\n".join(format_item(child.name, child.docstring.value) for child in attributes)
+    for method in methods:
+        yield from format_details(f"{name}.{method.name}", method, level + 1)
+
+
+def format_summary(name: str, member: Any) -> Iterator[str]:
+    """Yield the Markdown blocks with the signature and the summary of a name, and those of its methods."""
+    yield f"### {name}"
+    if member.is_attribute and not member.docstring and isinstance(member.value, griffe.ExprName):
+        yield f"Alias of `{member.value}`."
+        return
+    if signature := get_signature(member):
+        yield f"`{signature}`"
+    yield get_summary(member)
+    attributes, methods = list_children(member)
+    if attributes:
+        yield "**Attributes:** " + ", ".join(f"`{child.name}`" for child in attributes)
+    if methods:
+        yield "\n".join(format_item(get_signature(method), get_summary(method)) for method in methods)
 
 
 def generate() -> str:
@@ -99,10 +151,16 @@ def generate() -> str:
     blocks = [HEADER]
     for path, names in PUBLIC.items():
         module = package.modules_collection[path]
+        detailed = DETAILED.get(path) or []
         blocks.append(f"## {path}")
-        for name in names or module.exports:
+        for name in sorted(names or module.exports, key=lambda name: name not in detailed):
             member = module.members[name]
-            blocks.extend(format_member(name, member.final_target if member.is_alias else member))
+            if member.is_alias:
+                member = member.final_target
+            if name in detailed:
+                blocks.extend(format_details(name, member))
+            else:
+                blocks.extend(format_summary(name, member))
     return "\n\n".join(blocks) + "\n"
 
 
