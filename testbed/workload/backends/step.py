@@ -143,7 +143,10 @@ class Step(ABC):
             if lineage.is_taken_from(call.scores, result.predictions)
             and lineage.is_taken_from(call.targets, result.targets)
         ]
-        if len(matches) != 1 or self.info.task == "regression":
+        if not matches or self.info.task == "regression":
+            return
+        if len(matches) > 1:
+            self._observe_several_calls(result, [calls[index] for index in matches], len(matches) == len(calls))
             return
         self.scored_calls = slice(matches[0], None, len(calls))  # a larger batch may be processed in chunks
         self.mixes_samples = lineage.mixes_rows(calls[matches[0]].targets)
@@ -151,6 +154,23 @@ class Step(ABC):
         self.metrics = ("accuracy", *CLASSIFICATION_METRICS)
         self.multi_label = False
         self.num_rows = self.num_rows or _count_rows(result.targets)
+
+    def _observe_several_calls(self, result: StepResult, calls: list[CrossEntropyCall], are_all: bool) -> None:
+        """Check the pairing by shape against a loss that calls cross-entropy per sample, position, chunk or term."""
+        aligned = self.try_align(result)
+        if aligned is None or aligned.task is not Task.MULTI_CLASS or aligned.probabilities is not None:
+            return
+        if any(call.rows.shape[1] != aligned.logits.shape[-1] for call in calls):  # each scores some of the classes
+            return
+        groups = [calls, *([call] for call in calls)]
+        if any(aligned.has_same_outcomes(read_calls(group, 1, self.ignore_index)) for group in groups):
+            return
+        if are_all and sum(call.targets.numel() for call in calls) <= result.targets.numel():
+            self.scored_calls = slice(None)
+            self.mixes_samples = True
+        else:
+            problem = "the loss calls cross_entropy several times, and pairs outputs and labels unlike the metrics"
+            self.warnings.append(f"{problem}; return the predictions and their labels from workload.training_step")
 
     def _trace(self, batch: Batch) -> tuple[Lineage, StepResult, list[CrossEntropyCall]]:
         with Lineage() as lineage, record_cross_entropy() as calls, warnings.catch_warnings(action="ignore"):

@@ -40,6 +40,20 @@ def masked(logits, y):
 def masked_by_hand(logits, y):
     return -logits.log_softmax(2).gather(2, y[..., None])[y > 0].mean()
 
+def per_sample(logits, y):
+    return torch.stack([F.cross_entropy(row[:-1], labels[1:]) for row, labels in zip(logits, y)]).mean()
+
+def per_position(logits, y):
+    return sum(F.cross_entropy(logits[:, i], y[:, i + 1]) for i in range(7)) / 7
+
+def in_chunks(logits, y):
+    chunks = zip(logits[:, :-1].flatten(0, 1).split(10), y[:, 1:].flatten().split(10))
+    return sum(F.cross_entropy(*chunk, reduction="sum") for chunk in chunks) / y[:, 1:].numel()
+
+def unshifted(logits, y): return sum(F.cross_entropy(logits[:, i], y[:, i]) for i in range(8)) / 8
+def mixed(logits, y): return 0.9 * entropy(logits, y) + 0.1 * entropy(logits, y[torch.arange(len(y)) - 1])
+def two_ahead(logits, y): return entropy(logits[:, :-1], y[:, 1:]) + 0.1 * entropy(logits[:, :-2], y[:, 2:])
+
 def decoded(model, batch):
     logits = model(batch[0])
     return entropy(logits[:, :-1], batch[1][:, 1:]), logits.argmax(2), batch[1]
@@ -126,6 +140,26 @@ def test_other_predictions_take_precedence(tmp_path, user, step, inputs, labels)
     predicted = objective.export_state(model)["weight"][x].argmax(2)
     expected = (predicted[:, inputs] == y[:, labels]).float().mean().item()
     assert score(objective, model).accuracy == pytest.approx(expected)
+
+
+@pytest.mark.parametrize(
+    ("loss", "shift"), [(":per_sample", 1), (":per_position", 1), (":in_chunks", 1), (":unshifted", 0), (":mixed", 0)]
+)
+def test_loss_with_several_calls_is_scored_on_its_own_pairs(tmp_path, user, loss, shift):
+    run = make_run(tmp_path, "99%", data=":tokens", model=":table", loss=loss)
+    objective = Objective.from_run(run)
+    model, _ = objective.train(objective.initial, 0, 0, 20, lr=3.0)
+    x, y = user.tokens()[1].tensors
+    predicted = objective.export_state(model)["weight"][x].argmax(2)
+    expected = (predicted[:, : 8 - shift] == y[:, shift:]).float().mean().item()
+    assert expected > 0.5
+    assert score(objective, model).accuracy == pytest.approx(expected)
+    assert not list_caveats(run)
+
+
+def test_loss_with_several_pairings_warns(tmp_path):
+    (warning,) = list_caveats(make_run(tmp_path, data=":tokens", model=":table", loss=":two_ahead"))
+    assert "several times" in warning and "training_step" in warning
 
 
 @pytest.mark.exhaustive
