@@ -26,6 +26,7 @@ _DELIMITERS = "\t,;|"
 _UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
 _CARRIAGE_RETURN = "\ud800"
 """Placeholder that no decoded file contains."""
+_NEEDS_QUOTING = re.compile(f'["\t\r\n{_CARRIAGE_RETURN}]')
 
 
 class LabelledRow(NamedTuple):
@@ -90,7 +91,7 @@ def _read_csv(file: str, text: str, label: str, notes: list[str]) -> list[Labell
     text_index = _find_column(file, header.cells, text)
     label_index = _find_column(file, header.cells, label)
     width = len(header.cells)
-    records = _split_records(file, lines, header, label_index)
+    records = _split_records(file, lines, header, label_index, notes)
 
     rows: list[LabelledRow] = []
     ignored = []
@@ -151,7 +152,9 @@ def _find_header(lines: Sequence[str], names: Sequence[str]) -> _Header:
     return best
 
 
-def _split_records(file: str, lines: Sequence[str], header: _Header, label_index: int) -> dict[int, list[str]]:
+def _split_records(
+    file: str, lines: Sequence[str], header: _Header, label_index: int, notes: list[str]
+) -> dict[int, list[str]]:
     """Return the cells of the records below the header, by the number of their first line."""
     body = lines[header.line :]
     unquoted = {number: line.rstrip("\r\n").split("\t") for number, line in enumerate(body, header.line + 1)}
@@ -164,8 +167,15 @@ def _split_records(file: str, lines: Sequence[str], header: _Header, label_index
         if not may_be_unquoted:
             raise
         return unquoted
-    if may_be_unquoted and not _uses_quoting(quoted, unquoted, label_index):
+    if not may_be_unquoted:
+        return quoted
+    if not _uses_quoting(quoted, unquoted, label_index):
         return unquoted
+    changed = [line for line, cells in quoted.items() if cells != unquoted[line]]
+    needs_quoting = any(_NEEDS_QUOTING.search(cell) for line in changed for cell in quoted[line])
+    if changed and not needs_quoting:
+        problem = f"{file}, line {changed[0]}: the quotation marks around a cell are removed"
+        notes.append(f"{problem} (such lines: {len(changed):,}); if they belong to the text, save the file as CSV")
     return quoted
 
 

@@ -76,6 +76,17 @@ def test_tsv_without_quoting(texts: list[str], tmp_path: Path) -> None:
         assert read_rows(tmp_path / "a.tsv") == sorted(rows)
 
 
+@pytest.mark.parametrize(
+    ("cell", "text", "warns"), [('"Well, well"', "Well, well", True), ('"a ""b"""', 'a "b"', False)]
+)
+def test_quotation_marks_that_may_be_text_get_a_warning(cell, text, warns, tmp_path, caplog, monkeypatch) -> None:
+    monkeypatch.setattr(logging.getLogger("testbed"), "propagate", True)
+    rows = [("text", "topic"), *PLAIN, (cell, "a")]
+    (tmp_path / "a.tsv").write_text("".join("\t".join(row) + "\n" for row in rows))
+    assert read_rows(tmp_path / "a.tsv") == sorted([*PLAIN, (text, "a")])
+    assert ("line 6: the quotation marks" in caplog.text) == warns
+
+
 @pytest.mark.parametrize("text", ["word, " * 30_000, "x\ty\nz", "x\ny\tz"], ids=["long", "tab", "line"])
 def test_quoted_cells_of_a_tsv_file(text: str, tmp_path: Path) -> None:
     rows = [*PLAIN, (text, "a")]
