@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from testbed.commands.options import EXPERIMENT, Jobs, ResultsDir, Timeout, Verbose
+from testbed.commands.options import EXPERIMENT, Jobs, ResultsDir, Settings, Timeout, Verbose
 from testbed.commands.run import handle_interrupt
 from testbed.errors import UserError
 from testbed.record.provenance.invocation import choose_reproduction_dir
@@ -44,6 +44,7 @@ def advise(
     timeout: Timeout = 3600,
     dry_run: Annotated[bool, _option("--dry-run", help="Only list the stages and time estimates.")] = False,
     verbose: Verbose = False,
+    settings: Settings = None,
 ) -> None:  # fmt: skip
     """Find the algorithm that trains fastest on a network.
 
@@ -52,10 +53,17 @@ def advise(
     """
     from testbed.runner.events import Listener
     from testbed.runner.experiment import ExecutionOptions
+    from testbed.spec.loader.masked_settings import mask_override
     from testbed.terminal.listener import ProgressListener, TerminalListener
     from testbed.terminal.status_line import StatusLine
     from testbed.tools.studies.advice import advise as find_fastest
-    from testbed.tools.studies.advice import build_sections, derive_results_name, describe_stages, read_sections
+    from testbed.tools.studies.advice import (
+        build_sections,
+        derive_results_name,
+        describe_stages,
+        override_sections,
+        read_sections,
+    )
 
     entries = [name.strip() for name in algorithms.split(",") if name.strip()]
     names = [str(Path(name).resolve()) if is_path(name) else name for name in entries]
@@ -69,8 +77,11 @@ def advise(
         raise UserError(f"{network} already defines the workload; omit --payload and --step-time")
     else:
         base_dir = file.resolve().parent
+    if settings:
+        sections = override_sections(sections, settings, base_dir)
     values = {"--payload": payload, "--step-time": step_time, "--algorithms": algorithms, "--timeout": f"{timeout:g}"}
     flags = [f"{option}={value}" for option, value in values.items() if value]
+    flags += [f"--set={mask_override(setting)}" for setting in settings or ()]
     command = shlex.join(["testbed", "advise", network, *flags, "--results", choose_reproduction_dir(results)])
     options, name = (
         ExecutionOptions(jobs, timeout, command=command),

@@ -31,6 +31,7 @@ from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.catalogue import is_path
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import ADAPTIVE, AVERAGE
+from testbed.spec.loader.overrides import apply_overrides, attribute_errors
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.units import DURATION, SIZE, Quantity, parse_quantity
 from testbed.spec.parsing.yaml_loader import Document, read_yaml
@@ -190,6 +191,22 @@ def read_sections(file: Path) -> Sections | None:
     if "tune" in sections:
         sections["tune"] = {key: value for key, value in sections["tune"].items() if key not in ("finalists", "keep")}
     return sections
+
+
+def override_sections(sections: Sections, settings: Sequence[str], base_dir: Path) -> Sections:
+    """Return the sections with `PATH=VALUE` settings applied, as by `testbed run --set`.
+
+    Raises:
+        UserError: If a setting is invalid.
+    """
+    document = apply_overrides(Document("advise", sections), settings, base_dir=base_dir)
+    checked = {**document.value, "name": "advice", "algorithms": ["allreduce"]}
+    if isinstance(tune := checked.get("tune"), dict):  # its search spaces refer to candidates, which are not known yet
+        checked["tune"] = {**DEFAULT_TUNE, **{key: value for key, value in tune.items() if key != "space"}}
+    file = base_dir / "experiment.yaml"
+    with attribute_errors():
+        require_single(read_document(replace(document, value=checked), file), file)
+    return dict(document.value)
 
 
 @dataclass(frozen=True)

@@ -92,3 +92,12 @@ horizon: {time: 1 s, evaluate_every: 1 s, target: 99%, evaluation: full}
         result = run_cli(tmp_path, "advise", "x.yaml", "--algorithms", "ssgd,fedavg", "-j", "1", **{SKIP_REPORT: "1"})
         assert "no algorithm reaches 99%" in result.stderr and result.stderr.count("rtt.csv") == 1
         assert re.findall(r"screening \(round (\d)", result.stdout)[-1] == "4"
+
+
+def test_accepts_the_options_that_widen_a_search(tmp_path: Path) -> None:
+    command = ("advise", "homes", "--payload", "cnn", "--algorithms", "ssgd,fedavg", "--dry-run")
+    wider = ("--set", "tune.lr={min: 0.01, max: 3}", "--set", "tune.space.fedavg.local_steps=[2, 8, 32]")
+    result = run_cli(tmp_path, *command, *wider, "--set", "tune.trials=20")
+    assert "46 simulated trials" in result.stdout, result.stderr  # two algorithms have 20 trials and 3 repeats each
+    result = run_cli(tmp_path, *command, "--set", "tune.trials=many")
+    assert result.returncode == 2 and "--set" in result.stderr and "tune.trials" in result.stderr
