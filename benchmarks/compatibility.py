@@ -1,11 +1,11 @@
-"""Run third-party frameworks under `testbed exec` and regenerate the compatibility table in docs/programs.md.
+"""Run third-party frameworks under `testbed exec` and regenerate the compatibility table in README.md.
 
     python benchmarks/compatibility.py [ROW ...] [--again] [--directory DIR]
 
 The frameworks are installed into environments of their own in DIR: Python packages with pip, and MPI implementations
 from conda-forge with micromamba. pip must find the testbed's build of PyTorch, for example through PIP_EXTRA_INDEX_URL,
 and iperf3 and a C++ compiler must be on PATH. Each row is run twice and stored in DIR, so an interrupted invocation
-resumes with the missing rows; --again measures the selected rows again. The manual is rewritten once all rows exist.
+resumes with the missing rows; --again measures the selected rows again. The table is rewritten once all rows exist.
 The exit code is 1 if a row fails, or deviates from its expected values without an explanation.
 """
 
@@ -27,7 +27,7 @@ from testbed.atomic_write import write_atomically
 from testbed.paths import get_cache_dir
 
 PROGRAMS_DIR = Path(__file__).resolve().parent / "frameworks"
-MANUAL = PROGRAMS_DIR.parents[1] / "docs" / "programs.md"
+PAGE = PROGRAMS_DIR.parent / "README.md"
 TABLE = re.compile(r"^\| Framework \| Version \|.*\n(\|.*\n)+", re.MULTILINE)
 TOLERANCE = 0.1
 TIMEOUT = 900
@@ -242,8 +242,8 @@ def main() -> int:
     if all(file.exists() for file in files.values()):
         header = "| Framework | Version | Command | Step (ms) | Sent (kB) | Second run |\n" + "| --- " * 6 + "|\n"
         table = header + "".join(format_row(ROWS[name], json.loads(file.read_text())) for name, file in files.items())
-        write_atomically(MANUAL, TABLE.sub(lambda _: table, MANUAL.read_text()))
-        print(f"updated {MANUAL}")
+        write_atomically(PAGE, TABLE.sub(lambda _: table, PAGE.read_text()))
+        print(f"updated {PAGE}")
     return int(failed)
 
 
