@@ -8,6 +8,20 @@ simulated; --engine chooses where the records for the sentence come from.
 
 The exit code is 1 if fewer than 90% of the named causes are right (95% in the linear suite), or if over a fifth of the
 sentences name none.
+
+The experiments use 17 algorithms, five topologies and two to eight workers, and each has one of 14 causes planted.
+`linear` trains a linear model at a small learning rate. `tuned` trains a linear model or an MLP on non-IID data, at a
+tuned rate. `failures` adds an outage or a permanent failure to either task. No suite tests sample efficiency.
+
+No rule was fitted to the seeds below. Each row has `--cases 42`, and a case takes five to eight CPU seconds at 2 GHz.
+
+    --suite   --first  right  wrong  cannot tell  right among named causes  best constant answer
+    linear    7100     38     4      0            90%                       31%
+    tuned     4300     35     3      4            92%                       36%
+    failures  5700     39     2      1            95%                       57%
+
+Other seeds can change a rate by seven percentage points. Four of the nine errors name a cause that gains almost
+nothing.
 """
 
 from __future__ import annotations

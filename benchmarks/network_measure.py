@@ -4,6 +4,25 @@
 
 The hosts run sshd and iperf3 in a guest; `testbed/setup/packages.sh measure` installs both. The exit code is 1 if an
 error exceeds 10% although the final check passed, or if the check warns on more than a fifth of the networks.
+
+The ten networks have two to four hosts and bottlenecks of 3 to 150 Mbit/s, and take about 10 CPU minutes. These are the
+errors over five rounds, with OpenSSH 9.2 and iperf3 3.12. They come from an earlier method of the final check, in which
+the receiver ended each message.
+
+    seed  network            final check    FedAvg  all-reduce
+    0     asymmetric access  -3.8%          +3.4%   -5.0%
+    1     asymmetric mesh    -2.0%          0.0%    0.0%
+    2     shared uplink      -2.7%          -1.4%   +0.4%
+    3     connection cap     0.0%           0.0%    0.0%
+    4     stock buffers      +5.6%          0.0%    0.0%
+    5     host limits        -8.1%          -5.8%   -0.1%
+    6     random loss        -19.7%, warns  -33.6%  -25.7%
+    7     shared uplink      -0.9%          -1.5%   -0.5%
+    8     shallow queues     +4.3%          -1.0%   +0.9%
+    9     BBR                -4.7%          -4.3%   -0.7%
+
+On network 6, tests of 10 s gave a loss of 0.45% for a true 0.76%. Repeating network 0 changed its errors by up to 5
+percentage points. The networks have no other traffic, and the same emulator provides both times.
 """
 
 from __future__ import annotations

@@ -4,6 +4,17 @@
 
 The command predicts the speedup of the best change. The experiment is then emulated on the same seeds, with and
 without the recommended `relax` key. The exit code is 1 unless each speedup is within 15% or the predicted interval.
+
+With `--engine sim`, the experiments `slow-link`, `connection-limit`, `slow-hosts` and `remote-server` take 2.5 CPU
+minutes on a 2 GHz Xeon. On three seeds, they give:
+
+    algorithm  change                                    simulated           emulated
+    SSGD       double one link's bandwidth               1.97x [1.95, 1.98]  1.94x
+    ASGD       use 8 TCP streams                         1.77x [1.63, 2.23]  1.71x
+    AllReduce  double the hosts' processing speed        1.69x [1.67, 1.74]  1.71x
+    FedAvg     move the server from Sydney to Frankfurt  4.92x [4.35, 6.92]  4.20x
+
+TCP's slow start dominates the last row. Without `--engine sim`, `what-if` confirms such a change on `virtual`.
 """
 
 from __future__ import annotations

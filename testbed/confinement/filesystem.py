@@ -2,6 +2,13 @@
 
 Each mount gets an overlay, whose upper directory receives the writes. In a user namespace, the kernel refuses an
 overlay of a directory that has mounts below it. Such a directory is rebuilt from its entries instead.
+
+Changes are staged in `TMPDIR`, which needs room for a copy of each file that is opened for writing. The testbed's cache
+and the `hub` caches of Hugging Face and PyTorch are written directly, except by Mininet scripts. So is an automounted
+directory that was not yet mounted.
+
+Native code and subprocesses may be unable to write a file on sshfs. Without root, the same holds for a file of another
+owner or group. Python's own writes succeed, but may restart the check.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """The tc commands that are equivalent to a plan's shaping.
 
 They are decoded from the netlink requests that `testbed.emulation.shaping` sends, so no setting is calculated twice.
+
+tc rounds delays and bursts to about a microsecond.
 """
 
 from __future__ import annotations

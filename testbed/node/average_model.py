@@ -1,4 +1,16 @@
-"""The average of the workers' models, which a server supplies for `score: average`."""
+"""The average of the workers' models, which a server supplies for `score: average`.
+
+The built-in servers with stale updates supply these models:
+
+    nbsync, overlap_fedavg   those that the round's workers trained, with the weights of the update
+    fedasync, fedbuff        the latest that each live worker trained, weighted by staleness;
+                             with `fraction`, those in FedBuff's buffer
+    hermes                   the latest that each live worker sent, weighted by inverse loss
+    async_diloco             the latest that each live worker trained, with equal weights
+    asynchronous hips        the latest that each live region trained, weighted by its workers
+    asgd, fair_asgd, ssp,    for each live worker, the server's model after its latest gradient, with equal weights
+    gssp, groups_in_turn
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Time models for sending a message, compressing outgoing updates and aggregating incoming vectors."""
+"""Time models for sending a message, compressing outgoing updates and aggregating incoming vectors.
+
+Sizes are those of the `payload`, before `scale`. Of the multipliers of the step time, only `slowdown` applies. A
+quantised all-reduce among N workers compresses for 1/N longer, because it also quantises the sum. This work counts
+towards neither compute utilisation nor compute energy.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 Archives and repositories preserve links, so received results can point at any of the user's files. A directory is
 checked once, before anything in it is opened. This also covers the libraries that open files themselves.
+
+The check does not protect a directory that somebody else changes while a command runs.
 """
 
 from __future__ import annotations

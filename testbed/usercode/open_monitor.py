@@ -7,6 +7,10 @@ This file uses only the standard library, because it is also run by path:
 
     python open_monitor.py FD               serve the process at the other end of a socket, and log to standard output
     python open_monitor.py FD COMMAND...    attach to the monitor at the other end, and execute a command
+
+The notifications need Linux 5.8 on x86-64 and no other seccomp listener, which WSL 2 with mirrored networking has. They
+also miss Docker workers on `live`, and subprocesses that Yama's `ptrace_scope` hides. The manifest then keeps the
+discovered files, and `env.json` has `"opens_recorded": false`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,14 @@
-"""Tests of ECMP, ECN marking and DCTCP with real TCP flows, in a single guest."""
+"""Tests of ECMP, ECN marking and DCTCP with real TCP flows, in a single guest.
+
+`pytest -s` prints these figures for four flows on a link with a bandwidth-delay product of 125 kB:
+
+    congestion  ecn    utilisation  longest queue
+    dctcp       none   100%         248 kB
+    dctcp       60 kB  99%          68 kB
+    dctcp       30 kB  94%          35 kB
+    cubic       30 kB  94%          35 kB
+    reno        30 kB  81%          36 kB
+"""
 
 from __future__ import annotations
 
@@ -52,7 +62,7 @@ def results(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict:
     (root / "cases").write_text(json.dumps(content))
     results = boot(kernel, root, SCRIPTS / "measure_flows.py", str(root / "cases"))
     for name, result in results.items():
-        if cases[name][0] == "saturate":  # the figures of docs/networks.md
+        if cases[name][0] == "saturate":  # the figures in the module's docstring
             print(f"{name}: {result['rate'] / RATE:.0%} busy, queue up to {max(result['queues']) / 1e3:.0f} kB")
     return results
 

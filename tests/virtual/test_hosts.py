@@ -1,4 +1,12 @@
-"""The hosts engine in virtual time: the unmodified command on every host of an emulated network."""
+"""The hosts engine in virtual time: the unmodified command on every host of an emulated network.
+
+On a star of four workers at 10 Mbit/s and 100 ms, SSGD and FedAvg have the same loss in each round as on `virtual`. The
+number of steps of AD-PSGD and NetMax differs by at most 0.5%. Gossip depends on the order of events, so its curves
+differ more.
+
+With 0.5% packet loss, the two engines lose different packets. Each algorithm's steps, summed over three seeds, then
+differ by at most 8.6%, and those of a single run by up to 12.4%. AD-PSGD's steps vary by 11% between emulated seeds.
+"""
 
 import re
 import subprocess

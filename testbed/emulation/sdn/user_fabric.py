@@ -2,6 +2,9 @@
 
 A watchdog process starts the controller and reports a crash or a storm. It has a higher priority than the rest of the
 run, because virtual time stands still during a storm on links without delay, so that no timer would expire.
+
+The network check runs on a copy of the network with routers, so that the application does not see it. Quoted RTTs, the
+estimated error of `scale` and the links of `every` events follow the shortest paths, whatever the controller chooses.
 """
 
 from __future__ import annotations

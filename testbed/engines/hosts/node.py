@@ -1,4 +1,8 @@
-"""A node's process on a real host. It shares no memory, clock or failure schedule with other hosts."""
+"""A node's process on a real host. It shares no memory, clock or failure schedule with other hosts.
+
+Messages carry the workers' sample counts. The count behind a learning rate schedule or `horizon.samples` can therefore
+lag behind that of an emulated node.
+"""
 
 from __future__ import annotations
 

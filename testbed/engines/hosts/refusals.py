@@ -1,4 +1,7 @@
-"""The settings that real hosts cannot honour."""
+"""The settings that real hosts cannot honour.
+
+Every host also needs the whole dataset. Sites would otherwise standardise and encode their data differently.
+"""
 
 from __future__ import annotations
 

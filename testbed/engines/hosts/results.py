@@ -1,4 +1,8 @@
-"""The tables of a run on real hosts, and the record of what was observed about them in `fidelity.json`."""
+"""The tables of a run on real hosts, and the record of what was observed about them in `fidelity.json`.
+
+Each host compares its clock with that of rank 0 before and after a run, and its records are corrected for any drift.
+The error is at most half the RTT.
+"""
 
 from __future__ import annotations
 

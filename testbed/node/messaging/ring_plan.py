@@ -12,6 +12,9 @@ Two things keep a ring from its bandwidth bound:
 
 With `tcp.ring_pacing`, a shard that takes less than half a hop's latency to send is sent whole. A longer one that needs
 no pacing, as with BBR, is sent in up to six pieces.
+
+Pacing ignores other traffic. It does not apply to `all_to_all`, or to the first half of a quantised all-reduce. Shallow
+queues need more pieces, and each is a recorded message that costs CPU time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The `network.ecmp` key: equal-cost multipath routing."""
+"""The `network.ecmp` key: equal-cost multipath routing.
+
+The lowest `connection_bandwidth` of the equal paths applies to all of them. The paths of a connection differ by seed,
+engine and algorithm. The analysis does not know them, so it names no bottleneck link.
+"""
 
 from __future__ import annotations
 

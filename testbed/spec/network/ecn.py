@@ -1,4 +1,8 @@
-"""The `ecn` key of links and networks: Explicit Congestion Notification (RFC 3168)."""
+"""The `ecn` key of links and networks: Explicit Congestion Notification (RFC 3168).
+
+If any queue marks, all hosts negotiate ECN. CUBIC and Reno treat a mark like a loss, DCTCP slows in proportion to the
+marked packets, and BBR ignores marks. Events do not change a threshold.
+"""
 
 from __future__ import annotations
 

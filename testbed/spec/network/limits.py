@@ -1,4 +1,11 @@
-"""Keys that every network accepts: the MTU, ECN, ECMP, and limits per connection and per host."""
+"""Keys that every network accepts: the MTU, ECN, ECMP, and limits per connection and per host.
+
+A connection is paced at the lowest `connection_bandwidth` on its path, without losses.
+
+`processing.throughput` overlaps with the transfer, unlike `compute.aggregation`. `per_message` does not change TCP's
+RTT, and is not scaled. It does not delay heartbeats, cross traffic or messages within a host. A program whose stream
+keeps the socket's buffer full pays it only once.
+"""
 
 from __future__ import annotations
 

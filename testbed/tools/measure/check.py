@@ -1,4 +1,8 @@
-"""The final check, which compares a real exchange of messages with an emulated one. The file is not fitted to it."""
+"""The final check, which compares a real exchange of messages with an emulated one. The file is not fitted to it.
+
+The slowest path decides the time, so the check says little about much faster ones. Each message is timed from its own
+start, so the real time is too short if a busy host starts some of them late.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,16 @@
 
 Every two sites have a direct link. If a site's paths carry less together than they do separately, an access link in
 front of them has the shared rate.
+
+Each pair is tested in both directions, and goodputs are the receiver's. The values in the file come from:
+
+    rtt                   the median of the pings
+    bandwidth             parallel streams, with headers added
+    connection_bandwidth  one stream, if it is steadily slower and the socket buffers do not explain why
+    loss                  retransmissions that the test itself did not cause
+    queue                 the increase of TCP's RTT under load; at least one RTT if the queue never overflowed
+    a link to NAME edge   one host that sends to all others at once, and then receives from them
+    a site of many hosts  hosts within 2 ms of each other, which are tested together to find their shared uplink
 """
 
 from __future__ import annotations

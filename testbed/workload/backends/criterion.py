@@ -1,4 +1,9 @@
-"""Loss functions, and the interpretation of a model's outputs as predictions of the targets."""
+"""Loss functions, and the interpretation of a model's outputs as predictions of the targets.
+
+A binary prediction is cut at 0.5 for probabilities and for a regression loss on 0 and 1, and at 0 for logits. With
+one-hot labels, the largest output is the prediction, whatever the loss. If class indices start at 1, `num_classes`
+includes an unused class 0, whose output the model may omit.
+"""
 
 from __future__ import annotations
 

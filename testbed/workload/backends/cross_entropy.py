@@ -1,6 +1,9 @@
 """Observation of the calls of `cross_entropy` and `nll_loss` in a user's loss.
 
 Their arguments state the class axis, any shift of the labels, the ignored labels and what the mean is taken over.
+
+The built-in metrics follow these arguments. The test loss weights each batch by what the call averages over, or else by
+its number of labels.
 """
 
 from __future__ import annotations
