@@ -1,7 +1,12 @@
 """What each rank sends and receives in a collective of NCCL, for both plans and timing-only programs.
 
 NCCL's ring visits all devices of a host before it moves to the next. The lowest rank of each host, its leader,
-therefore sends and receives for all of them. See docs/collectives.md for the model and its sources.
+therefore sends and receives for all of them. A rank's traffic within its host overlaps with that between hosts.
+
+Each channel passes data through a buffer, which a ring divides into four slices. A rank starts with a chunk of two
+slices per channel, and forwards a slice only when all of it has arrived. Rings, trees and chains use both channels, and
+thus twice as many connections as a built-in algorithm. Direct messages use one: with two, a measured all-to-all was 50%
+too slow instead of 12% too fast. See docs/collectives.md for the resulting limits and the sources.
 
 Programs load a copy of this file, so it imports only the standard library.
 """

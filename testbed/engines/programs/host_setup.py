@@ -42,7 +42,10 @@ OUTAGES_DIR = SCRATCH_DIR / "outages"
 PRIORITY = 1
 """SCHED_FIFO priority of programs. The session runs one level higher, to forward their output immediately."""
 MESSAGE_DELAY_SYSCTL = "net/ipv4/tcp_message_delay_ns"
-"""The guest kernel's extension that delays each write to a TCP connection; see `tcp_hold_message` in guest.patch."""
+"""The guest kernel's extension that delays each write to a TCP connection; see `tcp_hold_message` in guest.patch.
+
+It applies `processing.per_message` to programs, so a guest without it refuses to run those that need it. It is 0 for
+algorithms, which wait in the node's send path."""
 SSH_SHIM = f"""#!/bin/sh
 # Run a command on another emulated host, for launchers. Its input and output bypass the network.
 while [ "${{1#-}}" != "$1" ]; do

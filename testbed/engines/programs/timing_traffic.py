@@ -1,4 +1,8 @@
-"""The traffic of the timed steps between each pair of hosts, from the logged collectives and the byte counters."""
+"""The traffic of the timed steps between each pair of hosts, from the logged collectives and the byte counters.
+
+The counters do not name a destination. Traffic outside `torch.distributed` is therefore assumed to go to the server or,
+without one, equally to the other workers.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The step time that a planned job would have as a DDP script, from the NCCL model of timing-only programs."""
+"""The step time that a planned job would have as a DDP script, from the NCCL model of timing-only programs.
+
+Each device is a rank with the whole model. The ring passes through all ranks, so it can send more than the built-in
+one. Two hosts with several devices use a tree instead. Buckets hold whole tensors of a transformer, and overlap with
+the last two thirds of the step. The headline gives the estimate first if it is shorter than the algorithm's step.
+"""
 
 from __future__ import annotations
 
