@@ -153,19 +153,26 @@ def measure_goodput(
     is_ack_limited = (paths[target, source].rate or math.inf) < 1.1 * rate * HEADER_SIZE / (2 * frame_size)
     if expected.loss or expected.jitter or bottleneck.qdisc != "fifo" or bottleneck.ecn or is_ack_limited:
         ideal_goodput = None  # a single flow cannot saturate the path
+    # While the window opens, traffic above the link rate accumulates in the queue.
+    margin = min(_PACING_MARGIN, queue / 4 / bdp) if bdp else _PACING_MARGIN
     endpoint = net.get(target).IP(), _PORT
-    with _raise_rmem_limit(net.get(target).namespace, plan, window):
-        sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
-    with sender, receiver:
-        # While the window opens, traffic above the link rate accumulates in the queue.
-        margin = min(_PACING_MARGIN, queue / 4 / bdp) if bdp else _PACING_MARGIN
-        _clamp_window(sender, receiver, rate * mss / frame_size * (1 + margin), window)
-        try:
-            measured = _transfer(sender, receiver, warmup, size, time.monotonic() + timeout)
-        except TimeoutError:
-            if ideal_goodput is not None:
-                raise
-            measured = None
+
+    def transfer(send_buffer: int) -> float | None:
+        with _raise_rmem_limit(net.get(target).namespace, plan, window):
+            sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
+        with sender, receiver:
+            _clamp_window(sender, receiver, rate * mss / frame_size * (1 + margin), window, send_buffer)
+            try:
+                return _transfer(sender, receiver, warmup, size, time.monotonic() + timeout)
+            except TimeoutError:
+                if ideal_goodput is not None:
+                    raise
+                return None
+
+    # A send buffer beyond the window usually wastes memory, but the kernel's overhead for small packets can fill it.
+    measured = transfer(window * 3 // 4)
+    if ideal_goodput and measured and measured < ideal_goodput * (1 - DEFAULT_TOLERANCE.goodput):
+        measured = transfer(window * 2)
     return GoodputResult(source, target, expected.bottleneck, ideal_goodput, measured, size)
 
 
@@ -215,14 +222,13 @@ def _raise_rmem_limit(namespace: int, plan: Plan, window: int) -> Iterator[None]
             setting.write_text(" ".join(limits))
 
 
-def _clamp_window(sender: socket.socket, receiver: socket.socket, rate: float, window: int) -> None:
+def _clamp_window(sender: socket.socket, receiver: socket.socket, rate: float, window: int, send_buffer: int) -> None:
     """Clamp the window to `window` bytes and pace the sender at `rate` bit/s."""
     receiver.setsockopt(socket.IPPROTO_TCP, _TCP_WINDOW_CLAMP, window)
-    # The kernel doubles both sizes. The window is half the receive buffer, and send buffer space beyond the window only
-    # wastes memory.
+    # The kernel doubles both sizes. The window is half the receive buffer.
     with suppress(PermissionError):  # without privileges, autotuning grows the buffers a little more slowly
         receiver.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, window + 2 * _CHUNK_SIZE)
-        sender.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, window * 3 // 4 + 2 * _CHUNK_SIZE)
+        sender.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, send_buffer + 2 * _CHUNK_SIZE)
     sender.setsockopt(socket.SOL_SOCKET, _SO_MAX_PACING_RATE, struct.pack("=Q", round(rate / 8)))
     # Without loss, Reno stays in slow start until it reaches the clamp.
     sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")

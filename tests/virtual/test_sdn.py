@@ -11,6 +11,7 @@ import pytest
 from testbed.emulation.sdn.checks import check_sdn_dependencies
 from testbed.emulation.sdn.port_stats import OPENFLOW_SUFFIX
 from testbed.network.dynamics import Event
+from testbed.network.model import Channel
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from tests.support import small_networks
@@ -31,6 +32,18 @@ def test_looped_topology_matches_specification(run_in_guest: RunInGuest, tmp_pat
         assert flow["measured"] == pytest.approx(flow["expected"], rel=0.01), flow
     # No flooding: the unused link carries no traffic.
     assert result["counters"]["a>c"]["bytes"] == result["counters"]["c>a"]["bytes"] == 0
+
+
+@pytest.mark.exhaustive
+def test_probe_saturates_a_long_path_of_two_hops(run_in_guest: RunInGuest, tmp_path: Path) -> None:
+    links = (
+        small_networks.make_symmetric_link("a", "b", Channel(100e6, 0.065)),
+        small_networks.make_symmetric_link("b", "c", Channel(100e6, 0.050)),
+        small_networks.make_symmetric_link("a", "c", Channel(10e6, 0.120)),
+    )
+    network = replace(small_networks.make_triangle(), links=links)
+    flows = run_in_guest(SCRIPTS / "measure_network.py", write_plan(tmp_path, network))["flows"]
+    assert [flow["measured"] for flow in flows] == pytest.approx([100e6 * 1448 / 1514] * 4, rel=0.01)
 
 
 @pytest.mark.exhaustive
