@@ -37,19 +37,43 @@ def check(
     from testbed.runner.replacement import ReplacementPlan, build_plan
     from testbed.runner.seeds import restore_seeds
     from testbed.runner.staleness import find_pending_runs
-    from testbed.runner.tuner.search import count_trials
-    from testbed.runner.tuner.tuning import apply_stored_rates, assume_finalists
+    from testbed.runner.tuner.tuning import apply_stored_rates
     from testbed.runner.validation.scale_check import preview_scale_warning
     from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats, preview_caveats
     from testbed.runner.validation.smoke_test import run_smoke_tests
-    from testbed.spec.search_space import format_values
-    from testbed.workload.checks import describe_workload
 
     sweep = read_experiment(file, engine, settings=settings or (), name=name, results=results)
     sweep = restore_seeds(sweep, results)
     require_programs(sweep.runs)
     run_smoke_tests(sweep.runs, format_debug_hint(sweep.arguments))
     log_caveats(sweep, find_settings_caveats(sweep), preview_caveats(sweep, may_use_torch=True))
+    _show_runs(sweep, file)
+    runs = sweep.runs
+    _show_paths(sweep)
+    if runs[0].compute.measured:
+        echo("Step times are measured on this machine, so runs are not reproducible.")
+    if warning := preview_scale_warning(sweep, results):
+        print(f"{warning}.", file=sys.stderr)
+    try:
+        require_workload(runs)
+        require_memory(runs)
+        if isinstance(plan := build_plan(sweep, results), ReplacementPlan):
+            echo(plan.describe())
+        else:
+            find_pending_runs(apply_stored_rates(sweep, results), results)
+            if sweep.has_auto_seeds and (headline := _read_headline(sweep, results)):
+                echo(f"results so far: {headline}")
+    except UserError as error:  # only a warning: the file itself is valid
+        print(error, file=sys.stderr)
+
+
+def _show_runs(sweep: Sweep, file: Path | str) -> None:
+    """Print the runs, their workload, and the trials that precede them."""
+    from testbed.runner.tuner.search import count_trials
+    from testbed.runner.tuner.tuning import assume_finalists
+    from testbed.spec.search_space import format_values
+    from testbed.workload.checks import describe_workload
+
     experiment, runs, num_runs = sweep.first, sweep.runs, len(assume_finalists(sweep).runs)
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
@@ -81,22 +105,6 @@ def check(
     for label, search in experiment.searches.items():
         space = "; ".join(f"{key} {format_values(values)}" for key, values in search.space.items())
         echo(f"{label}: {format_count(len(search.points), 'configuration')} of {space or 'fixed settings'}")
-    _show_paths(sweep)
-    if runs[0].compute.measured:
-        echo("Step times are measured on this machine, so runs are not reproducible.")
-    if warning := preview_scale_warning(sweep, results):
-        print(f"{warning}.", file=sys.stderr)
-    try:
-        require_workload(runs)
-        require_memory(runs)
-        if isinstance(plan := build_plan(sweep, results), ReplacementPlan):
-            echo(plan.describe())
-        else:
-            find_pending_runs(apply_stored_rates(sweep, results), results)
-            if sweep.has_auto_seeds and (headline := _read_headline(sweep, results)):
-                echo(f"results so far: {headline}")
-    except UserError as error:  # only a warning: the file itself is valid
-        print(error, file=sys.stderr)
 
 
 def _show_paths(sweep: Sweep) -> None:

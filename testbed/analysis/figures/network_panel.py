@@ -102,13 +102,7 @@ def draw_network(
     if any(map(is_idle, shown.links)):
         lines.append("dashed: no route uses the link")
     lines += [note] if note else []
-    width, height = (72 * size / axes.figure.dpi for size in axes.get_window_extent().size)
-    overflow = 1.2 * FONT_SIZE * max(0, len(lines) - 3)  # three lines fit below the axes
-    height -= overflow
-    axes.set(xlim=(-width / 2, width / 2), ylim=(-height / 2 - overflow, height / 2))
-    axes.set_axis_off()
-    text = "\n".join(elide(line, FONT_SIZE, width + 12) for line in lines)
-    axes.text(0, -height / 2 - 4, text, ha="center", va="top", fontsize=FONT_SIZE, color=GREY)
+    width, height = _draw_description(axes, lines)
 
     is_small, workers = len(shown.sites) <= MAX_NAMED_SITES, set(network.workers)
     named = [site for site in shown.sites if is_small or site.name in marked]
@@ -131,10 +125,7 @@ def draw_network(
     routed = {link: path for link, path in paths.items() if not is_idle(link)}
     _draw_links(axes, routed, ends, {label.link for label in labels})
     draw_idle_links(axes, [path for link, path in paths.items() if is_idle(link)])
-    for label in labels:
-        style: dict[str, Any] = {"color": RED, "weight": "bold"} if get_priority(label.link) < 0 else {"color": BLACK}
-        box = {"facecolor": "white", "pad": 0.8, "linewidth": 0}
-        axes.text(label.x, label.y, label.text, fontsize=FONT_SIZE, ha="center", va="center", bbox=box, **style)
+    _draw_link_labels(axes, labels, ends)
     colours = {site.name: RED if site.name in blamed else SITE_COLOUR if site.hosts else GREY for site in shown.sites}
     if has_boxes:
         _draw_boxes(axes, points, names, colours)
@@ -143,6 +134,26 @@ def draw_network(
         axes.scatter(x, y, s=(2 * radii) ** 2, c=[*colours.values()], zorder=3, linewidth=0)
         place_labels(axes, names, points, [path for link, path in paths.items() if is_small or get_priority(link) < 0])
     return layout.choose_link_unit(shown.links)[1]
+
+
+def _draw_description(axes: Axes, lines: Sequence[str]) -> tuple[float, float]:
+    """Write lines below the map, and return the width and the height that remain for it, in points."""
+    width, height = (72 * size / axes.figure.dpi for size in axes.get_window_extent().size)
+    overflow = 1.2 * FONT_SIZE * max(0, len(lines) - 3)  # three lines fit below the axes
+    height -= overflow
+    axes.set(xlim=(-width / 2, width / 2), ylim=(-height / 2 - overflow, height / 2))
+    axes.set_axis_off()
+    text = "\n".join(elide(line, FONT_SIZE, width + 12) for line in lines)
+    axes.text(0, -height / 2 - 4, text, ha="center", va="top", fontsize=FONT_SIZE, color=GREY)
+    return width, height
+
+
+def _draw_link_labels(axes: Axes, labels: Sequence[layout.LinkLabel], ends: set[str]) -> None:
+    for label in labels:
+        is_culprit = {label.link.a, label.link.b} == ends
+        style: dict[str, Any] = {"color": RED, "weight": "bold"} if is_culprit else {"color": BLACK}
+        box = {"facecolor": "white", "pad": 0.8, "linewidth": 0}
+        axes.text(label.x, label.y, label.text, fontsize=FONT_SIZE, ha="center", va="center", bbox=box, **style)
 
 
 def _count_nodes(network: Network) -> str:
