@@ -15,9 +15,11 @@ from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.formatting import FORMULA, escape_markdown, format_text_table
+from testbed.analysis.text.caption import join_sentences
+from testbed.analysis.text.file_names import name_values, strip_paths
+from testbed.analysis.text.formatting import FORMULA, capitalise, escape_markdown, format_text_table
 from testbed.analysis.text.headline import format_headline, format_title
-from testbed.analysis.text.latex import format_latex_table
+from testbed.analysis.text.latex import format_latex_table, format_table
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline, format_sweep_rows
 from testbed.atomic_write import write_atomically
@@ -126,7 +128,7 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
 
 def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
     """Write the table of a sweep as `sweep.md` and `sweep.tex`, and return their paths."""
-    legend = [f"Median time to {sweep.goal}. The speedup is that of the fastest algorithm over the second fastest."]
+    legend = [_describe_sweep_table(sweep)]
     legend += filter(None, dict.fromkeys(name_score(summary) for _, summary in sweep.configs))
     rows = format_sweep_rows(sweep)
     verdict = format_sweep_headline(sweep, brief=True)
@@ -134,6 +136,31 @@ def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
     remarks, comments = _split_caveats(sweep.caveats, markdown.name, verdict)
     table = format_latex_table(rows, len(sweep.axes), " ".join([verdict, *legend, *remarks]))
     return [markdown, write_atomically(folder / "sweep.tex", comments + table)]
+
+
+def _describe_sweep_table(sweep: SweepSummary) -> str:
+    return f"Median time to {sweep.goal}. The speedup is that of the fastest algorithm over the second fastest."
+
+
+def format_sweep_table(sweep: SweepSummary) -> str:
+    """Return a sweep's table as a wide LaTeX float, with a caption instead of the verdict and the caveats."""
+    rows = format_sweep_rows(sweep)
+    for index, values in enumerate(sweep.axes.values()):
+        names = dict(zip(values, name_values(values), strict=True))
+        for row in rows[1:]:
+            row[index] = names[row[index]]
+    caption = _describe_sweep_table(sweep)
+    return format_table("sweep", caption, format_latex_table(rows, len(sweep.axes), ""), is_wide=True)
+
+
+def format_comparison_table(comparison: Comparison) -> str:
+    """Return an experiment's table as a LaTeX float, with a caption instead of the verdict and the caveats."""
+    target, *legend = _describe_narrow_table(comparison.summary)
+    if comparison.summary.score == AVERAGE and any(row.scores for row in comparison.summary.algorithms):
+        legend.append("Held model: the final score of the server's model, or of the workers' own.")
+    clauses = [sentence[0].lower() + sentence[1:].removesuffix(".") for sentence in legend]
+    caption = join_sentences(["The algorithms in rank order", target, capitalise("; ".join(clauses))])
+    return format_table("comparison", strip_paths(caption), _format_narrow_table(comparison, ""), is_wide=False)
 
 
 def _format_markdown(
@@ -152,11 +179,15 @@ def _format_latex_comparison(comparison: Comparison) -> str:
     summary = comparison.summary
     verdict = format_title(summary)
     remarks, comments = _split_caveats(comparison.caveats, "comparison.md", verdict)
-    layout = ResultLayout(_list_rows(comparison, comparison.ranking), View.PAPER, summary.goal, is_narrow=True)
-    table = tabulate_results(layout)
-    rows = [table.headings, *([cell.text for cell in row] for row in table.rows)]
     note = " ".join([f"{verdict}.", *_describe_narrow_table(summary), *remarks])
-    return comments + format_latex_table(rows, 1, note, bold=table.highlighted, wrap=True)
+    return comments + _format_narrow_table(comparison, note)
+
+
+def _format_narrow_table(comparison: Comparison, note: str) -> str:
+    goal = comparison.summary.goal
+    table = tabulate_results(ResultLayout(_list_rows(comparison, comparison.ranking), View.PAPER, goal, is_narrow=True))
+    rows = [table.headings, *([cell.text for cell in row] for row in table.rows)]
+    return format_latex_table(rows, 1, note, bold=table.highlighted, wrap=True)
 
 
 def _describe_narrow_table(summary: Summary) -> list[str]:

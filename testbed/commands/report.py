@@ -52,6 +52,9 @@ def report(
     settings: Settings = None,
     name: Name = None,
     verbose: Verbose = False,
+    main_only: Annotated[
+        bool, _option("--main-only", help="Like --paper, but write only results.tex and its figures.")
+    ] = False,
 ) -> None:
     """Compare the finished runs of an experiment.
 
@@ -78,12 +81,17 @@ def report(
     if baseline is not None:
         comparison = with_baseline(comparison, baseline)
     comparison = report_comparison(comparison, TerminalListener(verbose=verbose), target or "", TOOL_SECTIONS)
-    if paper:
-        out_dir, count = comparison.write_paper()
-        for file_name, title in MAIN_PAPER_FILES.items():
-            if (out_dir / file_name).is_file():
-                echo_unwrapped(f"{title}: {out_dir / file_name}")
-        echo_unwrapped(f"{out_dir}: {count} files")
+    if paper or main_only:
+        _write_paper(comparison, main_only)
+
+
+def _write_paper(comparison: DirectoryComparison, main_only: bool) -> None:
+    out_dir, count = comparison.write_paper(main_only=main_only)
+    echo_unwrapped(f"LaTeX with the main figures, the table and the setup: {out_dir / 'results.tex'}")
+    for file_name, title in MAIN_PAPER_FILES.items():
+        if not main_only and (out_dir / file_name).is_file():
+            echo_unwrapped(f"{title}: {out_dir / file_name}")
+    echo_unwrapped(f"{out_dir}: {count} files")
 
 
 def _find_named_results(file: Path, results: Path, engine: Engine | None, name: str) -> Path:

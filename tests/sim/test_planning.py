@@ -16,6 +16,8 @@ from testbed.errors import UserError
 from testbed.record.annotations.pricing import read_pricing
 from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_document
+from testbed.runner.reporting.report_files import plot_cost
+from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.model_size import list_assumed_shapes
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document
@@ -211,3 +213,13 @@ def test_no_output_names_the_stand_in_task(timed: tb.Results) -> None:
     for path in outputs:
         text = re.sub(r"(?s)<script.*?</script>|base64,[^\"]*", "", path.read_text())
         assert not re.findall(r".{0,40}\b(?:digits|mlp|lr:? 0\.001)\b", text), path
+
+
+def test_cost_figure_has_each_estimate_for_ddp_once(tmp_path: Path) -> None:
+    """Stock NCCL ignores the experiment's socket buffers, but not its bandwidth."""
+    matrix = {"network.bandwidth": ["1 Gbit/s", "2 Gbit/s"], "network.tcp.buffer": ["100 MB", "200 MB"]}
+    sweep = compare_directory(run(tmp_path, {"matrix": matrix}).folder)
+    figure = plot_cost(sweep.sweep, [results for _, results in sweep.configs])
+    labels = [label.get_text() for label in figure.axes[0].get_yticklabels()]
+    assert len(set(labels)) == len(labels) == 6
+    assert all(label.startswith("DDP with stock NCCL, bandwidth") and "buffer" not in label for label in labels[4:])

@@ -28,7 +28,7 @@ from testbed.analysis.figures.drawing.fonts import (
 from testbed.analysis.figures.drawing.layout import freeze_layout
 from testbed.analysis.figures.drawing.line_labels import label_hline
 from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, find_first_outage, set_score_axis
-from testbed.analysis.figures.drawing.paper_layout import PaperFigure
+from testbed.analysis.figures.drawing.paper_layout import PaperFigure, set_caption
 from testbed.analysis.figures.drawing.png import render_png
 from testbed.analysis.figures.drawing.point_labels import HALO
 from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
@@ -38,11 +38,10 @@ from testbed.analysis.figures.network_panel import draw_network
 from testbed.analysis.figures.outages import draw_downtime, mark_stalls
 from testbed.analysis.figures.ranking_panel import draw_ranking, list_rows, measure_names, shows_times
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.text.caption import count_seeds, describe_replica_scores, format_paper_caption, name_common_task
-from testbed.analysis.text.explanation import describe_bottleneck
+from testbed.analysis.text.caption import count_seeds, name_common_task
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import format_headline, format_title
-from testbed.analysis.text.scores import describe_held_winner, describe_winner_score, name_scored_model
+from testbed.analysis.text.headline import format_title
+from testbed.analysis.text.scores import describe_held_winner, name_scored_model
 from testbed.atomic_write import write_atomically
 from testbed.network.scaling import scale_network
 from testbed.record.results import Results
@@ -110,7 +109,8 @@ def save_figure(figure: Figure, out_dir: Path, name: str, vector: str = "pdf") -
 
 @escape_text
 def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = False) -> Figure:
-    """Plot the network, the target metric against time, and the time to target. The figure has a `caption`.
+    """Plot the network, the target metric against time, and the time to target. The figure has a `caption`
+    and a `setup`.
 
     With `preview`, the figure has only the curves, marked as a preview.
     """
@@ -126,9 +126,7 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     total = TOP_MARGIN + height + BOTTOM_MARGIN
     has_seeds = any(result.num_seeds > 1 for result in summary.algorithms)
     statistic = "median" if shows_times(summary) else "mean"
-    remarks = [describe_winner_score(summary), _describe_early_target(comparison)]
     footnote = ". ".join(filter(None, [_describe_lines(comparison, statistic), _describe_early_target(comparison)]))
-    finding = f"{format_headline(summary, brief=True, advice=False)} {describe_bottleneck(comparison, slowest)}"
     culprit = _find_culprit(comparison, slowest)
     title = format_title(summary)
     fig = create_screen_figure(comparison, title, total, (), WIDTH, FONT_SCALE, footnote=footnote)
@@ -156,24 +154,25 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     for axes in (curve_axes, ranking_axes):
         style_axes(axes)
         axes.tick_params(labelsize=9.5)
-    is_asymmetric = any(link.forward.rate != link.backward.rate for link in network.links)
-    notes = [
-        "Left: the network" + (f", with bandwidths in {unit}" if unit else "")
-        + (", each next to the sending site" if unit and is_asymmetric else "")
-        + (f"; red marks the bottleneck of {styles[slowest].name}" if culprit else ""),
-        f"Centre: {summary.metric.label} against time" + (" (median and range over seeds)" if has_seeds else "")
-        + ("; markers show the time to target" if summary.leaders or summary.winning_control else "")
-        + (f"; grey lines are the other {len(faint)} algorithms" if faint else "")
-        + ("; crosses mark stalled runs" if summary.stalls else ""),
-        describe_off_scale(comparison.steps, curve_axes.get_ylim(), summary.metric, summary.display_names),
-        f"Right: {'time to target' if statistic == 'median' else 'final score'}"
-        + (f" (bars show the {statistic} and dots the seeds)" if has_seeds else ""),
-        "Hollow arrowheads mark seeds that miss the target" if _has_missed_seeds(summary) else "",
-        describe_replica_scores(results),
-        *remarks,
-    ]  # fmt: skip
+    ranked = "the time to target" if statistic == "median" else "the final score"
+    notes = [f"The panels show the network, {summary.metric.label} against time, and {ranked}"]
+    if has_seeds:
+        notes.append(f"lines and bands show the median and range over seeds, bars the {statistic} and dots the seeds")
+    if unit and any(link.forward.rate != link.backward.rate for link in network.links):
+        notes.append("each bandwidth is next to the sending site")
+    if culprit:
+        notes.append(f"red marks the bottleneck of {styles[slowest].name}")
+    if faint:
+        notes.append(f"grey lines are the other {len(faint)} algorithms")
+    if summary.stalls:
+        notes.append("crosses mark stalled runs")
+    if _has_missed_seeds(summary):
+        notes.append("hollow arrowheads mark seeds that miss the target")
+    notes.append(describe_off_scale(comparison.steps, curve_axes.get_ylim(), summary.metric, summary.display_names))
+    if early_target := _describe_early_target(comparison):
+        notes.append(f"note that {early_target}")
     assert isinstance(fig.figure, PaperFigure)
-    fig.figure.caption = format_paper_caption(comparison, finding, notes)
+    set_caption(fig.figure, title, notes)
     return fig.figure
 
 

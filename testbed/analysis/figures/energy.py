@@ -16,7 +16,6 @@ from testbed.analysis.figures.drawing.target_markers import describe_curves, mar
 from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handle
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import choose_energy_unit, format_joules
-from testbed.analysis.text.energy import describe_power
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_energy_headline
 from testbed.record.results import Results
@@ -35,7 +34,7 @@ def save_energy_figure(results: Results | Comparison, out_dir: Path) -> list[Pat
         for suffix in ("png", "pdf", "txt"):
             (out_dir / f"{FILE_STEM}.{suffix}").unlink(missing_ok=True)
         return []
-    notes = [*describe_curves(comparison.summary), describe_power(results)]
+    notes = _list_notes(comparison.summary)
     fig = create_screen_figure(comparison, _format_title(comparison.summary), 2.7, notes)
     _draw_panel(fig, comparison)
     return save_figure(fig.figure, out_dir, FILE_STEM)
@@ -50,10 +49,14 @@ def plot_energy_to_accuracy(results: Results | Comparison, width: float = PAGE_W
     results = comparison.results
     if not results.power or results.metrics.empty:
         return None
-    notes = [*describe_curves(comparison.summary), describe_power(results)]
+    notes = _list_notes(comparison.summary)
     fig = paper.create_figure(comparison, _format_title(comparison.summary), 2.5, width, notes)
     _draw_panel(fig, comparison)
     return fig
+
+
+def _list_notes(summary: Summary) -> list[str]:
+    return [f"The curves show {summary.metric.label} against the energy used", *describe_curves(summary)]
 
 
 def _format_title(summary: Summary) -> str:

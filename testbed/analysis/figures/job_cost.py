@@ -17,9 +17,10 @@ from testbed.analysis.figures.drawing.styles import Style, assign_styles
 from testbed.analysis.quantities import format_job_duration, format_time, format_volume
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.amounts import ACCURACY_NOTE, format_money
-from testbed.analysis.text.job_cost import JobRow, describe_assumptions, format_job_title, list_job_rows, mark_bound
+from testbed.analysis.text.job_cost import JobRow, format_job_title, list_job_rows, mark_bound
 
 MAX_ROWS = 40
+DDP_NAME = "DDP with stock NCCL"
 
 
 class _Bar(NamedTuple):
@@ -37,26 +38,22 @@ def list_plotted_jobs(sweep: SweepSummary) -> list[JobRow]:
 
 @escape_text
 def plot_job_cost(sweep: SweepSummary, setup: Comparison) -> Figure:
-    """Plot a row of bars for each algorithm and configuration. `setup` supplies the caption and the footnote."""
+    """Plot a row of bars for each algorithm and configuration. `setup` supplies the footnote."""
     rows = list_plotted_jobs(sweep)
     title = format_job_title(sweep.configs)
     if len(rows) > MAX_ROWS:
         title += f" (first {MAX_ROWS} of {len(rows)} rows)"
         rows = rows[:MAX_ROWS]
-    bars = []
-    titles = []
-    owners = []
-    for row in rows:
-        bars.append(_list_bars(row))
-        titles.append(row.title)
-        owners.append(row)
-        if row.ddp:
-            bars.append(_list_ddp_bars(row))
-            titles.append("as DDP with stock NCCL")
-            owners.append(row)
+    estimates = _list_estimates(rows)
+    titles = [row.title for row in rows] + list(estimates)
+    owners = [*rows, *estimates.values()]
+    bars = [*map(_list_bars, rows), *map(_list_ddp_bars, estimates.values())]
     headings = list(dict.fromkeys(heading for own in bars for heading in own))
     key = ACCURACY_NOTE if rows[0].result.timing else ""
-    fig = create_screen_figure(setup, title, 0.45 + 0.22 * len(bars), [describe_assumptions(sweep.configs)], key=key)
+    notes = ["Pale parts of a bar are the time spent waiting, or the cost of traffic"]
+    if estimates:
+        notes.append("grey bars estimate the same job under DDP with stock NCCL")
+    fig = create_screen_figure(setup, title, 0.45 + 0.22 * len(bars), notes, key=key)
     panels = fig.subplots(1, len(headings), sharey=True, squeeze=False)[0]
     styles = assign_styles(sweep.algorithms, sweep.controls)
     for panel, heading in zip(panels, headings, strict=True):
@@ -65,6 +62,24 @@ def plot_job_cost(sweep: SweepSummary, setup: Comparison) -> Figure:
     panels[0].set_yticks(range(len(bars)), titles, size=LABEL_SIZE)
     panels[0].set_ylim(len(bars) - 0.5, -0.5)
     return fig.figure
+
+
+def _list_estimates(rows: Sequence[JobRow]) -> dict[str, JobRow]:
+    """Return the rows with an estimate for DDP, by its title. Rows that differ only in what DDP ignores share one."""
+    rows = [row for row in rows if row.ddp]
+    names = dict.fromkeys(row.name for row in rows)
+    axes = list(dict.fromkeys(axis for row in rows for axis in row.values))
+
+    def format_title(row: JobRow, shown: Sequence[str]) -> str:
+        name = DDP_NAME if len(names) == 1 else f"{row.name} as {DDP_NAME}"
+        return row._replace(name=name, values={axis: row.values[axis] for axis in shown if axis in row.values}).title
+
+    for axis in tuple(axes):
+        others = [other for other in axes if other != axis]
+        outcomes = {(format_title(row, others), *(bar.text for bar in _list_ddp_bars(row).values())) for row in rows}
+        if len(outcomes) == len({title for title, *_ in outcomes}):
+            axes = others
+    return {format_title(row, axes): row for row in rows}
 
 
 def _list_bars(row: JobRow) -> dict[str, _Bar]:

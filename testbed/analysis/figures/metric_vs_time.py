@@ -15,9 +15,7 @@ from testbed.analysis.figures.drawing.styles import BLACK, LOG_SCALE_RATIO, Styl
 from testbed.analysis.figures.drawing.target_markers import describe_curves, get_outcome_style, mark_outcomes
 from testbed.analysis.figures.outages import draw_downtime, make_stall_handles, mark_stalls
 from testbed.analysis.quantities import choose_byte_unit
-from testbed.analysis.text.caption import describe_replica_scores
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.headline import format_headline
 from testbed.record.results import Results
 
 TARGET_GID = "target"
@@ -30,10 +28,11 @@ def plot_metric_vs_time(results: Results | Comparison, width: float = PAGE_WIDTH
     if results.metrics.empty or comparison.steps.empty:
         return None
     summary, steps = comparison.summary, comparison.steps
-    notes = describe_curves(summary)
     show_bytes = width == PAGE_WIDTH and not results.messages.empty
-    title = format_headline(summary, brief=True, advice=False)
-    fig = paper.create_figure(comparison, title, 2.5, width, [*notes, describe_replica_scores(results)])
+    subject = f"{capitalise(summary.metric.label)} against time"
+    if show_bytes:
+        subject += " (left) and against the data sent (right)"
+    fig = paper.create_figure(comparison, subject, 2.5, width)
     grid = paper.add_panels(fig, 1 + show_bytes, 2, sharey=True)
     styles = get_styles(results)
     for curve in comparison.get_curves("time"):
@@ -53,8 +52,10 @@ def plot_metric_vs_time(results: Results | Comparison, width: float = PAGE_WIDTH
     if show_bytes:
         mark_outcomes(grid[1], comparison.get_curves("sent"), styles, summary, size)
     grid[0].set_ylabel(capitalise(summary.metric.label), fontsize=LABEL_SIZE)
-    if off_scale := describe_off_scale(steps, grid[0].get_ylim(), summary.metric, summary.display_names):
-        fig.caption += f" {off_scale}."
+    off_scale = describe_off_scale(steps, grid[0].get_ylim(), summary.metric, summary.display_names)
+    paper.set_caption(
+        fig, subject, [f"The dashed line is the target, {summary.goal}", *describe_curves(summary), off_scale]
+    )
     handles = make_curve_handles(comparison).values()
     paper.add_legend(fig, [*handles, make_target_handle(summary.short_goal), *make_stall_handles(summary)])
     return fig

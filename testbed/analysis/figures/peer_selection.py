@@ -82,18 +82,18 @@ def plot_peer_selection(
         period = "{:.0f}\N{EN DASH}{:.0f} s".format(*span)
         cells += [(period, compute_mean_policy(run, workers, *span), mask)] if has_policy else []
         cells += [("observed" if has_policy else period, matrix, mask)]
-    notes = "Each row shows the distribution of a worker's pulls over its peers in that period."
+    notes = ["Each row shows the distribution of a worker's pulls over its peers in that period"]
     if has_policy:
-        notes = "For each period, the first panel shows the policy (diagonal: steps without a pull) "
-        notes += "and the second the observed distribution of pulls."
-    notes += " Red outline: the path from that peer crosses a slow link." if any(map(np.any, slow)) else ""
-    notes += f" {describe_groups(len(workers))}"
+        notes = ["Each period shows the policy (diagonal: steps without a pull), and then the observed pulls"]
+    if any(map(np.any, slow)):
+        notes.append("red outlines mark peers whose path crosses a slow link")
+    notes.append(describe_groups(len(workers)))
     rows = -(-len(spans) // (pairs if has_policy else columns))
     finding = f"Peer selection of {format_run(run)}"
     if pulls := measure_slow_pulls(run):
         finding = f"{format_run(run)}: {pulls}"
-        notes = f"{pulls.describe_scope()}. {notes}"
-    fig = paper.create_figure(run, finding, 0.4 + 1.4 * rows, width, [notes])
+        notes.append(pulls.describe_scope())
+    fig = paper.create_figure(run, finding, 0.4 + 1.4 * rows, width, notes)
     panels_per_row = -(-len(spans) // rows) * len(cells) // len(spans)
     grid = paper.add_panels(fig, len(cells), panels_per_row, sharex=True, sharey=True)
     if len(workers) > MAX_WORKERS:

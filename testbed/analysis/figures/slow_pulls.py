@@ -34,11 +34,11 @@ class SlowPulls:
         return f"{self.observed:.0%} of pulls cross an avoidable slow link (uniform selection: {self.uniform:.0%})"
 
     def describe_scope(self) -> str:
-        """Say which pulls are counted."""
+        """Say in a clause which pulls are counted."""
         period = "over the whole run"
         if self.is_event:
             period = f"during the longest slowdown ({self.slowdown.start:.0f} to {self.slowdown.end:.0f} s)"
-        return f"Pulls across slow links are averaged over the workers that have a choice, {period}"
+        return f"the percentages average the workers that have a choice, {period}"
 
 
 def measure_slow_pulls(run: Results) -> SlowPulls | None:

@@ -42,7 +42,7 @@ MAX_LINKS = 2
 NUM_BINS = 500
 """Number of time bins used when there are too many intervals to draw individually."""
 DOWN_STYLE: dict[str, Any] = {"facecolor": "#F6DCDC", "edgecolor": RED, "hatch": "/////", "linewidth": 0}
-BINNED_NOTE = "Events are binned: bar heights show the fraction of time per phase, and messages are omitted."
+BINNED_NOTE = "bar heights show the fraction of time per phase, and messages are omitted"
 LANES = {
     "computing": (PHASE_COLOURS["compute"], -0.4, 0.5),
     "waiting": (PHASE_COLOURS["wait"], -0.4, 0.5),
@@ -94,12 +94,13 @@ def timeline(
     sample, selection = _sample_workers(run, start, end)
     window = extract_window(sample, start, end, MAX_MESSAGES)
     nodes = list(window.busy)
-    lines, notes = (window.sampled.iloc[:0], BINNED_NOTE) if window.dense else (window.sampled, _describe_lines(window))
+    lines, key = (window.sampled.iloc[:0], BINNED_NOTE) if window.dense else (window.sampled, _describe_lines(window))
     digits = max(0, 1 - math.floor(math.log10(end - start)))
     title = f"Timeline of {format_run(run)}, {start:.{digits}f} s to {end:.{digits}f} s"
     changes = _get_change_times(run, start, end)
     link_notes = _describe_links(run, start, end, changes)
-    fig = paper.create_figure(comparison, title, 0.55 + 0.2 * len(nodes), width, [notes, selection, *link_notes])
+    notes = ["Each row shows when a node computes and waits", key, selection, *link_notes]
+    fig = paper.create_figure(comparison, title, 0.55 + 0.2 * len(nodes), width, notes)
     (axes,) = paper.add_panels(fig, 1, 1)
     axes.set_xlim(start, end)
     axes.set_ylim(len(nodes) - 0.5, -0.5)
@@ -143,8 +144,8 @@ def plot_overlap(results: Results | Comparison) -> Figure | None:
     first, second = (comparison.display_names[label] for label in pair)
     title = f"Workers wait {idle[pair[0]]:.0%} of the time with {first}, and {idle[pair[1]]:.0%} with {second}"
     notes = [
-        "Percentages are means over all workers, whole runs and all seeds",
         "Each worker has a wide bar for computation and a narrow bar for its messages in flight",
+        "percentages are means over all workers, whole runs and all seeds",
         *dict.fromkeys(selection for _, selection in samples.values()),
     ]
     height = 1.3 + 0.2 * sum(map(len, rows.values()))
@@ -232,12 +233,14 @@ def _draw_binned(axes: Axes, row: int, node: str, busy: dict[str, Intervals]) ->
 def _describe_lines(window: WindowActivity) -> str:
     """Return the caption note on drawn and omitted messages."""
     num_data = len(drop_control_messages(window.messages))
-    note = "Lines show messages from sender to receiver." if num_data else ""
-    if num_control := len(window.messages) - num_data:
-        note += f" {num_control:,} small messages are omitted."
+    clauses = []
     if window.stride > 1:
-        note += f" One in {window.stride} of {num_data:,} messages is drawn."
-    return note
+        clauses.append(f"lines show one in {window.stride} of {num_data:,} messages, from sender to receiver")
+    elif num_data:
+        clauses.append("lines show messages from sender to receiver")
+    if num_control := len(window.messages) - num_data:
+        clauses.append(f"{num_control:,} small messages are omitted")
+    return "; ".join(clauses)
 
 
 def _draw_messages(axes: Axes, messages: pd.DataFrame, nodes: list[str]) -> None:
@@ -262,8 +265,8 @@ def _describe_links(run: Results, start: float, end: float, changes: list[float]
     """Return the caption notes on link changes and slow links."""
     slow = _list_slow_links(run, [start, *changes, end])
     overflow = [f"{len(slow) - MAX_LINKS} more"] if len(slow) > MAX_LINKS else []
-    notes = ["Dashed lines mark link changes"] if len(changes) else []
-    return notes + ([f"Slow links: {', '.join([*slow[:MAX_LINKS], *overflow])}"] if slow else [])
+    notes = ["dashed lines mark link changes"] if len(changes) else []
+    return notes + ([f"slow links: {', '.join([*slow[:MAX_LINKS], *overflow])}"] if slow else [])
 
 
 def _list_slow_links(run: Results, edges: list[float]) -> list[str]:

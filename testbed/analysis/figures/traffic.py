@@ -55,14 +55,14 @@ def plot_traffic(
     usage = compute_utilisation(run)
     busiest = usage.mean(axis=1).nlargest(MAX_PORTS).index
     visible = usage.loc[[port for port in usage.index if port in busiest]]
-    notes = ["Traffic: total data sent between each pair of nodes."]
+    notes = ["The matrix shows the total data sent between each pair of nodes"]
     if set(sent.index) - {*run.messages["source"].unique(), *run.messages["target"].unique()}:
-        notes.append("Workers are shown in groups.")
+        notes.append("workers are shown in groups")
     if len(visible):
         suffix = f", the {MAX_PORTS} busiest of {len(usage)}" if len(usage) > len(visible) else ""
-        notes.append(f"Utilisation: per link direction over time{suffix}.")
+        notes.append(f"utilisation is per link direction over time{suffix}")
     if len(changes := _select_changes(run, visible)) > 0:
-        notes.append("Red ticks mark link changes.")
+        notes.append("red ticks mark link changes")
     rows, columns = max(len(sent), len(visible), 6), 2 if width == PAGE_WIDTH else 1
     height = 0.75 + 0.16 * rows if columns == 2 or visible.empty else 1.4 + 0.16 * (max(len(sent), 6) + len(visible))
     fig = paper.create_figure(comparison, _format_title(run, sent, visible), height, width, notes)

@@ -82,7 +82,7 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     if column == "energy":  # full width, like the time chart
         return Chart(f"score-{column}", heading, figure, describe_power(results))
     clipped = describe_off_scale(steps, y["range"], metric, summary.display_names) if wide and "range" in y else ""
-    notes = [clipped]
+    notes = [capitalise(clipped)]
     if wide and any(curve.num_seeds > 1 for curve in curves):
         notes.append("Median and range over seeds")
     if wide and summary.leaders:

@@ -13,6 +13,7 @@ from testbed.analysis.figures.slow_pulls import measure_slow_pulls
 from testbed.analysis.measures.peer_selection import POLICY_METRIC, SELECTIONS, count_pulls, list_planning_algorithms
 from testbed.analysis.report.heatmaps import plot_heatmap
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, get_line_styles
+from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.network import format_rate
 from testbed.record.results import Results
 
@@ -83,7 +84,7 @@ def _describe_shares(shares: pd.DataFrame, run: Results | None) -> str:
         return "All paths have the same bandwidth."
     text = "The bars count the pulls of all seeds."
     if run is not None and (pulls := measure_slow_pulls(run)):
-        text += f" {format_run(run)}: {pulls}. {pulls.describe_scope()}."
+        text += f" {format_run(run)}: {pulls}. {capitalise(pulls.describe_scope())}."
     return text
 
 

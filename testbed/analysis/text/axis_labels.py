@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.file_names import name_values
 from testbed.analysis.text.formatting import (
     capitalise,
     format_label,
@@ -35,7 +36,7 @@ def format_axis(axis: str, values: Sequence[str], link: str = "") -> tuple[str, 
     """Return the label and the ticks of a matrix axis, such as "Bandwidth (Mbit/s)" and ["2", "1000"]."""
     if link:  # the only link that the axis varies
         axis = axis.rpartition(".")[2]
-    name, unit, ticks = _split_axis(axis, values)
+    name, unit, ticks = _split_axis(axis, name_values(values))
     if link:
         name += f" of {link}"
     if unit:
@@ -69,7 +70,7 @@ def _split_axis(axis: str, values: Sequence[str]) -> tuple[str, str, list[str]]:
 
 def describe_axis(axis: str, values: Sequence[str]) -> str:
     """Describe a matrix axis, such as "bandwidth (2 to 200 Mbit/s)" or "partition (iid, skewed)"."""
-    name, unit, ticks = _split_axis(axis, values)
+    name, unit, ticks = _split_axis(axis, name_values(values))
     try:
         extent = f"{min(ticks, key=float)} to {max(ticks, key=float)}"
     except ValueError:

@@ -1,21 +1,18 @@
-"""Captions and footnotes of figures. A caption states the setup and the caveats, and gives no advice."""
+"""Captions and footnotes of figures, and the phrases that describe the setup of their runs. None gives advice."""
 
 from __future__ import annotations
 
 import re
 import textwrap
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.axis_labels import (
-    describe_axis,
-)
 from testbed.analysis.text.environment import (
     describe_compute,
     describe_limits,
@@ -26,10 +23,17 @@ from testbed.analysis.text.environment import (
 )
 from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
+from testbed.analysis.text.file_names import name_dataset, name_model, strip_paths
 from testbed.analysis.text.formatting import add_remarks, capitalise
 from testbed.analysis.text.tuning import describe_tuning
-from testbed.analysis.text.workload import describe_model_size, describe_partition, describe_training, strip_directory
-from testbed.listing import format_count, join_names, join_truncated
+from testbed.analysis.text.workload import (
+    describe_model_size,
+    describe_optimiser,
+    describe_partition,
+    describe_training,
+    strip_directory,
+)
+from testbed.listing import format_count, join_truncated
 from testbed.network.scaling import scale_event, scale_network
 from testbed.record.caveat import Caveat, is_repeated, select_caption_notes, select_caveats
 from testbed.record.json_file import read_json
@@ -47,10 +51,13 @@ ENGINE_CAPTIONS = {
 }
 MAX_FOOTNOTE_CHARS = 400
 """Number of characters of a warning that a footnote quotes."""
+MAX_WHOLE_CHARS = 160
+"""Length above which a footnote quotes only the first sentence of a warning."""
 MAX_WARNINGS = 12
-"""Maximum number of errors and warnings in a figure, a caption or the dashboard."""
+"""Maximum number of errors and warnings in the paragraph on the setup, or in the dashboard."""
 _NUMBERS = re.compile(r"(?<![\w.-])(\d+(?:,\d{3})*(?:\.\d+)?(?:e-\d+)?(?:\N{EN DASH}\d+(?:\.\d+)?)?)")
 """A number or a range that is not part of a name."""
+_Describer: TypeAlias = Callable[[Workload, Mapping[str, float], bool], str]
 
 
 def format_seeds(seeds: Iterable[int]) -> str:
@@ -123,7 +130,7 @@ def format_setup_line(configs: Sequence[Results], by_size: bool = False) -> str:
     if not runs:
         return ""
     tasks = dict.fromkeys(_name_task(run, by_size) for run in runs)
-    network = _merge(name_network(run.network) for run in runs)
+    network = merge_descriptions(name_network(run.network) for run in runs)
     engine = "simulated" if ENGINES[runs[0].engine].simulated else "emulated"
     if ENGINES[runs[0].engine].real_network:
         engine = "measured"
@@ -152,33 +159,32 @@ class _Setup(NamedTuple):
 def _describe_runs(comparisons: Sequence[Comparison]) -> _Setup:
     """Describe the setup of one or more configurations, with ranges for the numbers that differ between them."""
     configs = [item.results for item in comparisons]
-    runs = list(map(_get_first_run, configs))
+    runs = list(map(get_first_run, configs))
     ignored: set[str] = set()
     for item in comparisons:
         ignored.update(item.ignored_settings)
 
     engine = ENGINE_CAPTIONS.get(runs[0].engine, runs[0].engine)
-    tcp = _merge(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
-    compute = _merge(describe_compute(run.compute) for run in runs)
-    rules = []
-    for variants in zip(*map(_list_rules, configs), strict=True):
-        if any(variants):
-            rules.append(_merge(variants))
+    tcp = merge_descriptions(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
+    compute = merge_descriptions(describe_compute(run.compute) for run in runs)
+    networks = [merge_descriptions(name_network(run.network) for run in runs), *list_network_settings(configs, ignored)]
     return _Setup(
-        network=_describe_networks(configs, ignored),
-        workload=f"{_describe_workloads(configs)}, {describe_seeds(*comparisons)}",
+        network=", ".join(networks),
+        workload=f"{_describe_workloads(configs, describe_training)}, {describe_seeds(*comparisons)}",
         engine=f"{engine} ({tcp}), {compute}",
-        tuning=_merge(map(describe_tuning, configs)),
-        rules=rules,
+        tuning=merge_descriptions(map(describe_tuning, configs)),
+        rules=list_rules(configs),
     )
 
 
-def _get_first_run(results: Results) -> RunSpec:
+def get_first_run(results: Results) -> RunSpec:
+    """Return the first run, whose network, workload and engine all runs share."""
     return next(iter(results.specs.values()))
 
 
-def _describe_networks(configs: Sequence[Results], ignored: Collection[str]) -> str:
-    runs = list(map(_get_first_run, configs))
+def list_network_settings(configs: Sequence[Results], ignored: Collection[str]) -> list[str]:
+    """Describe the links, limits, events and failures of one or more configurations, except what is `ignored`."""
+    runs = list(map(get_first_run, configs))
     # Dividing by the scale restores the configured bandwidths.
     networks = []
     for network, scale in dict.fromkeys((run.network, run.workload.scale) for run in runs):
@@ -191,16 +197,20 @@ def _describe_networks(configs: Sequence[Results], ignored: Collection[str]) -> 
         changes.append(describe_events(events, run.traffic, ignored))
 
     parts = [
-        _merge(map(name_network, networks)),
         *list_link_ranges(*networks, ignored=ignored),
-        _merge(", ".join(describe_limits(network, ignored)) for network in networks),
-        _merge(changes),
-        _merge(map(describe_failures, configs)),
+        merge_descriptions(", ".join(describe_limits(network, ignored)) for network in networks),
+        merge_descriptions(changes),
+        merge_descriptions(map(describe_failures, configs)),
     ]
-    return ", ".join(filter(None, parts))
+    return list(filter(None, parts))
 
 
-def _describe_workloads(configs: Sequence[Results]) -> str:
+def describe_optimisers(configs: Sequence[Results]) -> str:
+    """Describe the batch size and the optimiser settings of one or more configurations."""
+    return _describe_workloads(configs, describe_optimiser)
+
+
+def _describe_workloads(configs: Sequence[Results], describe: _Describer) -> str:
     rates = list(map(_get_learning_rates, configs))
     variants = [rates[0]]
     if any(by_name != rates[0] for by_name in rates):  # give only their range
@@ -209,8 +219,8 @@ def _describe_workloads(configs: Sequence[Results]) -> str:
     texts = []
     for results, by_name in zip(configs, rates, strict=True):
         if by_name:  # unknown for programs
-            texts += [_describe_training(results, variant) for variant in variants]
-    return _merge(texts) or "external programs"
+            texts += [_describe_training(results, variant, describe) for variant in variants]
+    return merge_descriptions(texts) or "external programs"
 
 
 def _get_learning_rates(results: Results) -> dict[str, float]:
@@ -218,20 +228,26 @@ def _get_learning_rates(results: Results) -> dict[str, float]:
     return {names[label]: run.workload.lr for (label, _), run in results.specs.items() if not run.algorithm.programs}
 
 
-def _describe_training(results: Results, rates: dict[str, float]) -> str:
+def _describe_training(results: Results, rates: dict[str, float], describe: _Describer) -> str:
     workload = next(iter(results.specs.values())).workload
     momenta = {run.workload.momentum for run in results.specs.values() if not run.algorithm.programs}
     has_split = bool(workload.validation) and any(
         read_json(Path(path) / "env.json").get("validation_data") for path in results.done["path"]
     )
     if len(momenta) > 1:
-        return f"{describe_training(replace(workload, momentum=0.0), rates, has_split)}, momentum by algorithm"
-    return describe_training(workload, rates, has_split)
+        return f"{describe(replace(workload, momentum=0.0), rates, has_split)}, momentum by algorithm"
+    return describe(workload, rates, has_split)
+
+
+def list_rules(configs: Sequence[Results]) -> list[str]:
+    """Describe how the runs of one or more configurations are executed, and when they end."""
+    by_rule = zip(*map(_list_rules, configs), strict=True)
+    return [merge_descriptions(variants) for variants in by_rule if any(variants)]
 
 
 def _list_rules(results: Results) -> list[str]:
     """Describe containers and each way of stopping, in a fixed order, with "" for those that do not apply."""
-    run = _get_first_run(results)
+    run = get_first_run(results)
     rules = dict.fromkeys(["container", "target", "rounds", "samples"], "")
     if run.container and not results.done["degraded"].any():
         rules["container"] = "each worker runs in a container"
@@ -248,7 +264,7 @@ def _list_rules(results: Results) -> list[str]:
     return list(rules.values())
 
 
-def _merge(descriptions: Iterable[str]) -> str:
+def merge_descriptions(descriptions: Iterable[str]) -> str:
     """Merge comma-separated descriptions: "mlp, batch 16" and "mlp, batch 64" become "mlp, batch 16-64"."""
     texts = list(dict.fromkeys(descriptions))
     if len(texts) < 2:
@@ -321,7 +337,7 @@ class SweepSetup(Comparison):
                 similar.setdefault(key, []).append(note)
         caveats = select_caveats(sweep.caveats)
         for notes in similar.values():
-            caveats.append(replace(notes[0], text=_merge(note.text for note in notes)))
+            caveats.append(replace(notes[0], text=merge_descriptions(note.text for note in notes)))
 
         name = sweep.name
         if len(configs) != len(sweep.configs):
@@ -344,39 +360,22 @@ def list_warnings(results: Results | Comparison, headline: str = "") -> list[str
 
 
 def format_paper_caption(results: Results | Comparison, finding: str, notes: Iterable[str] = ()) -> str:
-    """Format a caption for a paper: the finding, notes, setup and warnings.
+    """Format a caption of up to three sentences, without file names or import paths. `format_setup` has the rest.
 
-    Figures that show a score must explain in `notes` how replicas are evaluated.
+    Args:
+        results: Runs that the figure shows. The caption says if they have errors.
+        finding: The first sentence.
+        notes: A sentence on what the figure shows, and then clauses that explain its symbols. Any may be empty.
     """
-    comparison = Comparison.of(results)
-    sentences = [finding, *notes]
-    configs = [comparison]
-    scope = ""
-    if isinstance(comparison, SweepSetup):
-        configs = comparison.configs
-        sweep = comparison.sweep
-        varied = [describe_axis(axis, values) for axis, values in sweep.axes.items() if len(values) > 1]
-        if varied:
-            sentences.append(f"The configurations differ in {join_names(varied)}")
-        if len(configs) < len(sweep.configs):
-            scope = " of the first configuration"
-    if comparison.results.specs and not comparison.results.done.empty:
-        setup = _describe_runs(configs)
-        sentences += [
-            f"Network{scope}: {setup.network}",
-            f"Workload{scope}: {setup.workload}",
-            f"Measured in {setup.engine}",
-        ]
-        sentences += map(capitalise, [setup.tuning, *setup.rules])
-    problems = [caveat.text for caveat in select_caveats(comparison.caveats) if caveat.text not in finding]
-    for note in select_caption_notes(comparison.caveats):
-        if note.subject:  # it may start with a name, whose case must stay
-            sentences.append(note.text)
-        else:
-            sentences.append(capitalise(note.text))
-    sentences += problems[:MAX_WARNINGS]
-    if others := problems[MAX_WARNINGS:]:
-        sentences.append(f"{format_count(len(others), 'more warning')} omitted")
+    clauses = [note.strip().rstrip(".") for note in notes if note.strip()]
+    if errors := select_caveats(Comparison.of(results).caveats, ["error"], headline=finding):
+        clauses.append(f"the runs have {format_count(len(errors), 'error')}, which the text describes")
+    sentences = ["".join(clauses[:1]), "; ".join(clauses[1:])]
+    return strip_paths(join_sentences([finding, *map(capitalise, sentences)]))
+
+
+def join_sentences(sentences: Iterable[str]) -> str:
+    """Join the sentences that are not empty, each with one full stop."""
     return " ".join(f"{sentence.strip().rstrip('.')}." for sentence in sentences if sentence.strip())
 
 
@@ -424,19 +423,21 @@ def _summarise_problems(problems: Sequence[Caveat]) -> list[str]:
         return []
     first, *others = problems
     text = first.text
+    if first.severity != "error" and len(text) > MAX_WHOLE_CHARS and ". " in text:
+        text = f"{text.partition('. ')[0]} (see the report)"
     if len(text) > MAX_FOOTNOTE_CHARS:
-        text = f"{text[:MAX_FOOTNOTE_CHARS]}\N{HORIZONTAL ELLIPSIS} (continued in the caption)"
+        text = f"{text[:MAX_FOOTNOTE_CHARS]}\N{HORIZONTAL ELLIPSIS} (continued in the report)"
     if others:
-        return [text, f"{format_count(len(others), 'more warning')} in the caption"]
+        return [text, f"{format_count(len(others), 'more warning')} in the report"]
     return [text]
 
 
 def name_common_task(workloads: Sequence[Workload], *, with_partition: bool = True) -> str:
     """Name the model with its data, and the partition, as far as all workloads share them."""
-    tasks = {f"{strip_directory(item.model)} on {strip_directory(item.data)}" for item in workloads}
+    tasks = {f"{name_model(item.model)} on {name_dataset(item.data)}" for item in workloads}
     partitions = {describe_partition(item.partition, item.partition_by) for item in workloads}
     parts: list[str] = []
-    if len(tasks) == 1:
+    if len({(item.model, item.data) for item in workloads}) == 1:
         parts += tasks
     if with_partition and len(partitions) == 1:
         parts += partitions

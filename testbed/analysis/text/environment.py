@@ -39,12 +39,27 @@ def name_network(network: Network) -> str:
     return f"{format_count(len(network.workers), 'worker')}, {_format_name(network)}"
 
 
+def describe_layout(network: Network) -> str:
+    """Describe a network without the name of any file or host, such as "8 workers at 3 sites (ring)"."""
+    workers = format_count(len(network.workers), "worker")
+    if network.machines:
+        return f"{workers} on real hosts"
+    sites = {network.get_site(worker).name for worker in network.workers}
+    text = f"{workers} at {format_count(len(sites), 'site')}"
+    if _is_builtin(network):
+        text += f" ({network.name})"
+    return text
+
+
+def _is_builtin(network: Network) -> bool:
+    return network.name in PRESETS or network.name in {path.stem for path in NETWORKS.glob("*.yaml")}
+
+
 def _format_name(network: Network) -> str:
     """Return the name of a built-in network as it is, and mark any other, which may be any word, as a name."""
     if network.machines:
         return f"real hosts ({join_truncated(network.machines)})"
-    builtin_names = {path.stem for path in NETWORKS.glob("*.yaml")}
-    if network.name in (*PRESETS, "custom", *builtin_names):
+    if network.name == "custom" or _is_builtin(network):
         return network.name
     return f'topology "{network.name}"'
 

@@ -1,10 +1,10 @@
-"""Text and tables in LaTeX. Both compile with pdflatex, whatever their characters, and need no package."""
+"""Text, tables and floats in LaTeX. They compile with pdflatex, whatever their characters; tables need no package."""
 
 from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 COLUMN_WIDTH = 26.5
 """Width of a column of a two-column, 10 pt article, in ems of the table's font."""
@@ -178,3 +178,26 @@ def _estimate_width(text: str) -> float:
         else:
             width += 0.65
     return width
+
+
+def format_figure(name: str, caption: str, *, is_wide: bool, directory: str = "") -> str:
+    r"""Return a LaTeX figure environment. `directory` leads from the \graphicspath to the image."""
+    image = f"{directory}/{name}".removeprefix("/")
+    lines = [r"\centering", rf"\includegraphics{{{image}}}", _format_caption(caption), rf"\label{{fig:{name}}}"]
+    return _format_float("figure", lines, is_wide)
+
+
+def format_table(name: str, caption: str, table: str, *, is_wide: bool) -> str:
+    """Return a LaTeX table environment around the source of a table."""
+    return _format_float("table", [_format_caption(caption), rf"\label{{tab:{name}}}", *table.splitlines()], is_wide)
+
+
+def _format_caption(caption: str) -> str:
+    return rf"\caption{{{escape_latex(caption)}}}"
+
+
+def _format_float(kind: str, lines: Iterable[str], is_wide: bool) -> str:
+    if is_wide:
+        kind += "*"
+    body = "".join(f"  {line}\n" for line in lines)
+    return f"\\begin{{{kind}}}\n{body}\\end{{{kind}}}\n"

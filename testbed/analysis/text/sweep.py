@@ -12,7 +12,7 @@ from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval
 from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
-from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.headline import format_headline, format_title
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.analysis.text.outcomes import CONTROL_NEEDS, format_outcome, format_verdict
@@ -26,26 +26,52 @@ MAX_TIED = 2
 """Maximum number of algorithms named as tied with the fastest."""
 
 
-def format_sweep_headline(sweep: SweepSummary, brief: bool = False) -> str:
+def format_sweep_headline(sweep: SweepSummary, brief: bool = False, advice: bool = True) -> str:
     """Summarise a sweep, as in "NBSync reaches 80% first in 7 of 12 configurations, FedAvg in 3; 2 are ties."
 
     With many algorithms, most configurations end in a tie, so ties are treated as wins. `brief` omits the caveats.
     """
     sweep = sweep.with_display_names()
     cost = describe_best_job(sweep.configs) if len(sweep.configs) > 1 else ""
-    return f"{_describe_outcome(sweep, brief)} {cost}".strip()
+    return f"{_describe_outcome(sweep, brief, advice)} {cost}".strip()
 
 
-def _describe_outcome(sweep: SweepSummary, brief: bool) -> str:
+def format_sweep_title(sweep: SweepSummary) -> str:
+    """Return the first sentence of the headline and any doubt about it, for outputs that have room for no more."""
+    sweep = sweep.with_display_names()
+    if len(sweep.configs) == 1 and not sweep.bandwidth_curves:
+        return format_title(sweep.configs[0][1])
+    if outcome := _describe_unranked(sweep):
+        return outcome.removesuffix(".")
+    title = _describe_wins(sweep).removesuffix(".")
+    num_uncertain = sum(summary.verdict is Verdict.UNCERTAIN for _, summary in sweep.configs)
+    if not num_uncertain:
+        return title
+    if all(summary.has_one_seed for _, summary in sweep.configs):
+        return f"{title} (one seed)"
+    return f"{title} (uncertain in {num_uncertain})"
+
+
+def _describe_unranked(sweep: SweepSummary) -> str:
+    """Describe a sweep that has no ranking by time to target; "" for any other."""
     if sweep.bandwidth_curves:
         return format_bandwidth_headline(sweep.bandwidth_curves)
-    if len(sweep.configs) == 1:
-        return format_headline(sweep.configs[0][1], brief)
     if sweep.configs[0][1].is_timing_only:
         return _describe_step_times(sweep)
     if all(summary.learned_nothing for _, summary in sweep.configs):
         return f"Nothing was learned in any of the {len(sweep.configs)} configurations."
+    return ""
+
+
+def _describe_outcome(sweep: SweepSummary, brief: bool, advice: bool) -> str:
+    if len(sweep.configs) == 1 and not sweep.bandwidth_curves:
+        return format_headline(sweep.configs[0][1], brief, advice)
+    if outcome := _describe_unranked(sweep):
+        return outcome
     ranking = _describe_wins(sweep)
+    if sweep.winners_only and group_by_leader(sweep):
+        num_clear = sum(bool(find_winner(summary)) for _, summary in sweep.configs)
+        ranking += f" {num_clear or 'None'} {'has' if num_clear < 2 else 'have'} a clear winner."
     uncertain = [summary for _, summary in sweep.configs if summary.verdict is Verdict.UNCERTAIN]
     if uncertain and all(summary.has_one_seed for _, summary in sweep.configs):
         ranking += " With one seed, the leads are uncertain."
@@ -108,8 +134,6 @@ def _describe_wins(sweep: SweepSummary) -> str:
         if len(leaders) > MAX_NAMED:
             suffix = ", among others"
         suffix += _list_needs(needs)
-        num_clear = sum(bool(find_winner(summary)) for _, summary in sweep.configs)
-        suffix += f". {num_clear or 'None'} {'has' if num_clear < 2 else 'have'} a clear winner"
     elif wins:
         counts, rank = wins.most_common(), "first"
         suffix = ""

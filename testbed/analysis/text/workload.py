@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from urllib.parse import unquote
 
+from testbed.analysis.text.file_names import name_function
 from testbed.spec.model_size import format_parameters
 from testbed.spec.run import Partition, Workload
 from testbed.spec.table_reference import is_table
@@ -47,8 +48,12 @@ def format_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str
 
     If more than `MAX_NAMED` algorithms share the most common rate, they are listed as "others".
     """
+    return f"lr {_list_learning_rates(workload, rates)}"
+
+
+def _list_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str:
     if len(set(rates.values())) < 2:
-        return f"lr {next(iter(rates.values()), workload.lr):g}"
+        return f"{next(iter(rates.values()), workload.lr):g}"
     by_rate: dict[float, list[str]] = {}
     for label, rate in rates.items():
         by_rate.setdefault(rate, []).append(label)
@@ -56,7 +61,7 @@ def format_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str
     if len(by_rate[most_common]) > MAX_NAMED:
         del by_rate[most_common]  # reinsert at the end
         by_rate[most_common] = ["others"]
-    return "lr " + ", ".join(f"{rate:g} ({', '.join(labels)})" for rate, labels in by_rate.items())
+    return ", ".join(f"{rate:g} ({', '.join(labels)})" for rate, labels in by_rate.items())
 
 
 def describe_model_size(workload: Workload) -> str:
@@ -87,23 +92,51 @@ def describe_training(
     """
     if workload.parameters:
         return describe_model_size(workload)
-    text = f"{describe_task(workload)}, {format_learning_rates(workload, rates)}"
+    parts = [describe_task(workload), format_learning_rates(workload, rates), *_list_optimiser_settings(workload)]
+    if workload.loss:
+        parts.append(f"loss {strip_directory(workload.loss)}")
+    if workload.checkpoint:
+        parts.append(f"starting from {strip_directory(workload.checkpoint)}")
+    return ", ".join(parts) + _describe_validation(workload, loader_split)
+
+
+def describe_optimiser(workload: Workload, rates: Mapping[str, float], loader_split: bool) -> str:
+    """Describe what `describe_training` does, except for the task, in the words of a paper."""
+    parts = [f"batch size {workload.batch}", f"learning rate {_list_learning_rates(workload, rates)}"]
+    parts += _list_optimiser_settings(workload)
+    if workload.loss:
+        parts.append(f"loss {name_function(workload.loss)}")
+    if workload.checkpoint:
+        parts.append("starting from a checkpoint")
+    return ", ".join(parts) + _describe_validation(workload, loader_split)
+
+
+def _list_optimiser_settings(workload: Workload) -> list[str]:
+    parts = []
     if workload.lr_warm_up:
-        text += f", warm-up over {workload.lr_warm_up:,} samples"
+        parts.append(f"warm-up over {workload.lr_warm_up:,} samples")
     if workload.lr_cosine:
-        text += f", cosine over {workload.lr_cosine:,} samples"
-    text += "".join(f", x{factor:g} from {samples:,} samples" for samples, factor in workload.lr_drops)
-    text += f", {workload.optimiser}" if workload.optimiser != "sgd" else ""
-    text += f", momentum {workload.momentum:g}" if workload.momentum else ""
-    text += f", weight decay {workload.weight_decay:g}" if workload.weight_decay else ""
-    text += f", gradients clipped at {workload.clip:g}" if workload.clip else ""
-    text += f", labels flipped on {workload.flip_labels} of the workers" if workload.flip_labels else ""
-    text += f", loss {strip_directory(workload.loss)}" if workload.loss else ""
-    text += f", starting from {strip_directory(workload.checkpoint)}" if workload.checkpoint else ""
-    if workload.validation and loader_split:
-        return f"{text}; evaluated on the loader's validation split"
-    percent = f"{100 * workload.validation:g}%"
-    return text + (f"; evaluated on a held-out {percent} of the training data" if workload.validation else "")
+        parts.append(f"cosine over {workload.lr_cosine:,} samples")
+    parts += [f"x{factor:g} from {samples:,} samples" for samples, factor in workload.lr_drops]
+    if workload.optimiser != "sgd":
+        parts.append(workload.optimiser)
+    if workload.momentum:
+        parts.append(f"momentum {workload.momentum:g}")
+    if workload.weight_decay:
+        parts.append(f"weight decay {workload.weight_decay:g}")
+    if workload.clip:
+        parts.append(f"gradients clipped at {workload.clip:g}")
+    if workload.flip_labels:
+        parts.append(f"labels flipped on {workload.flip_labels} of the workers")
+    return parts
+
+
+def _describe_validation(workload: Workload, loader_split: bool) -> str:
+    if not workload.validation:
+        return ""
+    if loader_split:
+        return "; evaluated on the loader's validation split"
+    return f"; evaluated on a held-out {100 * workload.validation:g}% of the training data"
 
 
 def describe_payload(workload: Workload) -> str:

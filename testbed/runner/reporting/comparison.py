@@ -111,13 +111,13 @@ class ExperimentComparison(_Base):
 
         return write_experiment_files(self.analysis, self.sweep, self.path / self.subdir / REPORT_FILE, self.sections)
 
-    def write_paper(self) -> tuple[Path, int]:
+    def write_paper(self, *, main_only: bool = False) -> tuple[Path, int]:
         """Write the publication tables and figures, and return their directory and the file count."""
         from testbed.runner.reporting.report_files import write_experiment_paper
 
         out_dir = self.path / self.subdir / "paper"
         with convert_write_errors(WRITE_HINT), throttle_gc():
-            paths = write_experiment_paper(self.analysis, out_dir)
+            paths = write_experiment_paper(self.analysis, out_dir, main_only=main_only)
         return out_dir, len(paths)
 
 
@@ -136,13 +136,15 @@ class SweepComparison(_Base):
 
         return write_sweep_files(self.sweep, self.comparisons, self.path / self.subdir / REPORT_FILE)
 
-    def write_paper(self) -> tuple[Path, int]:
+    def write_paper(self, *, main_only: bool = False) -> tuple[Path, int]:
         """Write the publication tables and figures, and return their directory and the file count."""
         from testbed.runner.reporting.report_files import write_sweep_paper
 
         out_dir = self.path / self.subdir / "paper"
         with convert_write_errors(WRITE_HINT), throttle_gc():
-            paths = write_sweep_paper(self.sweep, [results for _, results in self.configs], out_dir)
+            paths = write_sweep_paper(
+                self.sweep, [results for _, results in self.configs], out_dir, main_only=main_only
+            )
         return out_dir, len(paths)
 
 

@@ -81,20 +81,28 @@ def write_sweep_files(sweep: SweepSummary, configs: Configurations, page: Path) 
         yield write_sweep_report(sweep, comparisons, page)
 
 
-def write_experiment_paper(comparison: Comparison, out_dir: Path) -> list[Path]:
-    """Write an experiment's publication tables and figures, and return their paths."""
+def write_experiment_paper(comparison: Comparison, out_dir: Path, *, main_only: bool = False) -> list[Path]:
+    """Write an experiment's LaTeX file and, unless `main_only`, all other tables and figures. Return their paths."""
+    from testbed.analysis.figures.paper.article import write_article
     from testbed.analysis.figures.paper.render import render_figures
 
-    tables = export(comparison, out_dir)
-    return tables + render_figures(comparison, out_dir)
+    paths = write_article(comparison, out_dir)
+    if not main_only:
+        paths += export(comparison, out_dir) + render_figures(comparison, out_dir)
+    return list(dict.fromkeys(paths))
 
 
-def write_sweep_paper(sweep: SweepSummary, results: Sequence[Results], out_dir: Path) -> list[Path]:
-    """Write a sweep's publication tables and figure, and return their paths."""
+def write_sweep_paper(
+    sweep: SweepSummary, results: Sequence[Results], out_dir: Path, *, main_only: bool = False
+) -> list[Path]:
+    """Write a sweep's LaTeX file and, unless `main_only`, all other tables and figures. Return their paths."""
+    from testbed.analysis.figures.paper.article import write_sweep_article
     from testbed.analysis.figures.paper.render import write_figures
 
-    tables = export_sweep(sweep, out_dir)
-    return tables + write_figures({"sweep": partial(plot_sweep, sweep, results)}, out_dir)
+    paths = write_sweep_article(sweep, results, out_dir)
+    if not main_only:
+        paths += export_sweep(sweep, out_dir) + write_figures({"sweep": partial(plot_sweep, sweep, results)}, out_dir)
+    return list(dict.fromkeys(paths))
 
 
 def plot_cost(sweep: SweepSummary, results: Sequence[Results]) -> Figure | None:

@@ -120,6 +120,10 @@ def compare(sweep_dir: Path) -> Callable[[str], Any]:
     return cache(lambda name: compare_directory(sweep_dir / name))
 
 
+def read_figure(figure: Any) -> str:
+    return f"{figure.caption} {figure.setup}"
+
+
 def read_dashboard(comparison: Any, _: Path) -> str:
     page = load_summary(comparison.path, (), "")
     return " ".join([page.headline, *page.caption, *page.warnings])
@@ -139,7 +143,7 @@ Output = tuple[tuple[str, ...], Callable[[Any, Path], str]]
 EXPERIMENT_OUTPUTS: dict[str, Output] = {
     "terminal": (PROBLEMS, lambda item, _: str(tb.Results(item))),
     "report": (SEVERITIES, lambda item, path: read_html(write_report(item.analysis, path / "report.html"))),
-    "figure": (SEVERITIES, lambda item, _: item.plot().caption),
+    "figure": (SEVERITIES, lambda item, _: read_figure(item.plot())),
     "dashboard": (SEVERITIES, read_dashboard),
     "csv": (PROBLEMS, lambda item, path: export(item.analysis, path)[0].read_text()),
     "markdown": (PROBLEMS, lambda item, path: export(item.analysis, path)[1].read_text()),
@@ -147,14 +151,17 @@ EXPERIMENT_OUTPUTS: dict[str, Output] = {
     "summary frame": (PROBLEMS, lambda item, _: tb.Results(item).summary.to_csv()),
     "trackers": (PROBLEMS, read_tracked_runs),
     **{
-        f"caption of {name}": (SEVERITIES, lambda item, _, name=name: EXPERIMENT_PLOTS[name](item.analysis).caption)
+        f"caption of {name}": (
+            SEVERITIES,
+            lambda item, _, plot=EXPERIMENT_PLOTS[name]: read_figure(plot(item.analysis)),
+        )
         for name in ("time_to_target", "over_time", "speedups", "over_rounds", "breakdown")
     },
 }
 SWEEP_OUTPUTS: dict[str, Output] = {
     "sweep terminal": (PROBLEMS, lambda item, _: str(tb.Results(item))),
-    "sweep figure": (SEVERITIES, lambda item, _: item.plot().caption),
-    "sweep caption": (SEVERITIES, lambda item, _: plot_sweep(item.sweep, item.configs[0][1]).caption),
+    "sweep figure": (SEVERITIES, lambda item, _: read_figure(item.plot())),
+    "sweep caption": (SEVERITIES, lambda item, _: read_figure(plot_sweep(item.sweep, item.configs[0][1]))),
     "sweep csv": (PROBLEMS, lambda item, _: next(item.write_files()).read_text()),
     "sweep report": (SEVERITIES, lambda item, _: read_html(list(item.write_files())[-1])),
     "gallery and manual": (PROBLEMS, lambda item, _: describe_sweep(item.sweep)),
@@ -179,7 +186,7 @@ def test_output_has_the_caveats_of_its_severities(name: str, compare: Callable[[
 @pytest.mark.parametrize("name", ["figure", "dashboard", "markdown", "latex", "gallery and manual"])
 def test_output_says_that_times_are_simulated(name: str, compare: Callable[[str], Any], tmp_path: Path) -> None:
     _, read = (EXPERIMENT_OUTPUTS | SWEEP_OUTPUTS)[name]
-    assert flatten(read(compare("case=a"), tmp_path)).count("Not calibrated") == 1
+    assert flatten(read(compare("case=a"), tmp_path)).lower().count("not calibrated") == 1
 
 
 def test_caveats_are_data_and_the_most_severe_come_first(sweep_dir: Path) -> None:
@@ -197,8 +204,8 @@ def test_caveats_are_data_and_the_most_severe_come_first(sweep_dir: Path) -> Non
 def test_rows_and_single_run_figures_have_only_their_own_caveats(sweep_dir: Path) -> None:
     cells = tb.load(sweep_dir).summary.set_index(["case", "algorithm"])["caveats"]
     assert {row for row, text in cells.items() if "diverged" in text} == {("a", "fedavg")}
-    caption = timeline(load_results(sweep_dir, "case=a"), "fedavg").caption
-    assert "diverged" in caption and "No model was delivered" not in caption
+    setup = timeline(load_results(sweep_dir, "case=a"), "fedavg").setup
+    assert "diverged" in setup and "No model was delivered" not in setup
 
 
 def test_sweep_reports_configurations_without_a_finished_run(tmp_path: Path) -> None:
@@ -272,4 +279,4 @@ def test_rejects_invalid_caveats(arguments: Any) -> None:
 @pytest.mark.parametrize("name", ["", "case=a"])
 def test_image_itself_shows_an_error(name: str, compare: Callable[[str], Any]) -> None:
     (footnote,) = compare(name).plot().subfigs[2].texts
-    assert "No model was delivered" in footnote.get_text() and "more warnings in the caption" in footnote.get_text()
+    assert "No model was delivered" in footnote.get_text() and "more warnings in the report" in footnote.get_text()

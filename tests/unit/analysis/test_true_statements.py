@@ -152,7 +152,7 @@ def test_figure_of_a_program(tmp_path):
     axes = next(axes for axes in figure.axes if axes.get_ylabel())
     assert (axes.get_ylabel(), axes.get_xlim()) == ("Loss", (0, 50))
     assert axes.get_ylim()[0] <= 1 and axes.get_ylim()[1] >= 31
-    assert '2 workers, topology "sites", ' in figure.caption
+    assert "The workers run external programs. The network has 2 workers at 2 sites, with " in figure.setup
 
 
 def test_unequal_tuning(tmp_path):

@@ -121,7 +121,7 @@ def describe_off_scale(
     finals = _get_final_scores(steps)
     hidden = best.index[best < low if metric.higher_is_better else best > high]
     text = ", ".join(f"{names.get(label, label)} ({metric.format_value(finals[label], 1)})" for label in hidden)
-    return f"Off scale (final score): {text}" if text else ""
+    return f"off scale (final score): {text}" if text else ""
 
 
 def _get_final_scores(steps: pd.DataFrame) -> pd.Series[float]:

@@ -26,6 +26,7 @@ from testbed.analysis.figures.drawing.inline import InlineFigure
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, style_axes
 from testbed.analysis.measures.waiting.phases import PHASE_LABELS, PHASES
 from testbed.analysis.text.caption import format_paper_caption
+from testbed.analysis.text.setup import format_setup
 from testbed.record.results import Results
 
 PAGE_WIDTH, COLUMN_WIDTH = 7.0, 3.3
@@ -51,8 +52,23 @@ class PaperFigure(InlineFigure):
     """Figure with a caption that is stored separately from the image."""
 
     caption: str = ""
+    """Two or three sentences: the finding, what the figure shows, and its key."""
     short_caption: str = ""
-    """The finding and the key, without the setup. Empty if the image has a title."""
+    """The caption for a notebook. Empty if the image has a title."""
+    source: Results | Comparison | None = None
+    """The runs that the figure shows."""
+
+    @property
+    def setup(self) -> str:
+        """The paragraph on the setup and the caveats of those runs."""
+        if self.source is None:
+            return ""
+        return format_setup(self.source, self.caption)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave the runs out of a pickled figure."""
+        state: Any = super().__getstate__()
+        return {**state, "source": None}
 
     def _ipython_display_(self) -> None:
         """Display the figure in a notebook, below its short caption."""
@@ -71,15 +87,24 @@ def create_figure(
 ) -> PaperFigure:
     """Create a figure with constrained layout. `height` and `width` are in inches.
 
-    The caption consists of `title`, `notes`, the experimental setup and any warnings.
+    The caption consists of `title` and `notes`; see `format_paper_caption`.
     """
     figure = PaperFigure(figsize=(width, height), facecolor="white", layout="constrained")
     FigureCanvasAgg(figure)
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.04, h_pad=0.04)
     figure.caption = format_paper_caption(results, title, notes)
-    figure.short_caption = " ".join(f"{text.strip().rstrip('.')}." for text in (title, *notes) if text.strip())
+    figure.short_caption = figure.caption
+    figure.source = results
     return figure
+
+
+def set_caption(figure: PaperFigure, finding: str, notes: Sequence[str]) -> None:
+    """Replace the caption of a figure, if it depends on what was drawn."""
+    assert figure.source is not None
+    figure.caption = format_paper_caption(figure.source, finding, notes)
+    if figure.short_caption:
+        figure.short_caption = figure.caption
 
 
 def add_panels(fig: FigureLike, count: int, columns: int, **kwargs: Any) -> list[Axes]:

@@ -1,4 +1,4 @@
-"""Layout of screen figures: a one-line title, the panels and a short footnote. The setup is in the caption."""
+"""Layout of screen figures: a one-line title, the panels and a short footnote."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def create_screen_figure(
         results: Runs that the figure shows.
         title: Text above the panels.
         height: Height of the subfigure in inches.
-        notes: Sentences for the caption.
+        notes: The rest of the caption; see `format_paper_caption`.
         width: Width in inches.
         font_scale: Factor for the font sizes of the title and the footnote.
         key: Short explanation of the symbols, for the footnote.
@@ -63,6 +63,7 @@ def create_screen_figure(
     top_height, bottom_height = 0.08 + 1.4 * large * len(heading) / 72, 0.06 + 1.5 * small * len(lines) / 72
     figure = PaperFigure(figsize=(width, top_height + height + bottom_height), facecolor="white", layout="constrained")
     figure.caption = format_paper_caption(comparison, title, notes)
+    figure.source = comparison
     engine: Any = figure.get_layout_engine()
     engine.set(w_pad=0.08)
     FigureCanvasAgg(figure)

@@ -61,19 +61,18 @@ def get_outcome_style(label: str, style: Style, summary: Summary) -> dict[str, A
 
 
 def describe_curves(summary: Summary) -> list[str]:
-    """Return the sentences of a caption that explain the lines and the markers."""
-    sentences = []
+    """Return the clauses of a caption that explain the lines and the markers."""
+    clauses = []
     place = "where the target is reached"
     if summary.sustain > 1:
         place += f" and held for {summary.sustain} evaluations"
     if any(row.num_seeds > 1 for row in summary.algorithms):
-        sentences.append("Lines show the median over seeds and bands the range; a finished run keeps its last score")
-        place += " (median over seeds)"
+        clauses.append("lines show the median over seeds and bands the range, with finished runs at their last score")
     if summary.leaders or summary.winning_control:
-        sentences.append(f"Filled markers show {place}")
+        clauses.append(f"filled markers show {place}")
     if _list_missed(summary):
-        sentences.append("Hollow markers end the curves that miss the target")
-    return sentences
+        clauses.append("hollow markers end the curves that miss the target")
+    return clauses
 
 
 def _list_missed(summary: Summary) -> list[str]:

@@ -35,6 +35,6 @@ def average_similar_workers(counts: pd.DataFrame) -> pd.DataFrame:
 
 
 def describe_groups(count: int) -> str:
-    """Return a caption's note on how `count` workers are grouped, or "" if they are not."""
+    """Return a caption's clause on how `count` workers are grouped, or "" if they are not."""
     size = -(-count // MAX_WORKERS)
-    return f"The {count:,} workers that took part are shown in groups of {size:,}." if size > 1 else ""
+    return f"the {count:,} workers that took part are shown in groups of {size:,}" if size > 1 else ""

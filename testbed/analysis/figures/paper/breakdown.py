@@ -36,11 +36,11 @@ def plot_breakdown(results: Results | Comparison, width: float = PAGE_WIDTH) -> 
     workers = [worker for worker in spec.network.workers if worker in recorded]
     names = list(dict.fromkeys(group_workers(workers).values()))
     notes = [
-        "A worker waits whenever it does not compute. Own transfers: a message to or from it is in flight.",
+        "A worker waits whenever it does not compute, and its own transfers are the messages to or from it",
         describe_groups(len(workers)),
     ]
     if results.done["seed"].nunique() > 1:
-        notes[0] += " Means over seeds."
+        notes.append("bars show means over seeds")
     columns = COLUMNS if width == PAGE_WIDTH else NARROW_COLUMNS
     rows = -(-len(means) // columns)
     row_height = min(0.3 + min(0.13 * len(workers), 2.5), MAX_HEIGHT / rows)

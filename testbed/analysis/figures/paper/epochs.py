@@ -33,7 +33,8 @@ def plot_epochs(results: Results | Comparison, width: float = PAGE_WIDTH) -> Pap
         return None
     seeds = max(row.num_seeds for row in ranked)
     notes = ["At constant throughput, their product is the time to target"]
-    notes += [f"Dots show seeds, bars the median and lines {describe_interval(seeds)}"] if seeds > 1 else []
+    if seeds > 1:
+        notes.append(f"dots show seeds, bars the median and lines {describe_interval(seeds)}")
     columns = 2 if width == PAGE_WIDTH else 1
     height = (0.5 + 0.18 * len(ranked)) * 2 / columns
     epoch_times = {row.algorithm: (row.epoch_times, row.epoch) for row in ranked if row.epoch}

@@ -42,10 +42,10 @@ def plot_local_steps(results: Results | Comparison, width: float = PAGE_WIDTH) -
     if not tables:
         return None
     seeds = sorted({int(results.done[results.done["algorithm"] == label]["seed"].iloc[0]) for label in tables})
-    notes = f"Seed {', '.join(map(str, seeds))}. Per-worker medians are on the right."
+    notes = [f"The panels show seed {', '.join(map(str, seeds))}, with each worker's median on the right"]
     hparams = {styles[label].name: spec.algorithm.hyper for (label, _), spec in results.specs.items()}
     if fixed := [f"{name} {params[STEPS_PARAM]}" for name, params in hparams.items() if STEPS_PARAM in params]:
-        notes += f" Configured local steps: {', '.join(fixed)}"
+        notes.append(f"configured local steps: {', '.join(fixed)}")
     num_workers = max(len(steps) for steps in tables.values())
     title = _format_title({styles[label].name: steps for label, steps in tables.items()})
     fig = paper.create_figure(
@@ -53,7 +53,7 @@ def plot_local_steps(results: Results | Comparison, width: float = PAGE_WIDTH) -
         title,
         0.3 + len(tables) * (0.4 + 0.14 * min(num_workers, MAX_WORKERS)),
         width,
-        [notes, describe_groups(num_workers)],
+        [*notes, describe_groups(num_workers)],
     )
     tables = {label: average_workers(steps) for label, steps in tables.items()}
     norm = _build_norm(tables)

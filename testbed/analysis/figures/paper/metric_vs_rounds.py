@@ -29,11 +29,8 @@ def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WID
     summary = comparison.summary
     metric = summary.metric
     styles = get_styles(results)
-    notes = "A round is one model update, which may apply a single gradient or many local steps of every worker."
     title = _format_title(summary.with_display_names())
-    fig = paper.create_figure(
-        comparison, title, 2.5 if width == PAGE_WIDTH else 3.8, width, [notes, *describe_curves(summary)]
-    )
+    fig = paper.create_figure(comparison, title, 2.5 if width == PAGE_WIDTH else 3.8, width)
     grid = paper.add_panels(fig, len(X_LABELS), len(X_LABELS) if width == PAGE_WIDTH else 1, sharey=True)
     for axes, (column, x_label) in zip(grid, X_LABELS.items(), strict=True):
         draw_curves(axes, comparison.get_curves(column), styles)
@@ -43,8 +40,9 @@ def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WID
     set_score_axis(grid[0], steps, metric, horizon.target)
     for axes, column in zip(grid, X_LABELS, strict=True):
         mark_outcomes(axes, comparison.get_curves(column), styles, summary)
-    if off_scale := describe_off_scale(steps, grid[0].get_ylim(), metric, get_display_names(results)):
-        fig.caption += f" {off_scale}."
+    subject = "A round is one model update, which may apply a single gradient or many local steps of every worker"
+    off_scale = describe_off_scale(steps, grid[0].get_ylim(), metric, get_display_names(results))
+    paper.set_caption(fig, title, [subject, *describe_curves(summary), off_scale])
     fig.supylabel(capitalise(metric.label), fontsize=LABEL_SIZE)
     paper.add_legend(fig, [*make_curve_handles(comparison).values(), make_target_handle(summary.short_goal)])
     return fig

@@ -27,7 +27,7 @@ from testbed.analysis.figures.peer_selection import plot_peer_selection
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.figures.traffic import plot_traffic
 from testbed.analysis.guard import ErrorGuard
-from testbed.analysis.text.latex import escape_latex
+from testbed.analysis.text.latex import format_figure
 from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 
@@ -69,26 +69,28 @@ def write_figures(plots: Mapping[str, PlotFunction], out_dir: Path) -> list[Path
 
     Page-width figures go to `out_dir`, and column-width figures to its `column` subdirectory.
     """
-    guard = ErrorGuard()
     paths = []
     for subdir, width in WIDTHS.items():
-        directory, environments = out_dir / subdir, []
-        for name, plot in plots.items():
-            with guard.attempt(f"{name}.pdf"):
-                figure = plot(width=width)
-                if figure is None:
-                    continue
-                finalise_layout(figure)
-                paths += [*save_figure(figure, directory, name), directory / f"{name}.txt"]
-                environments.append(_format_latex(name, figure.caption, "figure*" if width == PAGE_WIDTH else "figure"))
-        if environments:
-            paths.append(write_atomically(directory / "figures.tex", "\n".join(environments)))
+        directory = out_dir / subdir
+        written, captions = save_plots(plots, directory, width)
+        paths += written
+        floats = [format_figure(name, caption, is_wide=width == PAGE_WIDTH) for name, caption in captions.items()]
+        if floats:
+            paths.append(write_atomically(directory / "figures.tex", "\n".join(floats)))
     return paths
 
 
-def _format_latex(name: str, caption: str, kind: str) -> str:
-    r"""Return a LaTeX figure environment. The image must be on the \graphicspath."""
-    return (
-        f"\\begin{{{kind}}}\n  \\centering\n  \\includegraphics{{{name}}}\n"
-        f"  \\caption{{{escape_latex(caption)}}}\n  \\label{{fig:{name}}}\n\\end{{{kind}}}\n"
-    )
+def save_plots(plots: Mapping[str, PlotFunction], directory: Path, width: float) -> tuple[list[Path], dict[str, str]]:
+    """Write the figures that have data at one width, and return their paths and their captions by file stem."""
+    guard = ErrorGuard()
+    paths = []
+    captions = {}
+    for name, plot in plots.items():
+        with guard.attempt(f"{name}.pdf"):
+            figure = plot(width=width)
+            if figure is None:
+                continue
+            finalise_layout(figure)
+            paths += [*save_figure(figure, directory, name), directory / f"{name}.txt"]
+            captions[name] = figure.caption
+    return paths, captions

@@ -37,14 +37,18 @@ def plot_speedups(results: Results | Comparison, baseline: str = "", width: floa
     factors = {row.algorithm: row.speedup for row in rows if row.algorithm != base}
     others, num_seeds = list(factors), max(row.num_seeds for row in rows)
     ends = [end for speedup in factors.values() if speedup for end in speedup.interval or ()]
-    notes = f"Whiskers show {RATIO_INTERVAL_NAME}." if num_seeds > 1 else "Single seed."
+    notes = ["Bars show the speedup in time to target with one seed"]
+    if num_seeds > 1:
+        notes = [f"Bars show the speedup in median time to target, and whiskers {RATIO_INTERVAL_NAME}"]
     if any(speedup is not None and speedup.bound for speedup in factors.values()):
-        notes += " Arrows mark bounds: the algorithm or the baseline missed the target."
+        notes.append("arrows mark bounds, where the algorithm or the baseline missed the target")
     if 0 in ends or math.inf in ends:
-        notes += " A whisker that ends in an arrow is unbounded, because some runs missed the target."
+        notes.append("a whisker that ends in an arrow is unbounded, because some runs missed the target")
     best = rows[0].algorithm
     title = _format_title(styles[best].name, factors.get(best), styles[base].name, comparison.summary.goal)
-    fig = paper.create_figure(comparison, title, 0.45 + 0.2 * len(others), width, [notes])
+    if comparison.summary.is_untuned:
+        title += " (untuned)"
+    fig = paper.create_figure(comparison, title, 0.45 + 0.2 * len(others), width, notes)
     (axes,) = paper.add_panels(fig, 1, 1)
     set_speedup_axis(axes, [*ends, *(speedup.factor for speedup in factors.values() if speedup)])
     for row, label in enumerate(others):

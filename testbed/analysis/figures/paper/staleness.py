@@ -31,12 +31,13 @@ def plot_staleness(results: Results | Comparison, width: float = PAGE_WIDTH) -> 
     bin_width = max(1, -(-int(end + 1) // MAX_BINS))
     edges = np.arange(0, end + 1 + bin_width, bin_width) - 0.5  # centre the bins on integers
     maximum = max(values.max() for values in samples.values())
-    notes = "Staleness: number of global model updates between a worker's pull and the application of its update."
-    notes += f" The last bin includes all larger values, up to {maximum:g}." if maximum > edges[-1] else ""
+    notes = ["Staleness counts the global model updates between a worker's pull and the application of its update"]
+    if maximum > edges[-1]:
+        notes.append(f"the last bin includes all larger values, up to {maximum:g}")
     medians = {label: float(np.median(values)) for label, values in samples.items()}
     styles = get_styles(results)
     title = "Median staleness: " + ", ".join(f"{styles[label].name} {value:g}" for label, value in medians.items())
-    fig = paper.create_figure(comparison, title, 0.45 + 0.95 * len(samples), width, [notes])
+    fig = paper.create_figure(comparison, title, 0.45 + 0.95 * len(samples), width, notes)
     grid = paper.add_panels(fig, len(samples), 1, sharex=True)
     for axes, (label, values) in zip(grid, samples.items(), strict=True):
         clipped = np.minimum(values, edges[-1] - bin_width / 2)

@@ -15,7 +15,7 @@ from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH
 from testbed.analysis.figures.drawing.styles import BLACK, LOG_SCALE_RATIO, get_styles
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, describe_interval
 from testbed.analysis.text.axis_labels import format_time_label
-from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.headline import format_title
 from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.results import Results
 
@@ -36,12 +36,14 @@ def plot_time_to_target(results: Results | Comparison, width: float = PAGE_WIDTH
     if not any(result.num_reached for result in summary.algorithms):
         return None
     seeds = max(result.num_seeds for result in summary.algorithms)
-    notes = [f"Dots show seeds, bars the median and lines {describe_interval(seeds)}" if seeds > 1 else "Single seed"]
+    notes = ["Dots show the time to target"]
+    if seeds > 1:
+        notes = [f"Dots show the time to target of each seed, bars the median and lines {describe_interval(seeds)}"]
     limits = {result.limit for result in summary.algorithms if result.num_reached < result.num_seeds}
     if limits:
         suffix = f"within {max(limits):g} s" if len(limits) == 1 else "before they ended"
-        notes.append(f"Hollow triangles mark runs that did not reach the target {suffix}")
-    title = format_headline(summary, brief=True, advice=False)
+        notes.append(f"hollow triangles mark runs that did not reach the target {suffix}")
+    title = format_title(summary)
     fig = paper.create_figure(comparison, title, 0.5 + 0.18 * len(summary.algorithms), width, notes)
     (axes,) = paper.add_panels(fig, 1, 1)
     times = [time for result in summary.algorithms for time in result.times.values() if math.isfinite(time)]

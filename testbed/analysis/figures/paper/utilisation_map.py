@@ -77,9 +77,10 @@ def plot_utilisation_map(
     if run.controls:  # a control sends nothing, so all periods look the same
         periods = [(0.0, spec.horizon.time)]
     means = [average_utilisation(usage, *period) for period in periods]
-    notes = "Each half of a link shows the egress utilisation of the adjacent site. The layout is schematic."
+    notes = ["In this schematic map, each half of a link shows the egress utilisation of the adjacent site"]
     impaired = [find_impaired_ports(run, spec, *period) | find_slow_ports(rates, *period) for period in periods]
-    notes += " Red outlines: links changed by events." if any(impaired) else ""
+    if any(impaired):
+        notes.append("red outlines mark links that events changed")
     loads = usage.mean(axis=1).fillna(0).to_dict()
 
     def get_priority(link: Link) -> float:
@@ -87,7 +88,7 @@ def plot_utilisation_map(
 
     names, shown = get_leaf_labels(network), layout.reduce_network(network, get_priority)
     if len(shown.links) < len(network.links):
-        notes += f" The {len(shown.links)} busiest of {len(network.links):,} links are shown."
+        notes.append(f"the {len(shown.links)} busiest of {len(network.links):,} links are shown")
     points = layout.fit_layout(layout.compute_layout(shown), 2, 2)
     margin = 0.02 if len(points) > MAX_SITE_LABELS else 0.3
     paths = dict(zip(shown.links, layout.route_links(shown.links, points, 0.05, margin), strict=True))
@@ -100,9 +101,9 @@ def plot_utilisation_map(
     size, unit = layout.choose_link_unit(shown.links, scale)
     font_size = 0.17 if width == PAGE_WIDTH else 0.3  # in the units of the map
     labels = layout.label_links(paths, get_priority, boxes, font_size, lambda rate: format_range([rate / scale / size]))
-    notes += f" Numbers are configured bandwidths in {unit}."
+    notes.append(f"numbers are configured bandwidths in {unit}")
     rows = -(-len(periods) // (COLUMNS if width == PAGE_WIDTH else NARROW_COLUMNS))
-    fig = paper.create_figure(comparison, _format_title(run, periods, means), 0.35 + 1.7 * rows, width, [notes])
+    fig = paper.create_figure(comparison, _format_title(run, periods, means), 0.35 + 1.7 * rows, width, notes)
     grid = paper.add_panels(fig, len(periods), -(-len(periods) // rows))
     maximum = float(np.nanmax(means)) or 1.0
     titles = _format_periods(periods)

@@ -22,7 +22,10 @@ from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.record.results import Results
 
-NOTES = ["Dashed: ideal link (transfer time = size / bandwidth, without latency or packet loss)"]
+NOTES = [
+    "The curves show compute utilisation against bandwidth",
+    "dashed lines are an ideal link, whose transfer time is size / bandwidth, without latency or packet loss",
+]
 IDEAL_DASH = (0, (3, 2))
 """Dash pattern of the ideal-link curves."""
 Panels = Mapping[str, Mapping[str, BandwidthCurve]]
@@ -36,7 +39,9 @@ def plot_bandwidth_screen(sweep: SweepSummary, example: Results | Sequence[Resul
     columns, rows = _get_grid_shape(panels)
     setup, finding = describe_setup(sweep, example), _format_title(sweep)
     title = finding if len(finding) <= MAX_TITLE_CHARS else "Compute utilisation against bandwidth"
-    fig = create_screen_figure(setup, title, 0.4 + 1.9 * rows, [finding, *NOTES] if title != finding else NOTES)
+    fig = create_screen_figure(setup, title, 0.4 + 1.9 * rows)
+    assert isinstance(fig.figure, PaperFigure)
+    paper.set_caption(fig.figure, finding, NOTES)
     draw_panels(fig, panels, columns, sweep.display_names)
     return fig.figure
 

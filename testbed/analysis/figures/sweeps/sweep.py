@@ -27,8 +27,7 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_time_label
 from testbed.analysis.text.caption import describe_setup
-from testbed.analysis.text.headline import format_headline
-from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.analysis.text.sweep import format_sweep_title
 from testbed.record.results import Results
 
 COLUMNS = 3
@@ -41,21 +40,23 @@ MAX_HEIGHT = 8.5
 def plot_sweep_screen(summary: SweepSummary, reference: Results | Sequence[Results]) -> Figure:
     """Plot the screen figure of a sweep. The matrix axis with the most values becomes the x-axis.
 
-    `reference` holds the results of all configurations, or only of the first, and supplies the setup for the caption.
+    `reference` holds the results of all configurations, or only of the first, and supplies the figure's `setup`.
     """
     if summary.bandwidth_curves:
         return plot_bandwidth_screen(summary, reference)
     setup, title, notes = _describe_sweep(summary, reference)
     height = get_grid_height(summary) if summary.winners_only else 0.6 + 2.1 * -(-_count_panels(summary) // COLUMNS)
-    heading, _, rest = title.partition(". ")  # further sentences qualify the first
+    heading = title
     if len(heading) > MAX_TITLE_CHARS:
-        heading, rest = f"Time to {summary.goal} in {len(summary.configs)} configurations", title
+        heading = f"Time to {summary.goal} in {len(summary.configs)} configurations"
     key = ""
     if summary.winners_only:
         key = GRID_KEY
     elif setup.results.done["seed"].nunique() > 1:
         key = "Medians over seeds"
-    fig = create_screen_figure(setup, heading, height, [rest, *notes], key=key)
+    fig = create_screen_figure(setup, heading, height, key=key)
+    assert isinstance(fig.figure, PaperFigure)
+    paper.set_caption(fig.figure, title, notes)
     _draw_panels(fig, summary, COLUMNS)
     return fig.figure
 
@@ -83,24 +84,20 @@ def _count_panels(summary: SweepSummary) -> int:
 def _describe_sweep(summary: SweepSummary, reference: Results | Sequence[Results]) -> tuple[Comparison, str, list[str]]:
     """Return the setup that the caption describes, the title and the caption notes."""
     num_seeds = max(result.num_seeds for _, config in summary.configs for result in config.algorithms)
-    notes = [f"Markers show the median and whiskers {describe_interval(num_seeds)}."] if num_seeds > 1 else []
+    notes = ["Markers show the time to target"]
+    if num_seeds > 1:
+        notes = [f"Markers show the median time to target, and whiskers {describe_interval(num_seeds)}"]
     if any(math.isinf(result.time.value) for _, config in summary.configs for result in config.algorithms):
-        notes.append("Hollow markers at the top: target not reached.")
+        notes.append("hollow markers at the top missed the target")
     if any(config.stalls for _, config in summary.configs):
-        notes.append("Crosses: at least one run stalled.")
+        notes.append("crosses mark stalled runs")
     if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.configs):
-        notes.append("Missing markers: no finished run.")
+        notes.append("a missing marker has no finished run")
     if summary.winners_only:
-        notes = ["Cells show the algorithm with the shortest time to target, and bars that time."]
+        notes = ["Cells show the algorithm with the shortest time to target, and bars that time"]
         if any(len(config.leaders) != 1 or not config.winners for _, config in summary.configs):
-            notes.append("Cells without a blue bar have no clear winner.")
-    return describe_setup(summary, reference), _format_finding(summary), notes
-
-
-def _format_finding(summary: SweepSummary) -> str:
-    if len(summary.configs) == 1:
-        return format_headline(summary.configs[0][1], brief=True, advice=False)
-    return format_sweep_headline(summary, brief=True)
+            notes.append("cells without a blue bar have no clear winner")
+    return describe_setup(summary, reference), format_sweep_title(summary), notes
 
 
 def _draw_panels(fig: FigureLike, summary: SweepSummary, columns: int) -> None:

@@ -46,7 +46,7 @@ def plot_sweep_curves(summary: SweepSummary, configs: Configurations) -> Figure:
     title = f"Learning curves by {' and '.join(summary.axes)}"
     height = 0.6 + 1.8 * math.ceil(len(labels) / COLUMNS)
     key = "Median and range over seeds; the black line is the target"
-    fig = create_screen_figure(describe_setup(summary, results), title, height, key=key)
+    fig = create_screen_figure(describe_setup(summary, results), title, height, [key], key=key)
     panels = dict(zip(labels, paper.add_panels(fig, len(labels), COLUMNS, sharey=True), strict=True))
     handles = {}
     for (values, comparison), colour, dashes in zip(configs, CONFIG_COLOURS, cycle(DASHES), strict=False):

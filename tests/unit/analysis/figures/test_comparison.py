@@ -50,7 +50,7 @@ def test_output_is_reproducible(tmp_path: Path) -> None:
     assert [path.read_bytes() for path in first] == [path.read_bytes() for path in second]
     assert first[0].read_bytes().startswith(b"\x89PNG") and first[1].read_bytes().startswith(b"%PDF")
     assert b"CreationDate" not in first[1].read_bytes()
-    assert "Network: 2 workers, star" in (tmp_path / "one/time_to_accuracy.txt").read_text()
+    assert (tmp_path / "one/time_to_accuracy.txt").read_text().startswith("FedAvg reaches 80% first, in 22 s. The")
     assert "matplotlib.pyplot" not in sys.modules
 
 
@@ -268,6 +268,6 @@ def test_footnote_quotes_a_warning_of_any_length(repeats: int, width: float, tmp
     (footnote,) = figure.subfigs[2].texts
     shown = " ".join(footnote.get_text().split())
     assert shown.startswith(text[:400].strip()) and "3 seeds" in shown
-    assert ("(continued in the caption)" if repeats == 200 else f"{text}.") in shown
+    assert ("(continued in the report)" if repeats == 200 else f"{text}.") in shown
     box, footer = footnote.get_window_extent(), figure.subfigs[2].bbox
-    assert box.x1 <= footer.x1 and box.y1 <= footer.y1 and text in figure.caption
+    assert box.x1 <= footer.x1 and box.y1 <= footer.y1 and text in figure.setup

@@ -11,7 +11,7 @@ import pytest
 from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.figures.sweeps.sweep import plot_sweep
 from testbed.analysis.text.axis_labels import format_axis
-from testbed.analysis.text.caption import format_paper_caption
+from testbed.analysis.text.setup import format_setup
 from testbed.record import load_results
 from tests.support.result_factory import FakeRun, build_star
 
@@ -44,10 +44,11 @@ def test_sweep_caption_gives_ranges_and_no_advice(tmp_path: Path) -> None:
         }
         configs.append(({"rate": f"{rate} Mbit/s"}, replace(results, specs=specs)))
     figure = plot_sweep(summarise_sweep("x", configs), [results for _, results in configs])
-    caption = figure.caption.replace("\N{EN DASH}", "-")
-    for part in ("bandwidth (2 to 200 Mbit/s)", "star, 2-200 Mbit/s", "batch 16-64, lr 1e-05-0.1", "a 2-200 MB model"):
+    caption = f"{figure.caption} {figure.setup}".replace("\N{EN DASH}", "-")
+    ranges = ("(star), with 2-200 Mbit/s", "batch size 16-64, learning rate 1e-05-0.1", "a 2-200 MB model")
+    for part in ("bandwidth (2 to 200 Mbit/s)", *ranges):
         assert part in caption
-    assert "Not calibrated" in caption
+    assert "not calibrated" in caption
     assert not re.search(r"testbed|tune:|Hollow|[Ww]hiskers|first configuration|[A-Z]{5}", caption)
     assert (figure.get_supxlabel(), figure.get_supylabel()) == ("Bandwidth (Mbit/s)", "Time to 80% accuracy (s)")
 
@@ -56,7 +57,7 @@ def test_trial_caption_names_its_validation_data(tmp_path: Path) -> None:
     run_dir = FakeRun("fedavg", 1, [(10.0, 0.9)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
     specs = {key: replace(run, workload=replace(run.workload, validation=0.1)) for key, run in results.specs.items()}
-    assert "a held-out 10% of the training data" in format_paper_caption(replace(results, specs=specs), "")
+    assert "a held-out 10% of the training data" in format_setup(replace(results, specs=specs))
     (run_dir.path / "env.json").write_text('{"validation_data": "0123"}')
-    caption = format_paper_caption(replace(results, specs=specs), "")
+    caption = format_setup(replace(results, specs=specs))
     assert "the loader's validation split" in caption and "held-out" not in caption

@@ -72,7 +72,7 @@ def test_figures_describe_tuning(suite: Path) -> None:
     loaded = testbed.load(suite / "results/small")
     single = testbed.load(loaded.folder / "network=thin-links,training=short")
     for figure in (loaded.figure, single.figure):
-        assert "learning rates tuned on a held-out 10% of the training data" in figure.caption.lower()
+        assert "learning rates tuned on a held-out 10% of the training data" in figure.setup
 
 
 def test_page_lists_winners_with_explanation(suite: Path) -> None:

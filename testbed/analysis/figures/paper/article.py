@@ -1,0 +1,75 @@
+"""One LaTeX file with the main figures, the table, and the paragraph on the result, the setup and the caveats."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+
+from testbed.analysis.comparison import Comparison
+from testbed.analysis.exports import format_comparison_table, format_sweep_table
+from testbed.analysis.figures.drawing.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
+from testbed.analysis.figures.paper.render import EXPERIMENT_PLOTS, PlotFunction, save_plots
+from testbed.analysis.figures.sweeps.sweep import plot_sweep
+from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.caption import describe_setup
+from testbed.analysis.text.latex import escape_latex, format_figure
+from testbed.analysis.text.setup import format_paragraph
+from testbed.atomic_write import write_atomically
+from testbed.record.results import Results
+
+MAIN_PLOTS = ("over_time", "time_to_target", "speedups")
+"""The figures of an experiment that the file includes."""
+# After \begin{document}, LaTeX gives \documentclass and \usepackage the same meaning, which is to report an error.
+_PREAMBLE = r"""% Compile this file with pdflatex, or \input it with this directory on the \graphicspath.
+\ifx\documentclass\usepackage \let\finishresults\relax \else
+  \documentclass[COLUMNS]{article}
+  \usepackage[margin=0.75in]{geometry}
+  \usepackage{graphicx}
+  \IfFileExists{booktabs.sty}{\usepackage{booktabs}}{}
+  \setlength{\columnsep}{0.25in}
+  \makeatletter \def\fps@figure{!ht} \def\fps@table{!ht} \makeatother
+  \begin{document}
+  \def\finishresults{\end{document}}
+\fi
+"""
+
+
+def write_article(comparison: Comparison, out_dir: Path) -> list[Path]:
+    """Write an experiment's `results.tex`, its figures and `setup.txt`, and return the paths."""
+    plots: dict[str, PlotFunction] = {stem: partial(EXPERIMENT_PLOTS[stem], comparison) for stem in MAIN_PLOTS}
+    paths, floats = _save_figures(plots, out_dir, is_wide=False)
+    if comparison.costs:
+        floats.append(format_comparison_table(comparison))
+    return paths + _write_text(format_paragraph(comparison), floats, out_dir, "twocolumn")
+
+
+def write_sweep_article(sweep: SweepSummary, configs: Sequence[Results], out_dir: Path) -> list[Path]:
+    """Write a sweep's `results.tex`, its figure and `setup.txt`, and return the paths."""
+    has_panels = sum(len(values) > 1 for values in sweep.axes.values()) > 1
+    plots = {"sweep": partial(plot_sweep, sweep, configs)}
+    paths, floats = _save_figures(plots, out_dir, is_wide=has_panels or sweep.winners_only)
+    floats.append(format_sweep_table(sweep))
+    paragraph = format_paragraph(describe_setup(sweep, configs))
+    return paths + _write_text(paragraph, floats, out_dir, "onecolumn")  # two would defer the table to another page
+
+
+def _save_figures(plots: Mapping[str, PlotFunction], out_dir: Path, *, is_wide: bool) -> tuple[list[Path], list[str]]:
+    """Write figures, and return their paths and their LaTeX environments."""
+    if is_wide:
+        subdir = ""
+        width = PAGE_WIDTH
+    else:
+        subdir = "column"
+        width = COLUMN_WIDTH
+    paths, captions = save_plots(plots, out_dir / subdir, width)
+    return paths, [format_figure(name, text, is_wide=is_wide, directory=subdir) for name, text in captions.items()]
+
+
+def _write_text(paragraph: str, floats: Sequence[str], out_dir: Path, columns: str) -> list[Path]:
+    """Write the LaTeX file, and the paragraph as plain text. `columns` applies if the file is compiled on its own."""
+    parts = [_PREAMBLE.replace("COLUMNS", columns), f"{escape_latex(paragraph)}\n", *floats, "\\finishresults\n"]
+    return [
+        write_atomically(out_dir / "results.tex", "\n".join(parts)),
+        write_atomically(out_dir / "setup.txt", f"{paragraph}\n"),
+    ]

@@ -1,0 +1,147 @@
+"""The paragraph that accompanies figures and tables in a paper: the result, the setup and the caveats."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from testbed.analysis.comparison import Comparison
+from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.axis_labels import describe_axis
+from testbed.analysis.text.caption import (
+    MAX_WARNINGS,
+    SweepSetup,
+    describe_optimisers,
+    describe_replica_scores,
+    describe_seeds,
+    get_first_run,
+    join_sentences,
+    list_network_settings,
+    list_rules,
+    merge_descriptions,
+)
+from testbed.analysis.text.energy import describe_power
+from testbed.analysis.text.environment import describe_compute, describe_layout, describe_tcp, format_buffers
+from testbed.analysis.text.file_names import name_dataset, name_model, name_values, strip_paths
+from testbed.analysis.text.formatting import capitalise
+from testbed.analysis.text.headline import format_headline
+from testbed.analysis.text.job_cost import describe_assumptions
+from testbed.analysis.text.scores import describe_winner_score, name_score
+from testbed.analysis.text.sweep import format_sweep_headline
+from testbed.analysis.text.tuning import describe_tuning
+from testbed.analysis.text.workload import describe_model_size, describe_partition
+from testbed.listing import format_count, join_names
+from testbed.record.caveat import Caveat, select_caption_notes, select_caveats, sort_caveats
+from testbed.record.results import Results
+from testbed.spec.run import RunSpec
+
+CLOCKS = {
+    "virtual": "in virtual time on an emulated network with Linux TCP",
+    "sim": "on a simulated network",
+    "live": "in real time on an emulated network with Linux TCP",
+    "hosts": "on real hosts with Linux TCP",
+}
+
+
+def format_paragraph(results: Results | Comparison) -> str:
+    """State the headline, the setup, and the caveats in order of consequence. A sweep is given as a `SweepSetup`."""
+    comparison = Comparison.of(results)
+    if isinstance(comparison, SweepSetup):
+        headline = format_sweep_headline(comparison.sweep, brief=True, advice=False)
+    else:
+        headline = format_headline(comparison.summary, brief=True, advice=False)
+    return f"{strip_paths(headline)} {format_setup(comparison, headline)}".strip()
+
+
+def format_setup(results: Results | Comparison, headline: str = "") -> str:
+    """State the setup, and the caveats that are not in `headline`, without advice, file names or import paths."""
+    comparison = Comparison.of(results)
+    sentences = []
+    if comparison.results.specs and not comparison.results.done.empty:
+        sentences += _describe_settings(comparison)
+    sentences += _list_caveats(comparison.caveats, headline)
+    text = join_sentences(sentences)
+    if isinstance(comparison, SweepSetup):
+        for axis, values in comparison.sweep.axes.items():
+            for value, name in zip(values, name_values(values), strict=True):
+                text = text.replace(f"{axis}={value}", f"{axis}={name}")  # the scope of a caveat
+    text = text.replace("Simulated times. Not calibrated", "The simulated times are not calibrated")
+    return strip_paths(text)
+
+
+def _describe_settings(comparison: Comparison) -> list[str]:
+    comparisons = [comparison]
+    sentences = []
+    if isinstance(comparison, SweepSetup):
+        comparisons = comparison.configs
+        sentences += _describe_axes(comparison.sweep, len(comparisons))
+    configs = [item.results for item in comparisons]
+    runs = list(map(get_first_run, configs))
+    ignored = {setting for item in comparisons for setting in item.ignored_settings}
+
+    layout = merge_descriptions(describe_layout(run.network) for run in runs)
+    settings = ", ".join(list_network_settings(configs, ignored))
+    sentences += [
+        _describe_training(configs),
+        f"The network has {layout}, with {settings}".removesuffix(", with "),
+        _describe_clock(runs, ignored),
+        _describe_runs(comparisons),
+        capitalise("; ".join(list_rules(configs))),
+    ]
+    if isinstance(comparison, SweepSetup):
+        summaries = comparison.sweep.configs
+        scores = name_score(summaries[0][1])
+    else:
+        summaries = (({}, comparison.summary),)
+        scores = describe_winner_score(comparison.summary) or name_score(comparison.summary)
+    scores = scores or describe_replica_scores(configs[0])
+    return [*sentences, scores, describe_power(configs[0]), describe_assumptions(summaries)]
+
+
+def _describe_axes(sweep: SweepSummary, num_described: int) -> list[str]:
+    sentences = []
+    if varied := [describe_axis(axis, values) for axis, values in sweep.axes.items() if len(values) > 1]:
+        sentences.append(f"The configurations differ in {join_names(varied)}")
+    if num_described < len(sweep.configs):
+        sentences.append("The following setup is that of the first configuration")
+    return sentences
+
+
+def _describe_training(configs: Sequence[Results]) -> str:
+    runs = [run for results in configs for run in results.specs.values()]
+    workloads = [run.workload for run in runs if not run.algorithm.programs]
+    if not workloads:
+        return "The workers run external programs"
+    if all(workload.parameters for workload in workloads):
+        return f"The model has {merge_descriptions(map(describe_model_size, workloads))}, and is timed but not trained"
+    models = " or ".join(dict.fromkeys(name_model(workload.model) for workload in workloads))
+    datasets = " or ".join(dict.fromkeys(name_dataset(workload.data) for workload in workloads))
+    splits = " or ".join(dict.fromkeys(describe_partition(item.partition, item.partition_by) for item in workloads))
+    return f"The workers train {models} on {datasets} ({splits}), with {describe_optimisers(configs)}"
+
+
+def _describe_clock(runs: Sequence[RunSpec], ignored: Collection[str]) -> str:
+    clock = CLOCKS.get(runs[0].engine, f"on {runs[0].engine}")
+    tcp = merge_descriptions(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
+    compute = merge_descriptions(describe_compute(run.compute) for run in runs)
+    return f"Times are measured {clock} ({tcp}), with {compute}"
+
+
+def _describe_runs(comparisons: Sequence[Comparison]) -> str:
+    text = f"The runs use {describe_seeds(*comparisons)}"
+    if tuning := merge_descriptions(describe_tuning(item.results) for item in comparisons):
+        text += f", and {tuning}"
+    return text
+
+
+def _list_caveats(caveats: Collection[Caveat], headline: str) -> list[str]:
+    caveats = sort_caveats(caveats)
+    problems = select_caveats(caveats, headline=headline)
+    sentences = [caveat.text for caveat in problems[:MAX_WARNINGS]]
+    if others := problems[MAX_WARNINGS:]:
+        sentences.append(f"The report has {format_count(len(others), 'more warning')}")
+    for note in select_caption_notes(caveats):
+        if note.subject:  # it may start with a name, whose case must stay
+            sentences.append(note.text)
+        else:
+            sentences.append(capitalise(note.text))
+    return sentences
