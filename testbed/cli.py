@@ -90,7 +90,7 @@ def parse_global_options(
 ) -> None:
     """Distributed training over emulated wide-area networks, in virtual time.
 
-    Start with `testbed run default` or `testbed new experiment first.yaml`.
+    Start with `testbed run default` or `testbed new experiment demo.yaml`.
     """
 
 

@@ -64,7 +64,7 @@ def new_algorithm(
 
 @new.command("experiment", cls=_ExperimentCommand)
 def new_experiment(
-    file: Annotated[Path, typer.Argument(help="Output file, such as first.yaml.", show_default=False)],
+    file: Annotated[Path, typer.Argument(help="Output file, such as demo.yaml.", show_default=False)],
     template: Annotated[str, typer.Option("--template", "--like", help="Built-in experiment to copy.")] = "template",
 ) -> None:
     """Create a working experiment file and its JSON Schema."""

@@ -129,7 +129,7 @@ def create_experiment(file: Path, template: str) -> Path:
     if template not in paths:
         raise TemplateError(format_unknown(template, "a built-in experiment", paths))
     if not file.name:
-        raise TemplateError("expected a file name such as first.yaml")
+        raise TemplateError("expected a file name such as demo.yaml")
     file = file if file.suffix else file.with_suffix(".yaml")
     text = paths[template].read_text(encoding="utf-8").replace(f"experiments/{template}.yaml", str(file))
     text = re.sub(r"^name: .*\n+", "", text, flags=re.MULTILINE)  # the copy has its own results

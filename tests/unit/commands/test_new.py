@@ -144,7 +144,7 @@ def test_new_experiment_falls_back_to_bundled_dataset(
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ([""], "expected a file name such as first.yaml"),
+        ([""], "expected a file name such as demo.yaml"),
         (["existing.yaml"], "existing.yaml already exists; choose another name"),
         (["existing.yaml/x"], "cannot write existing.yaml"),
         (["x", "--like", "quickstar"], '"quickstar" is not a built-in experiment; did you mean "quickstart"?'),
