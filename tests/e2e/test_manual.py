@@ -14,6 +14,8 @@ from tests.support.cli import VENV_PATH, run_cli, run_without_report
 from tests.support.manual import PAGES, apply_diff, iter_blocks
 from tests.support.orphans import ROOT
 
+TUTORIAL = ROOT / "docs" / "first-experiment.md"
+"""The page that test_first_experiment.py runs."""
 RUNNABLE_PAGES = [
     page for page in PAGES if any(block.runnable and block.language in ("sh", "python") for block in iter_blocks(page))
 ]
@@ -28,9 +30,13 @@ def test_guides_are_run() -> None:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("page", RUNNABLE_PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [page for page in RUNNABLE_PAGES if page != TUTORIAL], ids=lambda page: page.name)
 def test_page_examples_run(page: Path, tmp_path: Path) -> None:
-    """Block quotes on the page must appear in the output of its commands."""
+    run_page(page, tmp_path)
+
+
+def run_page(page: Path, tmp_path: Path) -> None:
+    """Run a page's examples. Its block quotes must appear in the output of its commands."""
     output = ""
     for block in iter_blocks(page):
         if block.file:
