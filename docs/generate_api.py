@@ -29,6 +29,17 @@ DETAILED = {
     "testbed.api": ["Algorithm", "Message", "Node", "Range"],
 }
 """The names that users call directly, by module. All others get only their signature and summary."""
+COMMON_CLASSES = {
+    "Comparison",
+    "FederatedClient",
+    "FederatedServer",
+    "Group",
+    "Listener",
+    "Optimiser",
+    "Rounds",
+    "Task",
+}
+"""The other classes whose methods have a summary. The methods of the rest have only a signature."""
 OBVIOUS_WORDS = 2
 """Length up to which the description of a parameter, such as "Worker name.", only repeats its name."""
 MIXINS = {"testbed.scripting.plots.Plots"}
@@ -42,7 +53,8 @@ be removed. Renamed internals, which `testbed/compat.json` lists, keep their old
 `DeprecationWarning`.
 
 `Algorithm`, `Node` and the names in `testbed` are described in detail. Most others have only a signature and a summary.
-Use `help()` for the full description of any class or function, and see its source for that of each attribute.
+`help()` gives the full description of a class or function, with what it returns and raises. The source describes each
+attribute.
 
 `testbed.Algorithm` and `testbed.Node` are aliases of the classes in `testbed.api`. Two classes are named `Results`.
 `testbed.Results` has the answer and the plots, whereas `testbed.record.Results` holds only the stored runs."""
@@ -66,7 +78,7 @@ def get_summary(member: Any) -> str:
 
 
 def format_docstring(member: Any) -> Iterator[str]:
-    """Yield the sections of a docstring as Markdown, without the parameters whose names explain them."""
+    """Yield the text and the examples of a docstring as Markdown, and the parameters that need an explanation."""
     for section in parse_docstring(member):
         kind = section.kind.value
         if isinstance(section.value, str):
@@ -74,15 +86,10 @@ def format_docstring(member: Any) -> Iterator[str]:
         elif kind == "admonition":
             yield f"**{section.title}**\n\n```text\n{section.value.description}\n```"
         elif kind == "parameters":
-            if items := [item for item in section.value if len(item.description.split()) > OBVIOUS_WORDS]:
+            items = [item for item in section.value if len(item.description.split()) > OBVIOUS_WORDS]
+            if items:
                 yield "**Parameters**"
                 yield "\n".join(format_item(item.name, item.description) for item in items)
-        elif kind == "raises":
-            yield "**Raises**"
-            yield "\n".join(format_item(item.annotation, item.description) for item in section.value)
-        else:
-            text = " ".join(item.description for item in section.value)
-            yield f"**{kind.capitalize()}:** {' '.join(text.split())}"
 
 
 def format_item(name: object, description: str) -> str:
@@ -141,8 +148,11 @@ def format_summary(name: str, member: Any) -> Iterator[str]:
     attributes, methods = list_children(member)
     if attributes:
         yield "**Attributes:** " + ", ".join(f"`{child.name}`" for child in attributes)
-    if methods:
-        yield "\n".join(format_item(get_signature(method), get_summary(method)) for method in methods)
+    summaries = {get_signature(method): get_summary(method) for method in methods}
+    if name in COMMON_CLASSES:
+        yield "\n".join(format_item(*item) for item in summaries.items())
+    elif methods:
+        yield "\n".join(f"* `{signature}`" for signature in summaries)
 
 
 def generate() -> str:

@@ -3,6 +3,10 @@
 A layer starts with a matrix product or convolution that uses new weights. It can be cut from the previous one where a
 single activation is all that later operators need of the earlier layers, so residual blocks stay whole. Of several such
 points, the one with the fewest bytes is chosen. Compute time is taken to be proportional to the FLOPs of products.
+
+Of a view, such as `output[:, -1]`, only the elements that later layers read are sent. An input that later layers read,
+such as a mask, is sent forward and has no gradient. First layers that are frozen or detached receive no gradient, and
+have no backward pass.
 """
 
 from __future__ import annotations
