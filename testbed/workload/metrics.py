@@ -222,6 +222,21 @@ def _score_class(name: str, actual: torch.Tensor, predicted: torch.Tensor, ranki
         return 2 * int((actual & predicted).sum()) / total if total else math.nan
     if actual.all() or not actual.any() or not ranking.isfinite().all():
         return math.nan
-    from sklearn.metrics import roc_auc_score  # slow to import
+    return compute_auc(actual.numpy(), ranking.double().numpy())
 
-    return float(roc_auc_score(actual.numpy(), ranking.double().numpy()))
+
+def compute_auc(is_positive: Array, scores: Array) -> float:
+    """Return the area under the ROC curve by the trapezoidal rule. Both classes must occur.
+
+    The result equals scikit-learn's, whose import takes longer than a short run.
+    """
+    _, levels = np.unique(-scores, return_inverse=True)  # tied scores share a threshold
+    negatives = np.bincount(levels, weights=~is_positive)
+    positives = np.bincount(levels, weights=is_positive)
+
+    # Consecutive equal steps form one trapezoid, which determines the rounding.
+    is_corner = np.ones(len(positives), bool)
+    is_corner[1:-1] = (negatives[1:-1] != negatives[2:]) | (positives[1:-1] != positives[2:])
+    false_rate = np.append(0, negatives.cumsum()[is_corner]) / negatives.sum()
+    true_rate = np.append(0, positives.cumsum()[is_corner]) / positives.sum()
+    return float(np.sum(np.diff(false_rate) * (true_rate[1:] + true_rate[:-1]) / 2))

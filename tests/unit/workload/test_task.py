@@ -19,6 +19,7 @@ from testbed.deprecated.caveats import list_workload_warnings
 from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.checks import describe_workload
+from testbed.workload.metrics import compute_auc
 from testbed.workload.objective import Objective
 from testbed.workload.task import score_majority
 from tests.support.cli import run_cli, run_without_report
@@ -397,3 +398,13 @@ def test_commands_describe_the_task_and_keep_its_caveats(tmp_path):
     logits = functional.linear(torch.tensor(test[["id", "x"]].to_numpy(np.float32)), weight, bias)
     expected = metrics.roc_auc_score(test["kind"] == "fraud", logits[:, 0] - logits[:, 1])
     assert comparison.results.metrics["auc"].iloc[-1] == pytest.approx(expected)
+
+
+def test_auc_equals_that_of_scikit_learn():
+    """Stored runs were scored by scikit-learn, so even the rounding must agree."""
+    rng = np.random.default_rng(0)
+    for _ in range(300):
+        size = rng.integers(2, 500)
+        is_positive = np.append(rng.random(size - 2) < rng.random(), [True, False])
+        scores = (rng.normal(size=size) + is_positive).round(rng.integers(-1, 6))
+        assert compute_auc(is_positive, scores) == metrics.roc_auc_score(is_positive, scores)
