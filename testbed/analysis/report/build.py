@@ -40,6 +40,7 @@ from testbed.analysis.report.plotly_helpers import DASH_NAMES, get_line_styles, 
 from testbed.analysis.report.section import SectionBuilder
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.report.sweep import format_configuration, list_plotted, plot_sweep
+from testbed.analysis.report.template_cache import TemplateCache
 from testbed.analysis.report.timelines import build_timelines
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.tables import convert_rows
@@ -145,7 +146,8 @@ def write_sweep_report(sweep: SweepSummary, comparisons: Sequence[Comparison], p
 def _get_environment() -> Environment:
     """Return the environment of the templates, which compiles each of them once."""
     loader = PackageLoader(str(__package__), "")
-    return Environment(loader=loader, autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True)
+    options: dict[str, Any] = {"autoescape": True, "trim_blocks": True, "lstrip_blocks": True}
+    return Environment(loader=loader, undefined=StrictUndefined, bytecode_cache=TemplateCache(options), **options)
 
 
 def _write_page(path: Path, sections: str, context: Mapping[str, Any], comparisons: Sequence[Comparison]) -> Path:

@@ -7,6 +7,7 @@ import os
 import platform
 from contextlib import suppress
 from functools import cache
+from glob import glob
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
@@ -59,8 +60,10 @@ def get_revisions(run: RunSpec) -> dict[str, str]:
 def hash_package() -> str:
     """Return a SHA-256 of the package's source. It is recorded for auditing and never makes a run stale."""
     digest = hashlib.sha256()
-    for file in filter(Path.is_file, sorted(PACKAGE.rglob("*.py"))):
-        digest.update(f"{file.relative_to(PACKAGE)}\0".encode() + file.read_bytes())
+    # Strings are several times as fast as paths here.
+    for name in sorted(glob("**/*.py", root_dir=PACKAGE, recursive=True), key=lambda name: name.split("/")):
+        with suppress(FileNotFoundError, IsADirectoryError), open(f"{PACKAGE}/{name}", "rb", buffering=0) as file:
+            digest.update(f"{name}\0".encode() + file.read())
     return digest.hexdigest()
 
 

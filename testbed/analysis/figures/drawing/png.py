@@ -12,6 +12,7 @@ from io import BytesIO
 import numpy as np
 from matplotlib.figure import Figure
 from matplotlib.image import imread
+from PIL import TiffImagePlugin  # noqa: F401  # otherwise, Pillow imports all its formats to find this one
 
 _SIGNATURE = b"\x89PNG\r\n\x1a\n"
 _BIT_DEPTH = 8
