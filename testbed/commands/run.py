@@ -25,6 +25,7 @@ from testbed.commands.options import (
 )
 from testbed.errors import UserError
 from testbed.listing import format_count
+from testbed.runner.shared_imports import share_imports
 from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo, echo_unwrapped
@@ -70,6 +71,10 @@ def run(
 
     For the hosts engine, start the same command on each of your machines, for example with torchrun.
     """
+    if not dry_run and not cluster:
+        share_imports(file, engine, settings or ())  # before anything imports NumPy
+
+    from testbed.engines.sim.libraries import preload_libraries
     from testbed.runner.captures import request_captures
     from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.fallback import run_with_fallback
@@ -93,7 +98,7 @@ def run(
     if dry_run:
         _list_runs(read(engine), results, options)
         return
-    with handle_interrupt(), debug_checks(pdb), allow_import_changes():
+    with handle_interrupt(), debug_checks(pdb), allow_import_changes(), preload_libraries():
         if ENGINES[engine or read(engine).first.engine].real_network:
             code = _run_on_hosts(partial(read, engine), execute, results, timeout)
         else:

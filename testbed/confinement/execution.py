@@ -187,6 +187,7 @@ def _send_outcome(call: Callable[[], object]) -> None:
 def run_confined(
     module: str, arguments: Sequence[str] = (), *, timeout: float, input: bytes = b"",
     env: Mapping[str, str] | None = None, cwd: Path | None = None, offline: bool = False, max_written_bytes: int = 0,
+    fork: bool = False,
 ) -> ModuleResult:  # fmt: skip
     """Run `python -m module` in confinement, and capture its output.
 
@@ -199,6 +200,7 @@ def run_confined(
         cwd: Its working directory, from which it then imports nothing.
         offline: Whether the network, Unix sockets and the testbed's cache are out of its reach.
         max_written_bytes: Total size of the discarded files to return, the smallest first.
+        fork: Whether a fork of this process may replace the new interpreter. `env` and `cwd` then do not apply.
     """
     if is_confined():
         return call_outside(
@@ -207,7 +209,7 @@ def run_confined(
         )  # fmt: skip
     stdout = bytearray()
     stderr = bytearray()
-    command = _build_command(_CHILD, [module], cwd)
+    command = [] if fork and _can_fork() else _build_command(_CHILD, [module], cwd)
     job = Job(
         partial(_run_module, module, arguments), (stdout.extend, stderr.extend), timeout, command,
         input, env, cwd, offline, max_written_bytes, on_restart=stdout.clear,

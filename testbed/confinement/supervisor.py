@@ -178,6 +178,11 @@ class Supervisor:
             ours.close()
             for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGCHLD):
                 signal.signal(number, signal.SIG_DFL)
+            if self._job.input is not None:
+                with tempfile.TemporaryFile() as stdin:
+                    stdin.write(self._job.input)
+                    stdin.seek(0)
+                    os.dup2(stdin.fileno(), 0)
             os.dup2(outputs[0], 1)
             os.dup2(outputs[1], 2)
             serve(channel.detach(), self._job.task)

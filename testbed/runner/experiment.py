@@ -48,6 +48,7 @@ from testbed.runner.tuner.tuning import (
 )
 from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.runner.validation.smoke_test import run_smoke_tests
+from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder
@@ -59,6 +60,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 PRELOAD_DELAY = 10.0
 """Seconds after which the plotting modules are preloaded if runs are still in progress."""
+MAX_SMALL_RUNS = 10
+"""Number of simulated runs up to which the smoke test is brief, since they soon report any later error themselves."""
 
 
 @dataclass(frozen=True)
@@ -210,7 +213,8 @@ def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[Ex
     if kernel is not None and kernel != planned_kernel:  # a new kernel makes runs stale
         plan = plan_experiment(sweep, results, options)
     if not options.pdb:  # the debugger needs the exception in a real run
-        run_smoke_tests(plan.specs, format_debug_hint(sweep.arguments))
+        is_small = len(plan.specs) <= MAX_SMALL_RUNS and all(ENGINES[run.engine].simulated for run in plan.specs)
+        run_smoke_tests(plan.specs, format_debug_hint(sweep.arguments), brief=is_small and not options.replace)
 
     # Stored results are moved aside last, so that a failed check leaves them in place.
     if isinstance(plan, ReplacementPlan):

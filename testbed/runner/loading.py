@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import os
 import shlex
 from collections.abc import Sequence
 from dataclasses import replace
@@ -14,8 +13,9 @@ from typing import TYPE_CHECKING
 from testbed.confinement.execution import confine_user_code
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
-from testbed.paths import EXPERIMENTS, NETWORKS
+from testbed.paths import NETWORKS
 from testbed.record.symlinks import check_symlinks
+from testbed.runner.builtin_experiments import find_builtin_experiment as find_builtin_experiment  # noqa: PLC0414
 from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
@@ -61,19 +61,6 @@ def read_experiment(
     arguments = tuple(mask_arguments([str(file), *words]))
     sweep = select_configs(replace(sweep, arguments=arguments, source=source), only)
     return sweep if results is None else open_results(sweep, results)
-
-
-def find_builtin_experiment(file: Path) -> Path | None:
-    """Return the built-in experiment that "default" or "experiments/default.yaml" means, unless a local file may."""
-    if os.path.isfile(file) or not file.name:
-        return None
-    if file.parts[0] == "experiments" and len(file.parts) > 1 and not os.path.exists("experiments"):
-        path = EXPERIMENTS.joinpath(*file.parts[1:])
-    elif len(file.parts) == 1 and not any(os.path.exists(f"{file}{suffix}") for suffix in (".yaml", ".yml")):
-        path = EXPERIMENTS / f"{file}.yaml"
-    else:
-        return None
-    return path if os.path.isfile(path) else None
 
 
 def install_builtin_datasets(sweep: Sweep) -> None:

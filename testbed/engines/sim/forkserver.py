@@ -13,7 +13,9 @@ from typing import IO, Any
 
 from testbed.compute.determinism import enable_determinism
 from testbed.engines.host.signals import defer_signals
+from testbed.engines.host.standby import use_standby
 from testbed.engines.host.workdirs import LOCK_FILE, find_orphaned_workdirs, find_socket_root, remove_workdir
+from testbed.engines.sim.libraries import request_libraries
 from testbed.locks import lock_file
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import list_slow_imports
@@ -22,18 +24,23 @@ MP_CONTEXT = multiprocessing.get_context("forkserver")
 PRELOAD_MODULES = (
     "testbed.engines.sim.process", "testbed.engines.sim.simulate", "testbed.engines.sim.evaluator",
     "testbed.compute.pool", "testbed.workload.partition.class_counts", "pyarrow.parquet", "pandas",
-    "testbed.engines.sim.warm_up",
+    "multiprocessing.popen_forkserver", "testbed.engines.sim.warm_up",
 )  # fmt: skip
 """Modules to preload. Arrow imports pandas when converting a list, which takes as long as a small run."""
 
 
 def start_server(runs: Iterable[RunSpec]) -> None:
-    """Start the fork server unless it is running. It loads in the background, in about half a second."""
+    """Start the fork server unless it is running. It loads in the background.
+
+    The server is the waiting copy of this process if there is one, and otherwise a new interpreter.
+    """
     enable_determinism()
-    modules = [*PRELOAD_MODULES, *list_slow_imports(runs)]
+    runs = list(runs)
+    modules = [*PRELOAD_MODULES, "readline", *list_slow_imports(runs)]  # each run's debugger imports readline
     MP_CONTEXT.set_forkserver_preload(["testbed.engines.sim.pause_gc", *modules, "testbed.engines.sim.freeze_heap"])
     resource_tracker.ensure_running()  # start it first, because doing so unblocks SIGINT
-    with defer_signals():  # children inherit a blocked SIGINT, so it cannot kill them before they ignore it
+    # Children inherit a blocked SIGINT, so it cannot kill them before they ignore it.
+    with request_libraries(runs), use_standby(), defer_signals():
         _lock_socket_dir(_create_socket_dir())
         forkserver.ensure_running()
     for path in find_orphaned_workdirs():

@@ -1,9 +1,13 @@
-"""The last module that the fork server preloads. Importing it excludes all existing objects from garbage collection.
+"""The last module that the fork server preloads, which completes the memory that all runs share.
 
-Otherwise, the server would spend a fifth of its CPU time on the collections at its exit.
+Importing it imports the runs' libraries, and then excludes all existing objects from garbage collection. Otherwise,
+the server would spend a fifth of its CPU time on the collections at its exit.
 """
 
 import gc
 
+from testbed.engines.sim.libraries import import_requested_libraries
+
+import_requested_libraries()
 gc.freeze()
 gc.enable()

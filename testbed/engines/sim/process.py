@@ -23,6 +23,7 @@ from testbed.compute.device import select_gpu
 from testbed.engines.host.resources import get_free_memory
 from testbed.engines.sim.debugger import Debugger
 from testbed.engines.sim.gc_tuning import throttle_gc
+from testbed.engines.sim.libraries import LIBRARY_VARIABLES
 from testbed.node.debugging import NodeLocator
 from testbed.node.tasks import format_task_error
 from testbed.record.output import OutputLog, capture_output
@@ -74,7 +75,7 @@ def execute_run(
     """
     if variables is not None:
         os.environ.clear()
-        os.environ.update(variables)
+        os.environ.update({**variables, **LIBRARY_VARIABLES})
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
     enable_determinism(run.torch.arithmetic)
     allocation = allocation or Allocation()

@@ -1,4 +1,4 @@
-"""Work that every simulated run would repeat. The fork server does it once, by importing this module."""
+"""Work that every simulated run would repeat. Importing this module does it once, before they are forked."""
 
 import sys
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import pickle
+import sys
 import tempfile
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from testbed.confinement.execution import run_confined
+from testbed.engines.host.standby import has_standby
 from testbed.errors import UserError
 from testbed.usercode.search import build_child_env
 
@@ -16,12 +18,14 @@ if TYPE_CHECKING:
 
 TIMEOUT = 60.0
 """Total timeout in seconds, including the import of torch. On timeout, the remaining algorithms are skipped."""
+BRIEF_SNAPSHOTS = 5
+"""Number of snapshots after which a brief test passes."""
 
 
-def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "") -> None:
+def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "", *, brief: bool = False) -> None:
     """Run each custom algorithm for about one second on the sim engine.
 
-    Other problems, such as deadlocks, are left for the real run to report.
+    Other problems, such as deadlocks, are left for the real run to report. A `brief` test covers only the first rounds.
 
     Raises:
         UserError: If an algorithm raises an exception. The message includes its source line, the last output, the
@@ -34,11 +38,17 @@ def run_smoke_tests(runs: Iterable[RunSpec], hint: str = "") -> None:
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
         result = run_confined(
             "testbed.runner.validation.smoke_test_main",
-            [scratch],
+            [scratch, str(BRIEF_SNAPSHOTS)] if brief else [scratch],
             input=request,
             env=build_child_env(),
             timeout=TIMEOUT,
+            fork=_can_fork(),
         )
     if errors := result.stdout.decode(errors="replace").split("\0")[:-1]:
         distinct = {error.partition("\n")[0]: error for error in errors}
         raise UserError("\n".join([*distinct.values(), hint]).rstrip())
+
+
+def _can_fork() -> bool:
+    """Return whether this process has the simulator's modules, and has run neither a data loader nor PyTorch."""
+    return has_standby() and "torch" not in sys.modules and sys.stdin is not None

@@ -2,10 +2,12 @@
 
 The test uses the experiment's network, workers and hyperparameters. Gradients are synthetic to keep the test fast,
 and failure injection is disabled. Each algorithm gets an empty working directory below the one given as the argument.
+A second argument limits each test to that number of snapshots.
 """
 
 from __future__ import annotations
 
+import math
 import os
 import pdb  # noqa: F401  # so that `set_breakpoint_hook` replaces its `set_trace`
 import pickle
@@ -67,13 +69,20 @@ class SyntheticObjective(Objective):
     raw_gradient = gradient
 
 
-def find_error(run: RunSpec, on_error: Callable[[Exception], None] = lambda error: None) -> str:
+def find_error(
+    run: RunSpec, on_error: Callable[[Exception], None] = lambda error: None, max_snapshots: float = math.inf
+) -> str:
     """Simulate a run briefly and return the algorithm's error message, or an empty string if it passes."""
     objective = SyntheticObjective(run)
     start = time.process_time()
+    num_snapshots = 0
+
+    def count_snapshot(snapshot: object) -> None:
+        nonlocal num_snapshots
+        num_snapshots += 1
 
     def exit_if_passed() -> bool:
-        if time.process_time() - start > CPU_BUDGET:
+        if num_snapshots > max_snapshots or time.process_time() - start > CPU_BUDGET:
             os._exit(0)  # skip cleanup, which would report pending coroutines as errors
         return False
 
@@ -81,7 +90,7 @@ def find_error(run: RunSpec, on_error: Callable[[Exception], None] = lambda erro
     try:
         simulate(
             replace(run, engine="sim", failures=()), lambda: make_algorithm(run.algorithm), objective,
-            on_snapshot=lambda snapshot: None, finished=exit_if_passed,
+            on_snapshot=count_snapshot, finished=exit_if_passed,
         )  # fmt: skip
     except (DeadlockError, MemoryError):  # may be caused by the flow model or the host
         return ""
@@ -101,7 +110,7 @@ def _is_usage_error(error: TestbedError, run: RunSpec) -> bool:
     return isinstance(error, ComputeError) and not isinstance(error.__cause__, NonFiniteError)
 
 
-def _test_algorithm(run: RunSpec) -> str:
+def _test_algorithm(run: RunSpec, max_snapshots: float) -> str:
     """Return the error message of an algorithm with its last output and traceback, or "" if it passes."""
     locator = NodeLocator()
     log = OutputLog(Path.cwd(), "smoke-test", locator.locate)
@@ -110,7 +119,7 @@ def _test_algorithm(run: RunSpec) -> str:
         set_breakpoint_hook(lambda *args, **kwargs: os._exit(0))  # the real run will prompt
     else:
         reject_breakpoints()
-    message = find_error(run, lambda error: log.write_error(error, locator.locate_error(error)))
+    message = find_error(run, lambda error: log.write_error(error, locator.locate_error(error)), max_snapshots)
     if not message:
         return ""
     return f"{message}\nIn a short test with synthetic gradients:\n{format_last_output(read_output(log.path))}"
@@ -119,6 +128,7 @@ def _test_algorithm(run: RunSpec) -> str:
 def main() -> None:
     """Test each algorithm in a forked process with a timeout."""
     runs: list[RunSpec] = pickle.load(sys.stdin.buffer)
+    max_snapshots = float(sys.argv[2]) if len(sys.argv) > 2 else math.inf
     output = os.fdopen(os.dup(1), "w", encoding="utf-8")
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # algorithms may print
     for run in runs:
@@ -129,7 +139,7 @@ def main() -> None:
             make_algorithm(run.algorithm)  # importing PyTorch must not count towards the timeout
         os.chdir(tempfile.mkdtemp(dir=sys.argv[1]))
         signal.setitimer(signal.ITIMER_REAL, TIMEOUT)
-        if message := _test_algorithm(run):
+        if message := _test_algorithm(run, max_snapshots):
             print(message, end="\0", file=output, flush=True)
         os._exit(0)
 

@@ -44,7 +44,9 @@ def make_model_backend(model: str, data: DatasetInfo, seed: int, device: str) ->
 
 def list_slow_imports(runs: Iterable[RunSpec]) -> list[str]:
     """Return the slow-to-import modules that the runs need, for preloading before forking."""
-    return ["testbed.workload.backends.pytorch"] if any(map(needs_torch, runs)) else []
+    if any(map(needs_torch, runs)):
+        return ["testbed.workload.backends.pytorch", "testbed.workload.metrics"]
+    return []
 
 
 def needs_torch(run: RunSpec) -> bool:
