@@ -32,6 +32,8 @@ class Listener:
 
     prints_result = False
     """Whether `compared` shows the warnings, so that only those that call for a restart are logged before training."""
+    shows_preview = False
+    """Whether a long experiment should draw the curves of its first seed for `previewed`."""
 
     def running(self, batch: Batch) -> AbstractContextManager[ProgressCallback]:
         """Handle the start of a batch. Tuning trials and the main runs are separate batches.
@@ -44,6 +46,14 @@ class Listener:
                 `testbed.record.progress.Progress` update, possibly from another thread.
         """
         return nullcontext(lambda progress: None)
+
+    def previewed(self, figure: Path, results: Path) -> None:
+        """Handle the curves of the first seed, while the other runs continue. This requires `shows_preview`.
+
+        Args:
+            figure: Path of the figure.
+            results: Root directory of all results.
+        """
 
     def printed(self, text: str) -> None:
         """Handle the output of user code, after a batch of main runs or of failed trials in which there was any.

@@ -34,6 +34,7 @@ from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from testbed.runner.reporting.comparison import DirectoryComparison, retarget_comparison, write_report
 from testbed.runner.reporting.finished_runs import update_source
+from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer
 from testbed.runner.reporting.report_cache import record_report, restore_report
 from testbed.runner.reporting.settle import is_seeds_setting
 from testbed.runner.reporting.stored_runs import compare
@@ -157,9 +158,12 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
             findings = _warn_about_settings(plan, options, result_follows)
             plan = _tune(plan, locks, executor, options, listener)
             _record_plan(plan, findings, options, result_follows)
-            num_failed = _execute_runs(plan, plan.runs, executor, options, listener)
+            observer = listener
+            if options.report and listener.shows_preview:
+                observer = Previewer(listener, plan.sweep.runs, results, sweep.name)
+            num_failed = _execute_runs(plan, plan.runs, executor, options, observer)
             if plan.runs and sweep.has_auto_seeds:
-                plan, num_failed_later = _execute_added_seeds(plan, executor, options, listener)
+                plan, num_failed_later = _execute_added_seeds(plan, executor, options, observer)
                 num_failed += num_failed_later
 
         if sweep.pcap:
@@ -402,11 +406,15 @@ def _import_analysis(finished: Event) -> None:
 
     Plotting is only needed after the headline is printed, so its import is delayed to leave the CPU to short runs.
     """
-    for module in ("measures.summary", "text.headline", "text.explanation"):
-        importlib.import_module(f"testbed.analysis.{module}")
+    _import_modules("measures.summary", "text.headline", "text.explanation")
     if not finished.wait(PRELOAD_DELAY):
-        for module in ("figures.comparison", "figures.class_distribution", "report.build"):
-            importlib.import_module(f"testbed.analysis.{module}")
+        _import_modules("figures.comparison", "figures.class_distribution", "report.build")
+
+
+def _import_modules(*names: str) -> None:
+    with IMPORT_LOCK:
+        for name in names:
+            importlib.import_module(f"testbed.analysis.{name}")
 
 
 def report_experiment(

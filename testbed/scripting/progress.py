@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from io import StringIO
+from pathlib import Path
 from threading import Lock
 from typing import Any
 
@@ -15,7 +16,7 @@ from rich.console import Console
 from testbed.record.progress import Progress
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.terminal.console import render_plain
-from testbed.terminal.listener import ProgressListener, create_view
+from testbed.terminal.listener import ProgressListener, create_view, format_preview
 
 REFRESH_INTERVAL = 0.5
 """Seconds between table refreshes."""
@@ -33,6 +34,11 @@ def _in_notebook() -> bool:
 
 class NotebookListener(Listener):
     """Listener that displays a live progress table in the cell output."""
+
+    shows_preview = True
+
+    def previewed(self, figure: Path, results: Path) -> None:
+        print(format_preview(figure, results))
 
     def printed(self, text: str) -> None:
         print(text)

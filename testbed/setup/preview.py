@@ -11,20 +11,18 @@ import os
 import sys
 import tempfile
 from dataclasses import replace
-from io import BytesIO
 from pathlib import Path
 
-from testbed.analysis.comparison import Comparison
-from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.__main__ import interrupt_on_signals
 from testbed.engines.virtual.kernel.progress import StateProgress
 from testbed.errors import IncompleteError, UserError
 from testbed.paths import restore_ownership
-from testbed.record.results import load_results
 from testbed.record.symlinks import check_paths
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import read_experiment
+from testbed.runner.reporting.preview import draw_preview, select_first_seed
+from testbed.spec.loader.expand import expand
 
 PREFIX = f"{'preview':12} "
 """Label of each line, aligned with those of the other set-up steps."""
@@ -44,15 +42,16 @@ def preview(file: Path, results: Path = Path("results")) -> list[str]:
     path = results / f"{read_experiment(file).name}-preview.png"
     check_paths([path], results)
     sweep = read_experiment(file, "sim")
-    algorithms = tuple(config for config in sweep.first.algorithms if not config.is_control) or sweep.first.algorithms
+    labels = {run.algorithm.label for run in select_first_seed(expand(sweep.first))}
+    algorithms = tuple(config for config in sweep.first.algorithms if config.label in labels)
     experiment = sweep.first.model_copy(update={"seeds": sweep.first.seeds[:1], "algorithms": algorithms})
     sweep = replace(sweep, configs=(replace(sweep.configs[0], experiment=experiment),))
     with tempfile.TemporaryDirectory(prefix="wan-testbed-preview-") as directory:
         run_experiment(sweep, Path(directory), ExecutionOptions(report=False), Listener())
-        records = load_results(Path(directory), experiment.name)
-        if records.done.empty or (comparison := Comparison(records)).steps.empty:
+        with restore_ownership(path):
+            comparison = draw_preview(sweep.runs, Path(directory), path)
+        if comparison is None:
             raise UserError(f"{file}: no simulated run has an evaluation")
-        _write_figure(comparison, path)
         summary = comparison.summary
     rows = {row.algorithm: row for row in summary.algorithms}
     outcomes = [
@@ -61,15 +60,6 @@ def preview(file: Path, results: Path = Path("results")) -> list[str]:
         if label in rows
     ]
     return [*outcomes, f"figure: {path}"]
-
-
-def _write_figure(comparison: Comparison, path: Path) -> None:
-    from testbed.analysis.figures.comparison import plot_time_to_accuracy
-
-    image = BytesIO()
-    plot_time_to_accuracy(comparison, preview=True).savefig(image, format="png", dpi=200)
-    with restore_ownership(path):
-        write_atomically(path, image.getvalue())
 
 
 def main(file: str) -> None:

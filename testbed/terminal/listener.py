@@ -68,8 +68,18 @@ def build_result_table(comparison: DirectoryComparison) -> Table:
     return next(block for block in format_result(comparison) if isinstance(block, Table))
 
 
+def format_preview(figure: Path, results: Path) -> str:
+    """Name the figure of the first seed, and the command that shows the remaining runs."""
+    command = ["testbed", "serve"]
+    if results != Path("results"):
+        command.append(str(results))
+    return f"Curves of the first seed, not yet a ranking: {figure}\nTo follow the other runs: {shlex.join(command)}"
+
+
 class ProgressListener(Listener):
     """Listener that displays the progress of runs."""
+
+    shows_preview = True
 
     def __init__(self, console: Console = CONSOLE) -> None:
         self._console = console
@@ -78,6 +88,9 @@ class ProgressListener(Listener):
     def running(self, batch: Batch) -> Iterator[ProgressCallback]:
         with create_view(batch, self._console) as view:
             yield view.update
+
+    def previewed(self, figure: Path, results: Path) -> None:
+        self._console.out(format_preview(figure, results), highlight=False)
 
     def printed(self, text: str) -> None:
         self._console.out(f"\n{text}", highlight=False)

@@ -15,7 +15,9 @@ import matplotlib
 import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
+from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
+from matplotlib.lines import Line2D
 from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 
 from testbed.analysis.comparison import Comparison, Curve
@@ -68,7 +70,7 @@ MAX_SPARSE_POINTS = 12
 MAX_LABEL_CHARS = 40
 """Length up to which the label of the score axis includes the model and the data."""
 PREVIEW_TITLE = "Preview (simulated, one seed): not the result of the experiment"
-"""Title of the figure that set-up draws before the emulated runs."""
+"""Title of the simulated curves of one seed, which are drawn before the other runs have finished."""
 
 
 def save_comparison(results: Results | Comparison, out_dir: Path) -> list[Path]:
@@ -237,12 +239,28 @@ def _describe_early_target(comparison: Comparison) -> str:
 
 def _plot_preview(comparison: Comparison) -> Figure:
     """Plot the curves without a ranking. The watermark keeps a cropped copy recognisable as a preview."""
-    figure = plot_plain_curves(comparison)
-    (axes,) = figure.axes
-    axes.set_title(PREVIEW_TITLE)
+    run = next(iter(comparison.results.specs.values()))
+    title = PREVIEW_TITLE
+    if not ENGINES[run.engine].simulated:
+        title = "Preview (one seed): not the result of the experiment"
+    if configuration := run.experiment.partition("/")[2]:
+        title += f"\n{configuration}"
+    figure = PaperFigure(figsize=(8, 4.5), layout="constrained")
+    FigureCanvasAgg(figure)  # measures the target's label
+    figure.caption = f"{capitalise(comparison.summary.metric.label)} of one seed against time."
+    axes = figure.add_subplot()
+    axes.set_title(title, pad=18)  # above the key of link changes
+    styles = get_styles(comparison.results)
+    _draw_time(axes, comparison, styles, faint=[])
+    drawn = [styles[label] for label in sorted(set(comparison.steps["algorithm"]))]
+    handles = [Line2D([], [], color=style.colour, linestyle=style.dash, marker=style.marker) for style in drawn]
+    axes.legend(handles, [style.name for style in drawn], ncols=math.ceil(len(drawn) / MAX_DETAILED))
+    summary = comparison.summary
+    if note := describe_off_scale(comparison.steps, axes.get_ylim(), summary.metric, summary.display_names):
+        figure.supxlabel(note, fontsize=9, wrap=True)
     style_axes(axes)
-    style: dict[str, Any] = {"size": 30, "weight": "bold", "color": RED, "alpha": 0.2, "rotation": 25}
-    axes.text(0.5, 0.5, "PREVIEW", transform=axes.transAxes, ha="center", va="center", zorder=6, **style)
+    watermark: dict[str, Any] = {"size": 30, "weight": "bold", "color": RED, "alpha": 0.2, "rotation": 25}
+    axes.text(0.5, 0.5, "PREVIEW", transform=axes.transAxes, ha="center", va="center", zorder=6, **watermark)
     return figure
 
 
