@@ -139,6 +139,8 @@ def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
 
 
 def _describe_sweep_table(sweep: SweepSummary) -> str:
+    if len(sweep.algorithms) == 1:
+        return f"Median time to {sweep.goal}. Each row is one configuration."
     return f"Median time to {sweep.goal}. The speedup is that of the fastest algorithm over the second fastest."
 
 

@@ -40,6 +40,11 @@ CLOCKS = {
     "live": "in real time on an emulated network with Linux TCP",
     "hosts": "on real hosts with Linux TCP",
 }
+REWORDINGS = {
+    "Simulated times. Not calibrated": "The simulated times are not calibrated",
+    "Your prices": "The assumed prices",
+}
+"""Phrases that suit a terminal, and their form in a paper."""
 
 
 def format_paragraph(results: Results | Comparison) -> str:
@@ -64,7 +69,8 @@ def format_setup(results: Results | Comparison, headline: str = "") -> str:
         for axis, values in comparison.sweep.axes.items():
             for value, name in zip(values, name_values(values), strict=True):
                 text = text.replace(f"{axis}={value}", f"{axis}={name}")  # the scope of a caveat
-    text = text.replace("Simulated times. Not calibrated", "The simulated times are not calibrated")
+    for old, new in REWORDINGS.items():
+        text = text.replace(old, new)
     return strip_paths(text)
 
 

@@ -12,7 +12,7 @@ from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval
 from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
-from testbed.analysis.text.headline import format_headline, format_title
+from testbed.analysis.text.headline import format_headline, format_title, state_verdict
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
 from testbed.analysis.text.outcomes import CONTROL_NEEDS, format_outcome, format_verdict
@@ -37,19 +37,24 @@ def format_sweep_headline(sweep: SweepSummary, brief: bool = False, advice: bool
 
 
 def format_sweep_title(sweep: SweepSummary) -> str:
-    """Return the first sentence of the headline and any doubt about it, for outputs that have room for no more."""
-    sweep = sweep.with_display_names()
+    """State the verdict and any doubt about it, for outputs that have room for only one sentence."""
     if len(sweep.configs) == 1 and not sweep.bandwidth_curves:
-        return format_title(sweep.configs[0][1])
-    if outcome := _describe_unranked(sweep):
-        return outcome.removesuffix(".")
-    title = _describe_wins(sweep).removesuffix(".")
+        return format_title(sweep.with_display_names().configs[0][1])
+    title = state_sweep_verdict(sweep)
     num_uncertain = sum(summary.verdict is Verdict.UNCERTAIN for _, summary in sweep.configs)
-    if not num_uncertain:
+    if not num_uncertain or _describe_unranked(sweep):
         return title
     if all(summary.has_one_seed for _, summary in sweep.configs):
         return f"{title} (one seed)"
-    return f"{title} (uncertain in {num_uncertain})"
+    return f"{title}; the lead is uncertain in {num_uncertain}"
+
+
+def state_sweep_verdict(sweep: SweepSummary) -> str:
+    """Return the first sentence of the headline, without a full stop."""
+    sweep = sweep.with_display_names()
+    if len(sweep.configs) == 1 and not sweep.bandwidth_curves:
+        return state_verdict(sweep.configs[0][1])
+    return (_describe_unranked(sweep) or _describe_wins(sweep)).removesuffix(".")
 
 
 def _describe_unranked(sweep: SweepSummary) -> str:

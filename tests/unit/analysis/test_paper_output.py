@@ -199,7 +199,11 @@ class Solo(Algorithm):
             node.snapshot(model, version)
 """,
     "custom.yaml": """
-network: {preset: star, workers: 3, links: {bandwidth: 1 Mbit/s, rtt: 40 ms}, events: [{at: 1 s, slowdown: 4}]}
+network:
+  preset: star
+  workers: 3
+  links: {bandwidth: 1 Mbit/s, rtt: 40 ms}
+  events: [{at: 1 s, site: site1, slowdown: 4}]
 workload: {data: {files: ./rows.csv, label: y}, model: ./net.py:build, batch_size: 8, lr: 0.1}
 compute: {step: 50 ms}
 energy: {computing: 10 W, waiting: 2 W}

@@ -37,15 +37,16 @@ def plot_speedups(results: Results | Comparison, baseline: str = "", width: floa
     factors = {row.algorithm: row.speedup for row in rows if row.algorithm != base}
     others, num_seeds = list(factors), max(row.num_seeds for row in rows)
     ends = [end for speedup in factors.values() if speedup for end in speedup.interval or ()]
-    notes = ["Bars show the speedup in time to target with one seed"]
+    notes = ["Bars show the speedup with one seed"]
     if num_seeds > 1:
-        notes = [f"Bars show the speedup in median time to target, and whiskers {RATIO_INTERVAL_NAME}"]
+        notes = [f"Bars show the ratio of the median times, and whiskers {RATIO_INTERVAL_NAME}"]
     if any(speedup is not None and speedup.bound for speedup in factors.values()):
         notes.append("arrows mark bounds, where the algorithm or the baseline missed the target")
     if 0 in ends or math.inf in ends:
         notes.append("a whisker that ends in an arrow is unbounded, because some runs missed the target")
     best = rows[0].algorithm
-    title = _format_title(styles[best].name, factors.get(best), styles[base].name, comparison.summary.goal)
+    action = "completes a step" if comparison.summary.is_timing_only else f"reaches {comparison.summary.goal}"
+    title = _format_title(styles[best].name, factors.get(best), styles[base].name, action)
     if comparison.summary.is_untuned:
         title += " (untuned)"
     fig = paper.create_figure(comparison, title, 0.45 + 0.2 * len(others), width, notes)
@@ -76,13 +77,13 @@ def set_speedup_axis(axes: Axes, values: list[float]) -> None:
     axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}x"))
 
 
-def _format_title(best: str, speedup: Speedup | None, base: str, goal: str) -> str:
-    """Describe the speedup of the fastest algorithm over the baseline."""
+def _format_title(best: str, speedup: Speedup | None, base: str, action: str) -> str:
+    """Describe the speedup of the fastest algorithm over the baseline, at an `action` such as "reaches 80%"."""
     if speedup is None or f"{speedup.factor:.3g}" == "1":
-        return f"No algorithm reaches {goal} faster than {base}"
+        return f"No algorithm {action} faster than {base}"
     qualifier = "at least " if speedup.bound else ""
     factor = round_bound(speedup.factor, speedup.bound, 2 if speedup.factor < 10 else 1 if speedup.factor < 100 else 0)
-    return f"{best} reaches {goal} {qualifier}{factor:{'g' if speedup.bound else '.3g'}} times faster than {base}"
+    return f"{best} {action} {qualifier}{factor:{'g' if speedup.bound else '.3g'}} times faster than {base}"
 
 
 def _compute_limits(values: list[float]) -> tuple[float, float]:

@@ -36,9 +36,9 @@ def plot_time_to_target(results: Results | Comparison, width: float = PAGE_WIDTH
     if not any(result.num_reached for result in summary.algorithms):
         return None
     seeds = max(result.num_seeds for result in summary.algorithms)
-    notes = ["Dots show the time to target"]
+    notes = ["Dots show each algorithm's time"]
     if seeds > 1:
-        notes = [f"Dots show the time to target of each seed, bars the median and lines {describe_interval(seeds)}"]
+        notes = [f"Dots show the time of each seed, bars the median and lines {describe_interval(seeds)}"]
     limits = {result.limit for result in summary.algorithms if result.num_reached < result.num_seeds}
     if limits:
         suffix = f"within {max(limits):g} s" if len(limits) == 1 else "before they ended"

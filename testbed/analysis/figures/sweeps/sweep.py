@@ -27,7 +27,7 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_time_label
 from testbed.analysis.text.caption import describe_setup
-from testbed.analysis.text.sweep import format_sweep_title
+from testbed.analysis.text.sweep import format_sweep_title, state_sweep_verdict
 from testbed.record.results import Results
 
 COLUMNS = 3
@@ -47,6 +47,8 @@ def plot_sweep_screen(summary: SweepSummary, reference: Results | Sequence[Resul
     setup, title, notes = _describe_sweep(summary, reference)
     height = get_grid_height(summary) if summary.winners_only else 0.6 + 2.1 * -(-_count_panels(summary) // COLUMNS)
     heading = title
+    if len(heading) > MAX_TITLE_CHARS:
+        heading = state_sweep_verdict(summary)
     if len(heading) > MAX_TITLE_CHARS:
         heading = f"Time to {summary.goal} in {len(summary.configs)} configurations"
     key = ""
@@ -84,9 +86,9 @@ def _count_panels(summary: SweepSummary) -> int:
 def _describe_sweep(summary: SweepSummary, reference: Results | Sequence[Results]) -> tuple[Comparison, str, list[str]]:
     """Return the setup that the caption describes, the title and the caption notes."""
     num_seeds = max(result.num_seeds for _, config in summary.configs for result in config.algorithms)
-    notes = ["Markers show the time to target"]
+    notes = [f"Markers show the time to {summary.goal}"]
     if num_seeds > 1:
-        notes = [f"Markers show the median time to target, and whiskers {describe_interval(num_seeds)}"]
+        notes = [f"Markers show the median time, and whiskers {describe_interval(num_seeds)}"]
     if any(math.isinf(result.time.value) for _, config in summary.configs for result in config.algorithms):
         notes.append("hollow markers at the top missed the target")
     if any(config.stalls for _, config in summary.configs):
