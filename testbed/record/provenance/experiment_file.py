@@ -36,6 +36,14 @@ def has_source(root: Path) -> bool:
     return bool(read_json(root / FILE).get("file"))
 
 
+def had_matrix(root: Path) -> bool:
+    """Return whether the recorded file, which is the last one that ran in this directory, had a matrix."""
+    try:
+        return "matrix" in read_json(root / FILE)["file"]["sections"]
+    except (KeyError, TypeError):  # not recorded, or corrupt
+        return False
+
+
 @lru_cache(maxsize=256)
 def _hash_file(path: Path, mtime_ns: int, size: int) -> dict[str, str]:
     """Hash a file once per version, since the dashboard asks for every configuration on every refresh."""

@@ -171,13 +171,18 @@ def _apply_target(records: Results, goal: Horizon) -> Results:
 
 
 def load_directory(root: Path) -> LoadedRuns | None:
-    """Load the finished runs in an experiment or sweep directory, or return None if there are none."""
-    if any(root.glob("*/seed=*")):
+    """Load the finished runs in an experiment or sweep directory, or return None if there are none.
+
+    If a matrix was added to an experiment that had results, the directory has both, and the sweep is the current one.
+    """
+    from testbed.record.provenance.experiment_file import had_matrix
+
+    names = {run.parents[1].name for run in root.glob("*/*/seed=*") if "=" in run.parents[1].name}
+    if any(root.glob("*/seed=*")) and not (names and had_matrix(root)):
         _warn_about_sweep(root)
         records = load_runs(root.parent, root.name)
         log_incomplete_runs(records)
         return None if records.done.empty else LoadedRuns(root, [({}, records)])
-    names = {run.parents[1].name for run in root.glob("*/*/seed=*") if "=" in run.parents[1].name}
     if not names:
         return None
     check_symlinks(root)
