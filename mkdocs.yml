@@ -8,6 +8,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
   - Overview: index.md
   - Start:
     - "Installation": installing.md
+    - "Your first experiment": first-experiment.md
     - "Concepts": concepts.md
     - "Troubleshooting": troubleshooting.md
   - Guides:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import runpy
 from collections.abc import Iterator
+from contextlib import chdir
 from pathlib import Path
 from typing import Any
 
@@ -57,6 +59,9 @@ def iter_yaml_examples() -> Iterator[Any]:
 @pytest.mark.parametrize(("block", "text"), list(iter_yaml_examples()))
 def test_yaml_example_is_valid(block: Block, text: str, tmp_path: Path) -> None:
     write_files(block.page, tmp_path)
+    if (tmp_path / "make_data.py").is_file():  # the examples read the files that it writes
+        with chdir(tmp_path):
+            runpy.run_path("make_data.py")
     (tmp_path / "Abilene.gml").write_text(GRAPH)
     keys = YAML(typ="safe").load(text)
     file = tmp_path / "example.yaml"
@@ -216,6 +221,11 @@ def test_readme_links_resolve() -> None:
     for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "experiments" / "README.md", *STUDY_PAGES):
         for link in re.findall(r"\]\((?!https?:)([^)]+)\)", page.read_text()):
             assert_link_resolves(link, page.parent)
+
+
+def test_first_yaml_is_only_the_example_of_the_readme() -> None:
+    others = [*ROOT.glob("docs/*.md"), *ROOT.glob("testbed/**/*.py")]
+    assert [path.name for path in others if re.search(r"(?<![\w/-])first\.yaml", path.read_text())] == []
 
 
 def test_links_in_messages_and_comments_resolve() -> None:

@@ -1,0 +1,31 @@
+"""The tutorial, from its CSV files to the notebook and the compiled page."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from pypdf import PdfReader
+
+from tests.e2e.test_manual import TUTORIAL, run_page
+from tests.e2e.test_notebook import execute
+from tests.unit.analysis.text.test_latex import needs_latex
+
+NAMES = ("NBSync", "NetMax", "FedAvg", "AD-PSGD", "SSGD")
+
+
+@needs_latex
+@pytest.mark.timeout(900)
+def test_tutorial_ends_with_a_notebook_and_one_page(tmp_path: Path) -> None:
+    run_page(TUTORIAL, tmp_path)
+    paper = tmp_path / "results" / "sites" / "paper"
+    verdict = (paper / "setup.txt").read_text().split(". ")[0]
+    printed, num_figures = execute(tmp_path / "analysis.ipynb", tmp_path)
+    assert printed.startswith(verdict) and num_figures >= 5
+
+    command = ["pdflatex", "-halt-on-error", "-interaction=batchmode", "-no-shell-escape", "results.tex"]
+    subprocess.run(command, cwd=paper, capture_output=True, timeout=120, check=True)
+    (page,) = PdfReader(paper / "results.pdf").pages
+    text = "".join(page.extract_text().split())
+    assert all(part in text for part in (*NAMES, "Figure1", "Table1", "tabulardata", "100Mbit/s"))
