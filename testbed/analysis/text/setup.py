@@ -42,6 +42,7 @@ CLOCKS = {
 }
 REWORDINGS = {
     "Simulated times. Not calibrated": "The simulated times are not calibrated",
+    "The server is not included": "The server's energy is not included",
     "Your prices": "The assumed prices",
 }
 """Phrases that suit a terminal, and their form in a paper."""

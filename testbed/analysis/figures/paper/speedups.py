@@ -45,7 +45,7 @@ def plot_speedups(results: Results | Comparison, baseline: str = "", width: floa
     if 0 in ends or math.inf in ends:
         notes.append("a whisker that ends in an arrow is unbounded, because some runs missed the target")
     best = rows[0].algorithm
-    action = "completes a step" if comparison.summary.is_timing_only else f"reaches {comparison.summary.goal}"
+    action = "complete a step" if comparison.summary.is_timing_only else f"reach {comparison.summary.goal}"
     title = _format_title(styles[best].name, factors.get(best), styles[base].name, action)
     if comparison.summary.is_untuned:
         title += " (untuned)"
@@ -78,12 +78,12 @@ def set_speedup_axis(axes: Axes, values: list[float]) -> None:
 
 
 def _format_title(best: str, speedup: Speedup | None, base: str, action: str) -> str:
-    """Describe the speedup of the fastest algorithm over the baseline, at an `action` such as "reaches 80%"."""
+    """Describe the speedup of the fastest algorithm over the baseline, at an `action` such as "reach 80%"."""
     if speedup is None or f"{speedup.factor:.3g}" == "1":
-        return f"No algorithm {action} faster than {base}"
+        return f"To {action}, no algorithm is faster than {base}"
     qualifier = "at least " if speedup.bound else ""
     factor = round_bound(speedup.factor, speedup.bound, 2 if speedup.factor < 10 else 1 if speedup.factor < 100 else 0)
-    return f"{best} {action} {qualifier}{factor:{'g' if speedup.bound else '.3g'}} times faster than {base}"
+    return f"To {action}, {best} is {qualifier}{factor:{'g' if speedup.bound else '.3g'}} times faster than {base}"
 
 
 def _compute_limits(values: list[float]) -> tuple[float, float]:

@@ -38,7 +38,7 @@ def test_speedup_bar_and_whisker(tmp_path: Path) -> None:
     # Medians 22 and 55 s. The interval is derived in test_summary.py.
     write_demo_results(tmp_path)
     figure = plot_speedups(load_results(tmp_path, "demo"))
-    assert "FedAvg reaches 80% 2.5 times faster than SSGD" in get_caption(figure)
+    assert "To reach 80%, FedAvg is 2.5 times faster than SSGD" in get_caption(figure)
     assert figure is not None
     (axes,) = figure.axes
     assert [(x, width) for x, width, _ in get_bars(axes)] == [(1, pytest.approx(1.5))]
