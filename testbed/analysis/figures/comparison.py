@@ -323,7 +323,7 @@ def _draw_time(axes: Axes, comparison: Comparison, styles: dict[str, Style], fai
             _draw_curve(axes, curve, styles[curve.label], len(curves) - len(faint) <= MAX_DETAILED // 2)
     draw_downtime(axes, results)
     mark_stalls(axes, steps, summary, styles)
-    _mark_link_changes(axes, results.changes)
+    _mark_link_changes(axes, results.changes, comparison.summary.target)
     coloured = [curve for curve in curves if curve.label not in faint]
     crossings = mark_crossings(axes, coloured, styles, summary.target, size=8.5)
     label_hline(
@@ -345,12 +345,13 @@ def _set_title(axes: Axes, title: str) -> None:
     axes.set_title(title, loc="left", y=1, fontsize=11, fontweight="bold", color=BLACK, pad=7)
 
 
-def _mark_link_changes(axes: Axes, changes: pd.DataFrame) -> None:
-    """Mark the times of link changes in any run along the top edge."""
+def _mark_link_changes(axes: Axes, changes: pd.DataFrame, target: float) -> None:
+    """Mark the times of link changes in any run, along the edge that is further from the target and its label."""
     times = np.unique(changes["time"].round(1))
     times = times[(times > axes.get_xlim()[0]) & (times <= axes.get_xlim()[1])]
     if len(times):
-        transform = axes.get_xaxis_transform()
-        axes.vlines(times, 0.97, 1.0, transform=transform, color=GREY, linewidth=1.0)
+        is_target_high = target > np.mean(axes.get_ylim())
+        low, high = (0.0, 0.03) if is_target_high else (0.97, 1.0)
+        axes.vlines(times, low, high, transform=axes.get_xaxis_transform(), color=GREY, linewidth=1.0)
         kwargs: dict[str, Any] = {"textcoords": "offset points", "xycoords": "axes fraction", "ha": "right"}
-        axes.annotate("| link change", (1.0, 1.0), (0, 3), fontsize=8.5, color=GREY, **kwargs)
+        axes.annotate("| link change", (1.0, high), (0, 3), fontsize=8.5, color=GREY, **kwargs)
