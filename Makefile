@@ -14,7 +14,7 @@ PYTEST ?=
 export PYTHON TORCH
 
 ifeq ($(EXPERIMENT),experiments/default.yaml)
-NEXT_STEP := describe your own network: $(BIN)/testbed new experiment first.yaml
+NEXT_STEP := describe your own network: $(BIN)/testbed new experiment demo.yaml
 else
 NEXT_STEP := write tables and figures for a paper: $(BIN)/testbed report $(EXPERIMENT) --paper
 endif
