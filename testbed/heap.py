@@ -1,10 +1,15 @@
-"""Creation of objects that live as long as their process."""
+"""Tuning of the heap, for objects that live as long as their process and for short-lived buffers."""
 
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_MAX_BUFFER_BYTES = 32 << 20
+_MAX_FREE_BYTES = 128 << 20
 
 
 @contextmanager
@@ -16,3 +21,12 @@ def build_frozen_heap() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def reuse_freed_memory() -> None:
+    """Keep freed buffers, such as a figure's pixels, so that the next ones cause no page faults. See mallopt(3)."""
+    import ctypes  # guests import this module
+
+    if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):
+        mallopt(_M_MMAP_THRESHOLD, _MAX_BUFFER_BYTES)
+        mallopt(_M_TRIM_THRESHOLD, _MAX_FREE_BYTES)

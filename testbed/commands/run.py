@@ -24,6 +24,7 @@ from testbed.commands.options import (
     Verbose,
 )
 from testbed.errors import UserError
+from testbed.heap import reuse_freed_memory
 from testbed.listing import format_count
 from testbed.runner.shared_imports import share_imports
 from testbed.scripting.sections import TOOL_SECTIONS
@@ -73,6 +74,7 @@ def run(
     """
     if not dry_run and not cluster:
         share_imports(file, engine, settings or ())  # before anything imports NumPy
+    reuse_freed_memory()
 
     from testbed.engines.sim.libraries import preload_libraries
     from testbed.runner.captures import request_captures

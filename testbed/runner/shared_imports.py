@@ -19,6 +19,9 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.table_reference import is_table
 from testbed.spec.user_code import is_user_code
 
+COMMAND_MODULES = ("testbed.runner.experiment", "testbed.runner.validation.settings_checks")
+"""Modules that only the command needs. They are imported without garbage collection, like the shared ones."""
+
 
 def share_imports(file: Path, engine: str | None, settings: Sequence[str]) -> None:
     """Import what the command and the runs both need, and fork the process that will become the runs' fork server.
@@ -44,6 +47,9 @@ def share_imports(file: Path, engine: str | None, settings: Sequence[str]) -> No
         os.environ.update(variables)
     with suppress(OSError):  # a limit on processes, which the runs will report
         fork_standby()
+    with build_frozen_heap():
+        for module in COMMAND_MODULES:
+            import_module(module)
 
 
 def can_share_numpy(file: Path, engine: str | None, settings: Sequence[str]) -> bool:

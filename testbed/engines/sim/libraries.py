@@ -26,12 +26,14 @@ from itertools import groupby
 import numpy as np
 
 from testbed.compute.determinism import enable_determinism
-from testbed.paths import ALGORITHMS, PACKAGE
+from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, import_builtin
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import ALGORITHM, DATA, build_manifest, list_references
+from testbed.usercode.file_references import SYSTEM_DIRS
+from testbed.usercode.observation import record_accesses
 from testbed.usercode.reference import Reference
-from testbed.usercode.search import find_spec, is_library
+from testbed.usercode.search import find_spec, is_library, is_library_path
 from testbed.workload.datasets.registry import get_dataset_info
 
 REQUEST = "TESTBED_PRELOAD"
@@ -189,7 +191,7 @@ def _import_or_roll_back(modules: Sequence[str]) -> None:
 
 
 def _import_harmlessly(modules: Sequence[str]) -> bool:
-    """Import modules, and return whether that succeeded without output or a change of `_describe_process`."""
+    """Import modules, and return whether that succeeded without output, inputs or a change of the process."""
     try:
         with tempfile.TemporaryFile() as output, open(os.devnull, "rb") as no_input:
             originals = {1: os.dup(1), 2: os.dup(2)}
@@ -197,20 +199,34 @@ def _import_harmlessly(modules: Sequence[str]) -> bool:
             for descriptor in originals:
                 os.dup2(output.fileno(), descriptor)
             before = _describe_process()
-            for name in modules:
-                parent, _, attribute = name.rpartition(".")
-                if not (parent in sys.modules and hasattr(sys.modules[parent], attribute)):
-                    import_module(name)
+            with record_accesses() as accessed:
+                for name in modules:
+                    _import(name)
             sys.stdout.flush()
             sys.stderr.flush()
             is_unchanged = before.items() <= _describe_process().items()
-            is_harmless = is_unchanged and not os.fstat(output.fileno()).st_size
+            is_silent = not os.fstat(output.fileno()).st_size
+            is_harmless = is_unchanged and is_silent and not any(map(_may_be_input, accessed))
             for descriptor, original in originals.items():
                 os.dup2(original, descriptor)
                 os.close(original)
             return is_harmless
     except BaseException:  # the run repeats the import, and reports the error
         return False
+
+
+def _import(name: str) -> None:
+    """Import a module, unless the name is an attribute of its parent, as `from a import b` would."""
+    parent, _, attribute = name.rpartition(".")
+    if not (parent in sys.modules and hasattr(sys.modules[parent], attribute)):
+        import_module(name)
+
+
+def _may_be_input(path: str) -> bool:
+    """Return whether a path may be a file of the user's, which each run must be seen to open."""
+    path = os.path.abspath(path)
+    ignored = (*SYSTEM_DIRS, "/usr/lib/", "/usr/share/", f"{sys.prefix}/", f"{get_cache_dir().parent}/")
+    return os.path.isfile(path) and not is_library_path(path) and not path.startswith(ignored)
 
 
 def _describe_process() -> dict[str, object]:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from testbed.engines.host import resources
+from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import get_num_compute_processes
 from testbed.engines.sim import process
 from testbed.engines.sim.engine import SimEngine
@@ -76,6 +77,8 @@ def execute(folder: Path, model: str, algorithm: AlgorithmConfig, processes: int
     run_dir = RunDir.for_run(folder / str(processes), run)
     (folder / "calls").write_text("")
     (folder / "expected").write_text(str(processes))
+    describe_inputs(run)  # inspects the model in another process, whose calls must not count
+    (folder / "calls").write_text("")
     assert SimEngine(lambda _: None).run([(run, run_dir)]) == 0, run_dir.failure
     calls = [line.split() for line in (folder / "calls").read_text().splitlines()]
     tables = {name: run_dir.table_path(name).read_bytes() for name in TABLES}

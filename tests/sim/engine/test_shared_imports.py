@@ -44,17 +44,19 @@ LIBRARIES = {
     "talkative": "print('hello')",
     "seeding": "import numpy\nnumpy.random.seed(1)",
     "opening": "file = open(__file__)",
+    "reading": "import pathlib\nsettings = pathlib.Path('x.yaml').read_text()",
     "crashing": "import os\nos._exit(3)",
 }
 OBSERVER = """\
 import os
 import sys
 
-import opening, plain, seeding, talkative, threaded
+import opening, plain, reading, seeding, talkative, threaded
 
 plain.calls.append(1)
 assert threaded.thread.is_alive() and opening.file.read() and os.getenv("PLAIN_HOME") == "set"
-inherited = [module.__name__ for module in (opening, plain, seeding, talkative, threaded) if module.pid != os.getpid()]
+modules = (opening, plain, reading, seeding, talkative, threaded)
+inherited = [module.__name__ for module in modules if module.pid != os.getpid()]
 print("inherited", *inherited, "calls", len(plain.calls))
 
 
