@@ -163,6 +163,8 @@ def test_command_uses_every_gpu(code: Path, engine: str, is_real: bool) -> None:
         "if any(word in str(sys.orig_argv) for word in ('torch', 'dry_run', 'forkserver', 'compute.process')):\n"
         "    from tests.support.stand_in_gpu import use_stand_in_gpu\n"
         "    (context := use_stand_in_gpu()).__enter__()\n"
+        "elif 'sim' in sys.orig_argv:\n"
+        "    import numpy\n"  # the fork server is then a new interpreter, which gets the stand-in
     )
     gpus = os.environ.get("CUDA_VISIBLE_DEVICES", "0,1").split(",")[: min(2, torch.cuda.device_count())]
     gpus = gpus if is_real else ["3", "5"]
