@@ -6,7 +6,6 @@ Exit codes: 0 on success, 1 if a run failed, 2 for invalid input (nothing is wri
 from __future__ import annotations
 
 import atexit
-import gc
 import io
 import platform
 import signal
@@ -44,6 +43,7 @@ from testbed.commands.what_if import what_if
 from testbed.confinement.context import allow_fork
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.errors import DISK_FULL, DiskFullError, IncompleteError, UserError
+from testbed.heap import skip_teardown
 from testbed.terminal.console import LogLevel, configure_logging, set_log_level
 from testbed.terminal.help import Heading, SectionedCommand, SectionedGroup
 
@@ -101,7 +101,7 @@ def main() -> None:
             signal.signal(signum, _interrupt)
     # Prevent a late Ctrl-C from overwriting the exit code.
     atexit.register(signal.signal, signal.SIGINT, signal.SIG_IGN)
-    atexit.register(gc.freeze)  # skip the final garbage collection, which takes at least 0.1 s
+    atexit.register(skip_teardown)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):  # site names may not be encodable in the terminal's charset
             stream.reconfigure(errors="backslashreplace")

@@ -6,6 +6,7 @@ import gc
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from types import ModuleType
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _MAX_BUFFER_BYTES = 32 << 20
@@ -30,3 +31,13 @@ def reuse_freed_memory() -> None:
     if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):
         mallopt(_M_MMAP_THRESHOLD, _MAX_BUFFER_BYTES)
         mallopt(_M_TRIM_THRESHOLD, _MAX_FREE_BYTES)
+
+
+def skip_teardown() -> None:
+    """Keep the objects of libraries alive at exit, since freeing them takes 0.2 s. The user's are still finalised."""
+    import ctypes
+
+    modules = [module for module in list(sys.modules.values()) if type(module) is ModuleType]
+    contents = [dict(vars(module)) for module in modules if "/site-packages/" in str(vars(module).get("__file__"))]
+    ctypes.pythonapi.Py_IncRef(ctypes.py_object(contents))
+    gc.freeze()  # the final collection takes at least another 0.1 s
