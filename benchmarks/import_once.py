@@ -86,9 +86,10 @@ PROJECT, LOG = os.getcwd(), os.environ["IMPORT_LOG"]
 
 
 def log_module(event, args):
-    if event == "exec" and args[0].co_name == "<module>" and "multiprocessing" in sys.modules:
+    if event == "exec" and args[0].co_name == "<module>":
         file = args[0].co_filename
-        if file.endswith(".py") and not file.startswith(PROJECT) and sys.modules["multiprocessing"].parent_process():
+        get_parent = getattr(sys.modules.get("multiprocessing"), "parent_process", lambda: None)
+        if file.endswith(".py") and not file.startswith(PROJECT) and get_parent():
             with open(LOG, "a") as log:
                 print(file, file=log)
 
