@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING
@@ -48,11 +49,22 @@ def draw_preview(runs: Sequence[RunSpec], results: Path, path: Path) -> Comparis
     records = load_runs(results, runs[0].experiment, runs)
     if records.done.empty:
         return None
-    comparison = Comparison(records)
+    comparison = Comparison(replace(records, specs=_add_display_names(records.specs, runs)))
     if comparison.steps.empty:
         return None
     write_atomically(path, render_png(plot_time_to_accuracy(comparison, preview=True), dpi=200))
     return comparison
+
+
+def _add_display_names(
+    specs: Mapping[tuple[str, int], RunSpec], runs: Sequence[RunSpec]
+) -> dict[tuple[str, int], RunSpec]:
+    """Give stored runs the display names of `runs`, which are saved only when the experiment ends."""
+    names = {run.algorithm.label: run.algorithm.display_name for run in runs}
+    return {
+        (label, seed): replace(run, algorithm=replace(run.algorithm, display_name=names[label]))
+        for (label, seed), run in specs.items()
+    }
 
 
 class Previewer(Listener):

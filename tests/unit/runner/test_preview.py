@@ -62,6 +62,11 @@ def test_curves_follow_the_first_seed_and_are_drawn_once(texts):
     assert not any("preview" in line for line in run(EXPERIMENT.replace("[7, 3]", "[7, 3, 4]")))
 
 
+def test_curves_have_their_display_names(texts):
+    run(EXPERIMENT.replace("[ssgd,", "[{use: ssgd, display_name: Lockstep},"))
+    assert "Lockstep" in texts and "SSGD" not in texts
+
+
 def test_short_experiment_draws_nothing(texts, monkeypatch):
     monkeypatch.setattr(preview, "MIN_SECONDS_LEFT", 3600)
     assert len(run()) == 5
