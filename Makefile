@@ -31,7 +31,7 @@ help:
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
 	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (eight minutes)'
 	@echo 'make test-all [PYTEST=ARGUMENTS]       run every test, including those of real time, installation and Docker'
-	@echo 'make claims [QUICK=1]                  check published claims (two hours; minutes with QUICK=1)'
+	@echo 'make claims [QUICK=1]                  check published claims (three hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (an hour)'
 	@echo 'make studies                           rerun the published results that are out of date (all: four hours)'
 	@echo 'make check-published                   list the published results that are out of date'
@@ -97,11 +97,11 @@ programs: setup
 	@for file in $(if $(filter file,$(origin EXPERIMENT)),experiments/programs/*.yaml,$(EXPERIMENT)); do \
 		PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/testbed run $$file || exit 1; done
 
-# Takes two hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
+# Takes up to three hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
 CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim)) nbsync-grid nbsync-grid-virtual
 CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster
-CLAIMS += netmax-networks netmax-servers netmax-classes
+CLAIMS += netmax-networks netmax-servers netmax-classes netmax-traffic netmax-full-size-sim
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif

@@ -2,8 +2,8 @@
 #
 #   testbed run experiments/netmax.yaml
 #
-# This emulates protocol/netmax-classes.yaml, with half of its seeds. slow_link.png in the results shows NetMax's
-# probabilities.
+# This emulates the first network of protocol/netmax-classes.yaml, with three of its seeds. slow_link.png in the results
+# shows NetMax's probabilities.
 
 name: netmax-traffic
 
@@ -16,20 +16,22 @@ workload:
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
-# The best of 6 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
+# The best of 8 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
 # "Equal traffic" and "Rare pulls" ignore the links. The former pulls from other servers as often as NetMax does.
 algorithms:
-  - netmax: {lr: 0.182, sgd_momentum: 0.9, consensus_fraction: 0.559, tuned: true}
-  - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0, pull_fraction: 0.57,
-     lr: 0.182, sgd_momentum: 0.9, initial_weight: 0.463, tuned: true}
+  - netmax: {lr: 0.122, sgd_momentum: 0.9, consensus_fraction: 0.134, tuned: true}
+  - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0, pull_fraction: 0.27,
+     lr: 0.122, sgd_momentum: 0.9, initial_weight: 0.35, tuned: true}
   - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05,
-     lr: 0.05, sgd_momentum: 0.9, initial_weight: 0.5, tuned: true}
-  - {use: adpsgd, graph: complete, lr: 0.0707, sgd_momentum: 0.9, tuned: true}
+     lr: 0.0606, sgd_momentum: 0.9, initial_weight: 0.425, tuned: true}
+  - {use: adpsgd, graph: complete, lr: 0.0862, sgd_momentum: 0.9, tuned: true}
   - {use: adpsgd, label: adpsgd-in-turn, display_name: AD-PSGD in turn, graph: complete, wait_free: false,
-     lr: 0.0707, sgd_momentum: 0.9, tuned: true}
+     lr: 0.0862, sgd_momentum: 0.9, tuned: true}
+  - prague: {lr: 0.122, sgd_momentum: 0.9, size: 4, lag: 4, tuned: true}
+  - allreduce: {lr: 0.174, sgd_momentum: 0.9, chunks: 1, tuned: true}
 
-seeds: 401..403
+seeds: 501..503
 
-horizon: {time: 200 s, evaluate_every: 1 s, target: 95%, sustain: 3, score: average, until_target: true}
+horizon: {time: 300 s, evaluate_every: 1 s, target: 95%, sustain: 3, score: average, until_target: true}
 
 engine: virtual

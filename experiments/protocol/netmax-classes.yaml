@@ -1,4 +1,4 @@
-# On a task that needs communication, does NetMax gain anything over pulling less often, and does it beat AD-PSGD?
+# On a task that needs communication, does NetMax gain anything over pulling less often, and does it beat its rivals?
 #
 #   testbed run experiments/protocol/netmax-classes.yaml
 #
@@ -13,32 +13,37 @@ workload:
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
-# The gossip methods share the complete graph. In its selected trial and that trial's repeat, NetMax pulls 0.43 models
-# per step from other servers. So does "Equal traffic", since three quarters of its pulls leave the server.
+# The gossip methods share the complete graph.
 algorithms:
   - netmax
-  - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0, pull_fraction: 0.57}
+  - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0}
   - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05}
   - {use: adpsgd, graph: complete}
   - {use: adpsgd, label: adpsgd-in-turn, display_name: AD-PSGD in turn, graph: complete, wait_free: false}
+  - prague
+  - allreduce: {chunks: 1}
   - local: {lr: 0.05, max_seeds: 1}
 
+# "Equal traffic" pulls as many models per step from other sites as NetMax does in its selected trial and that trial's
+# repeat. Three quarters of uniform pulls leave the site, so its fraction is NetMax's rate divided by 0.75.
 matrix:
   network:
-    three servers: {network: three-servers}
+    three servers:
+      network: three-servers
+      algorithms[1].pull_fraction: 0.27
 
 tune:
-  trials: 6
-  effective_lr: {min: 0.2, max: 2.5}
+  trials: 8
+  effective_lr: {min: 0.3, max: 5}
   momentum: [0.9]
   validation: 20%
   space:
     equal-traffic: {initial_weight: {min: 0.2, max: 0.5}}
     rare-pulls: {initial_weight: {min: 0.2, max: 0.5}}
 
-seeds: 401..406
+seeds: 501..508
 
 horizon:
-  {time: 200 s, evaluate_every: 1 s, target: 95%, sustain: 3, score: average, until_target: true}
+  {time: 300 s, evaluate_every: 1 s, target: 95%, sustain: 3, score: average, until_target: true}
 
 engine: sim

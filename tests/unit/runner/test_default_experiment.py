@@ -38,7 +38,7 @@ engine: sim
     [
         ("default", "default-tuning", 12),
         ("nbsync", "nbsync-tuning", 12),
-        ("netmax", "netmax-classes", 6),
+        ("netmax", "netmax-classes", 8),
         ("protocol/netmax-servers", "netmax-networks", 8),
     ],
 )

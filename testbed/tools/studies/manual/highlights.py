@@ -6,7 +6,6 @@ from collections.abc import Iterable
 
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import Speedup
-from testbed.analysis.text.outcomes import format_speedup
 from testbed.tools.studies.manual.learning import LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH
 from testbed.tools.studies.manual.real_networks import Predictions, format_median
@@ -22,12 +21,13 @@ def format_highlights(
     nbsync: Publication,
     netmax: Publication,
     learning: LearningResults | None = None,
+    *netmax_checks: Publication,
 ) -> str:
     """Format one finding each on real networks, learning, TCP settings, NBSync and NetMax, with its main limit."""
     lines = [_format_fidelity(predictions)]
     if learning:
         lines.append(_format_learning(learning))
-    lines += [_format_tcp(link_speed), _format_nbsync(nbsync), _format_netmax(netmax)]
+    lines += [_format_tcp(link_speed), _format_nbsync(nbsync), _format_netmax(netmax, *netmax_checks)]
     return "\n".join(f"* {line}" for line in lines)
 
 
@@ -84,17 +84,17 @@ def _format_nbsync(publication: Publication) -> str:
     )
 
 
-def _format_netmax(publication: Publication) -> str:
-    ((_, summary),) = publication.sweep.configs
-    rows = {row.algorithm: row for row in summary.algorithms}
-    over_control = compute_speedup(rows["netmax"], rows["equal-traffic"])
-    over_rival = compute_speedup(rows["netmax"], rows["adpsgd"])
-    has_gain = over_control and over_control.interval and over_control.interval[0] > 1
+def _format_netmax(*publications: Publication) -> str:
+    """Format the range of NetMax's speedups in a study and in the checks that repeat it."""
+    over_control = [_compute_speedup(item, "netmax", "equal-traffic") for item in publications]
+    over_all_reduce = [_compute_speedup(item, "netmax", "allreduce") for item in publications]
+    has_gain = all(speedup and speedup.interval and speedup.interval[0] > 1 for speedup in over_control)
     return (
-        f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** in a small study of "
-        "[three simulated servers](docs/claims.md#netmax). A control ignores the links, but sends as much between "
-        f"servers. NetMax's speedup over it is {format_speedup(over_control)}, with the 95% interval. Over wait-free "
-        f"AD-PSGD, it is {format_speedup(over_rival)}. Try `testbed run netmax`."
+        f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** on "
+        "[three servers](docs/claims.md#netmax) that hold different classes. A control ignores the links, but sends as "
+        f"much between servers. In simulation and emulation, NetMax is {format_speedup_range(over_control)} times as "
+        f"fast as that control, and {format_speedup_range(over_all_reduce)} times as fast as all-reduce. "
+        "Try `testbed run netmax`."
     )
 
 
@@ -107,10 +107,14 @@ def _compare_with_closest_rival(publication: Publication, algorithm: str) -> str
     return f"is {_format_speedup(publication, algorithm, rival)} {summary.get_name(rival)}"
 
 
-def _format_speedup(publication: Publication, algorithm: str, baseline: str) -> str:
+def _compute_speedup(publication: Publication, algorithm: str, baseline: str) -> Speedup | None:
     ((_, summary),) = publication.sweep.configs
     rows = {row.algorithm: row for row in summary.algorithms}
-    speedup = format_speedup_range([compute_speedup(rows[algorithm], rows[baseline])])
+    return compute_speedup(rows[algorithm], rows[baseline])
+
+
+def _format_speedup(publication: Publication, algorithm: str, baseline: str) -> str:
+    speedup = format_speedup_range([_compute_speedup(publication, algorithm, baseline)])
     return f"{speedup} times as fast as"
 
 

@@ -30,6 +30,8 @@ PLAIN_NAMES = {
     "fedavg-strict": "Strict FedAvg",
     "nbsync-extended": "Extended NBSync (ours)",
     "netmax-servers": "three servers",
+    "netmax-traffic": "three seeds",
+    "netmax-full-size-sim": "full size, other seeds",
 }
 """What the manual calls the entries and experiments whose summaries have only a label."""
 
@@ -146,15 +148,19 @@ def format_leads(*publications: Publication) -> str:
     return f"{table}\n{format_caption(*publications)}"
 
 
-def format_rivals(publication: Publication, algorithm: str) -> str:
-    """Format the speedup of one algorithm over each other one, in an experiment with one configuration."""
-    ((_, summary),) = publication.sweep.configs
-    (own,) = (result for result in summary.ranked if result.algorithm == algorithm)
-    rows = []
-    for other in summary.ranked:
-        if other is not own:
-            rows.append([summary.get_name(other.algorithm), format_speedup(compute_speedup(own, other))])
-    return format_markdown_table([f"{summary.get_name(algorithm)} vs", "Speedup"], rows)
+def format_rivals(publication: Publication, *confirmations: Publication, algorithm: str) -> str:
+    """Format the speedup of one algorithm over each other one, with a column for each configuration."""
+    columns = get_columns(publication) | _get_confirmations(confirmations)
+    cells: dict[str, dict[str, str]] = {}
+    for column, summary in columns.items():
+        (own,) = (result for result in summary.ranked if result.algorithm == algorithm)
+        for other in summary.ranked:
+            if other is not own:
+                speedup = format_speedup(compute_speedup(own, other))
+                cells.setdefault(summary.get_name(other.algorithm), {})[column] = speedup
+    rows = [[name, *(speedups.get(column, "") for column in columns)] for name, speedups in cells.items()]
+    first = next(iter(columns.values()))
+    return format_markdown_table([f"{first.get_name(algorithm)} vs", *columns], rows)
 
 
 def find_claim(publication: Publication) -> Claim:
