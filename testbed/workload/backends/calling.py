@@ -28,10 +28,8 @@ class FirstSuccessful:
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the alternatives. If all fail, raise the error of the one that got furthest into user code."""
-        if len(self._alternatives) == 1:
-            return self._alternatives[0](*args, **kwargs)
         errors = []
-        for alternative in self._alternatives:
+        for alternative in self._alternatives:  # a single call site, since broadcasts are identified by theirs
             try:
                 result = alternative(*args, **kwargs)
             except Exception as error:  # user code can raise any exception

@@ -358,6 +358,14 @@ def test_rejects_invalid_step(tmp_path, settings, message):
         make_run(tmp_path, **settings)
 
 
+@pytest.mark.parametrize("loss", ["SmoothL1Loss", "HuberLoss", "L1Loss", "MSELoss"])
+def test_loss_class_of_pytorch_gets_labels_in_the_shape_of_the_outputs(tmp_path, user, loss):
+    net = user.one()
+    row = train(make_run(tmp_path, data=":quantities", model=":one", loss=f"torch.nn:{loss}"), net)
+    x, y = get_test_set(user.quantities())
+    assert row.loss == pytest.approx(getattr(torch.nn, loss)()(net(x.float())[:, 0], y.float()).item(), rel=1e-5)
+
+
 def run_experiment(directory, settings):
     (directory / "custom.yaml").write_text(json.dumps(make_sections(**settings)))
     result = run_without_report(directory, "custom.yaml")
