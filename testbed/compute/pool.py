@@ -76,7 +76,7 @@ class ComputePool:
         launch_reader, self._launch_writer = os.pipe()
         for fd in (self._requests, self._responses):
             os.set_blocking(fd, False)
-        self._slots = [_open_slot() for _ in range(min(SLOTS_PER_PROCESS * max_processes, MAX_SLOTS))]
+        self._slots = [open_memory_file() for _ in range(min(SLOTS_PER_PROCESS * max_processes, MAX_SLOTS))]
         self.num_slots = len(self._slots)
         self._launcher = os.fork()
         if not self._launcher:
@@ -216,7 +216,7 @@ class PooledObjective(Objective):
             yield pending.popleft()()
 
 
-def _open_slot() -> IO[bytes]:
+def open_memory_file() -> IO[bytes]:
     """Open an anonymous file, in memory if possible. Python builds such as conda's lack `os.memfd_create`."""
     memfd_create = getattr(ctypes.CDLL(None), "memfd_create", None)  # Linux only
     if memfd_create is not None and (fd := memfd_create(b"job", _MFD_CLOEXEC)) >= 0:

@@ -21,6 +21,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from testbed.api import Tensor
+from testbed.compute.pool import open_memory_file
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.hosts.agent_run import AgentRun, NodeKilledError
 from testbed.engines.hosts.launch import ALL_INTERFACES, TOKEN_VARIABLE, Launch, is_loopback
@@ -120,7 +121,7 @@ class Agent:
 
         tensors = deserialise(tuple[Tensor, ...], order["tensors"])
         layout = SlotLayout(len(placements), tensors[-1].stop, run.workload.has_state)
-        with open(os.memfd_create("slots"), "r+b") as memory:  # sparse, so other hosts' slots take one page each
+        with open_memory_file() as memory:  # sparse, so other hosts' slots take one page each
             memory.truncate(layout.size)
             slots = layout.map(memory.fileno())
         key = derive_key(self._launch.token, "run", order["nonce"].encode())

@@ -24,6 +24,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from testbed.node.wire.sender import TCP_NOTSENT_LOWAT
+
 Message = dict[str, Any]
 """The fields of a header, with its `kind`, and the `body`."""
 
@@ -104,7 +106,7 @@ class Link:
         """Take over a socket. The peer is lost if nothing arrives for `max_silence` seconds."""
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, CHUNK_BYTES)
+        sock.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, CHUNK_BYTES)
         self.local_address: str = sock.getsockname()[0]
         self.remote_address: str = sock.getpeername()[0]
         self.messages: deque[Message] = deque()
