@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -18,6 +18,9 @@ from testbed.errors import UserError
 from testbed.record.provenance.invocation import choose_reproduction_dir
 from testbed.spec.catalogue import is_path
 from testbed.terminal.console import echo, echo_unwrapped
+
+if TYPE_CHECKING:
+    from testbed.tools.studies.advice import Recommendation
 
 _option = partial(typer.Option, rich_help_panel=EXPERIMENT)
 
@@ -54,7 +57,7 @@ def advise(
     from testbed.runner.events import Listener
     from testbed.runner.experiment import ExecutionOptions
     from testbed.spec.loader.masked_settings import mask_override
-    from testbed.terminal.listener import ProgressListener, TerminalListener
+    from testbed.terminal.listener import ProgressListener
     from testbed.terminal.status_line import StatusLine
     from testbed.tools.studies.advice import advise as find_fastest
     from testbed.tools.studies.advice import (
@@ -95,6 +98,12 @@ def advise(
         advice = find_fastest(
             sections, name, base_dir, results, options, listener, names, lambda item: line.update(item.stage, str(item))
         )
+    _show_advice(advice, verbose)
+
+
+def _show_advice(advice: Recommendation, verbose: bool) -> None:
+    from testbed.terminal.listener import TerminalListener
+
     winner = advice.validation.summary.get_name(advice.label)
     if advice.is_conclusive:
         echo(f"\nFastest of {advice.num_candidates} algorithms: {winner}. On the emulated network:")
