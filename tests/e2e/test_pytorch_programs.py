@@ -14,11 +14,13 @@ network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}
 compute: {step: 40 ms, slowdown: [1, 1, 3], changes: [{at: 1 s, worker: w1, slow: 2}]}
 """
 SCRIPT = """
-import time, torch
+import time
+launched = time.monotonic()
+import torch
 model = torch.nn.Linear(4, 2)
 optimiser = torch.optim.SGD(model.parameters(), lr=0.1)
 for begin in (0.5, 1.5):
-    time.sleep(max(0, begin - time.monotonic() % 100 + FIRST))
+    time.sleep(max(0, launched + begin - time.monotonic()))
     start = time.monotonic()
     for step in range(5):
         optimiser.zero_grad()
@@ -35,9 +37,8 @@ time.sleep(1)  # interpreter shutdown takes virtual time on the shared CPU, whic
 
 @pytest.mark.parametrize("launcher", [["python"], ["python", "-u"]], ids=["warm start", "cold start"])
 def test_steps_take_configured_time(tmp_path: Path, launcher: list[str]) -> None:
-    # The guest's clock starts at boot, and programs start about 11 s later.
     (tmp_path / "net.yaml").write_text(NETWORK)
-    (tmp_path / "steps.py").write_text(SCRIPT.replace("FIRST", "11.1"))
+    (tmp_path / "steps.py").write_text(SCRIPT)
     result = run_cli(
         tmp_path, "exec", "net.yaml", "--hosts", "server,w1,w3", "--", *launcher, "steps.py", PATH=VENV_PATH
     )

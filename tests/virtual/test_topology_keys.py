@@ -45,6 +45,7 @@ tcp: {congestion: reno, slow_start_after_idle: false, buffer: 2 MB, streams: 2, 
 events:
   - {at: 500 ms, between: [paris, tokyo], slow: 4, lasts: 500 ms}
   - {at: 1 s, between: [paris, oslo], rate: 5 Mbit/s, delay: 20 ms, loss: 1%}
+  - {at: 1100 ms, between: [paris, oslo], rtt: 30 ms}
   - {at: 1200 ms, site: tokyo, cut: true, lasts: 100 ms}
   - {at: 1400 ms, between: [oslo, tokyo], flap: 100 ms, lasts: 300 ms}
   - {every: 1 s, slow: [2, 4], after: 300 ms}
@@ -101,7 +102,7 @@ columns: {delay: weight}
 units: {delay: ms}
 where: {medium: fibre}
 default_bandwidth: 10 Mbit/s
-default_delay: 5 ms
+default_rtt: 10 ms
 rate: 50 Mbit/s
 workers: 2
 """

@@ -185,6 +185,7 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
         kernel.close()
     messages = collect_messages(service, num_finished=4)
     assert [message["failed"] for message in messages if "failed" in message] == [
-        f"evaluation failed: {tmp_path}/broken.py:4: running the model failed with ZeroDivisionError: division by zero"
+        f"evaluation failed: {tmp_path}/broken.py:4: running the model in evaluation mode failed with "
+        "ZeroDivisionError: division by zero; it worked in training mode, so test model.training if the two differ"
     ]
     assert [message["guest"] for message in messages if "accuracy" in message] == ["healthy"]

@@ -105,6 +105,6 @@ def test_loaded_results_outlive_their_directory(monkeypatch):
     loaded = testbed.load("results/e")
     shutil.rmtree("results")
     warnings = []
-    monkeypatch.setattr("testbed.runner.reporting.comparison.log.warning", lambda text, *_: warnings.append(text))
+    monkeypatch.setattr("testbed.runner.reporting.stored_runs.log.warning", lambda text, *_: warnings.append(text))
     assert loaded.answer == answer
     assert "has changed since it was loaded" in warnings[0]

@@ -13,7 +13,7 @@ import testbed as tb
 from testbed.errors import UserError
 from testbed.record.provenance.invocation import write_command
 from testbed.record.run_dir import RunDir, lock_experiment
-from testbed.runner import loading, upgrades
+from testbed.runner import builtin_experiments, upgrades
 from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.planning import ExperimentPlan
@@ -166,7 +166,7 @@ def checkout(folder: Path, monkeypatch) -> Path:
     (folder / "experiments/x.yaml").write_text(ALL_ALGORITHMS)
     write_command(folder / "results/x", "testbed run experiments/x.yaml --results again")
     monkeypatch.chdir(folder)
-    monkeypatch.setattr(loading, "EXPERIMENTS", folder / "experiments")
+    monkeypatch.setattr(builtin_experiments, "EXPERIMENTS", folder / "experiments")
     for name, path in {"PROJECT": folder, "EXPERIMENTS": folder / "experiments", "NETWORKS": folder / "none"}.items():
         monkeypatch.setattr(upgrades, name, path)
     return folder

@@ -120,8 +120,16 @@ def test_tables_keep_short_times_and_name_a_divergence(tmp_path: Path) -> None:
     assert sorted(format_comparison(results.records).iloc[:, 1]) == [f"{time:.3g}", "diverged"]
 
 
-def test_printed_command_settles_a_sweep_and_every_reader_agrees(tmp_path: Path) -> None:
+def test_sweep_that_the_control_wins_needs_no_settling(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "matrix: {network.links.rtt: [100 ms, 120 ms]}\n")
+    output = run_without_report(tmp_path, "x.yaml", "--jobs", "1").stdout
+    assert "needs only one final average in 2 of 2 configurations" in output
+    assert "To settle it" not in output
+
+
+def test_printed_command_settles_a_sweep_and_every_reader_agrees(tmp_path: Path) -> None:
+    experiment = EXPERIMENT.replace("max_seeds: 1", "max_seeds: 1, lr: 0.001")  # the control must not win
+    (tmp_path / "x.yaml").write_text(experiment + "matrix: {network.links.rtt: [100 ms, 120 ms]}\n")
     root = tmp_path / "out/x"
     first = run_without_report(tmp_path, "x.yaml", "--results", "out", "--jobs", "1")
     rows = format_sweep_rows(compare_directory(root).sweep)

@@ -81,7 +81,8 @@ def test_real_numbers_may_have_three_decimals(key: str, tmp_path: Path) -> None:
 def test_schema_accepts_these_spellings(tmp_path: Path) -> None:
     text = EXPERIMENT.replace("mlp,", "MLP, optimizer: AdamW,").replace("90%", "90%, samples: 10k")
     read(tmp_path, text=text + "prices: {device_hour: $2.50/h, gb_between_sites: 0}")
-    jsonschema.Draft7Validator(build_schema()).validate(read_yaml(tmp_path / "a.yaml").value)
+    validator = jsonschema.Draft7Validator(build_schema())
+    assert not list(validator.iter_errors(read_yaml(tmp_path / "a.yaml").value))
 
 
 @pytest.mark.parametrize(
