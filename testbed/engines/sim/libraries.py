@@ -73,29 +73,34 @@ def request_libraries(runs: Sequence[RunSpec]) -> Iterator[None]:
 
 
 def list_libraries(runs: Iterable[RunSpec]) -> list[str]:
-    """Return the library modules that the code of runs imports unconditionally, in the order of their imports."""
+    """Return the library modules that every run imports unconditionally, in the order of their imports.
+
+    A library may patch others when it is imported, so no run gets one that it would not import itself.
+    """
     distinct = {(run.algorithm.name, *list_references(run).values()): run for run in runs}
-    modules: list[str] = []
-    for run in distinct.values():
-        roles = [ALGORITHM, *run.workload.functions]
-        if get_dataset_info(run.workload.data).lazy:  # otherwise, runs read the cached arrays
-            roles.insert(0, DATA)
-        manifest = build_manifest(run).select(*roles)
-        try:
-            sources = [file.path.read_bytes() for file in manifest.sources if file.path.suffix == ".py"]
-            with warnings.catch_warnings(action="ignore"):
-                trees = [ast.parse(source) for source in sources]
-        except (OSError, SyntaxError, ValueError, RecursionError):  # reported by the run
-            return []
-        if any(map(_CONFIGURES_IMPORTS.search, sources)):
-            return []
-        used = {Reference.parse(text).name for text in list_references(run).values()}
-        for tree in trees:
-            used |= _list_used_names(tree)
-        libraries = {name for role in manifest.roles.values() for name in role.libraries if _is_installed(name)}
-        for tree in trees:
-            modules += [name for name in _list_imports(tree.body, used) if name.partition(".")[0] in libraries]
-    return list(dict.fromkeys(modules))
+    first, *others = [_list_run_libraries(run) for run in distinct.values()] or [[]]
+    return [name for name in dict.fromkeys(first) if all(name in modules for modules in others)]
+
+
+def _list_run_libraries(run: RunSpec) -> list[str]:
+    roles = [ALGORITHM, *run.workload.functions]
+    if get_dataset_info(run.workload.data).lazy:  # otherwise, runs read the cached arrays
+        roles.insert(0, DATA)
+    manifest = build_manifest(run).select(*roles)
+    try:
+        sources = [file.path.read_bytes() for file in manifest.sources if file.path.suffix == ".py"]
+        with warnings.catch_warnings(action="ignore"):
+            trees = [ast.parse(source) for source in sources]
+    except (OSError, SyntaxError, ValueError, RecursionError):  # reported by the run
+        return []
+    if any(map(_CONFIGURES_IMPORTS.search, sources)):
+        return []
+    used = {Reference.parse(text).name for text in list_references(run).values()}
+    for tree in trees:
+        used |= _list_used_names(tree)
+    libraries = {name for role in manifest.roles.values() for name in role.libraries if _is_installed(name)}
+    imports = [name for tree in trees for name in _list_imports(tree.body, used)]
+    return [name for name in imports if name.partition(".")[0] in libraries]
 
 
 def _list_built_ins(runs: Iterable[RunSpec]) -> list[str]:

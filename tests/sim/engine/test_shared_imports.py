@@ -133,6 +133,12 @@ def test_only_unconditional_imports_of_libraries_are_listed(project):
     assert list_libraries(runs) == ["itertools", "itertools.count", "scipy", "scipy.optimize"]
 
 
+def test_library_of_one_algorithm_is_not_imported_for_the_others(project):
+    (project / "idea.py").write_text(f"import scipy\n{ALGORITHM}")
+    assert "scipy" in list_libraries(read_experiment(project / "x.yaml", "sim", ["idea"]).runs)
+    assert "scipy" not in list_libraries(read_experiment(project / "x.yaml", "sim").runs)
+
+
 @pytest.mark.parametrize("statement", ["os.environ['BACKEND'] = 'torch'", "sys.path.insert(0, 'vendor')"])
 def test_code_that_configures_its_imports_does_them_itself(project, statement):
     runs = read_experiment(project / "x.yaml", "sim").runs
