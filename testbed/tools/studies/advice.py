@@ -27,7 +27,7 @@ from testbed.runner.experiment import run_experiment
 from testbed.runner.loading import read_document, require_single
 from testbed.runner.reporting.comparison import ExperimentComparison
 from testbed.runner.tuner.tuning_trials import HORIZON_FRACTIONS
-from testbed.spec.builtin_algorithms import resolve_algorithm_name
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, resolve_algorithm_name
 from testbed.spec.catalogue import is_path
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import ADAPTIVE, AVERAGE
@@ -38,7 +38,7 @@ from testbed.spec.parsing.yaml_loader import Document, read_yaml
 from testbed.spec.run import CONTROL, AlgorithmConfig
 from testbed.spec.search_space import format_values
 from testbed.spec.sections.seeds import parse_seeds
-from testbed.spec.sections.tuning import count_repeats
+from testbed.spec.sections.tuning import ALL_ALGORITHMS, count_repeats
 from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.tools.studies.advice_progress import (
     SCREENING,
@@ -200,12 +200,26 @@ def override_sections(sections: Sections, settings: Sequence[str], base_dir: Pat
         UserError: If a setting is invalid.
     """
     document = apply_overrides(Document("advise", sections), settings, base_dir=base_dir)
-    checked = {**document.value, "name": "advice", "algorithms": ["allreduce"]}
-    if isinstance(tune := checked.get("tune"), dict):  # its search spaces refer to candidates, which are not known yet
-        checked["tune"] = {**DEFAULT_TUNE, **{key: value for key, value in tune.items() if key != "space"}}
     file = base_dir / "experiment.yaml"
+
+    def validate(**changes: Any) -> Sweep:
+        value = {"algorithms": ["allreduce"], **document.value, "name": "advice", **changes}
+        sweep = read_document(replace(document, value=value), file)
+        require_single(sweep, file)
+        return sweep
+
+    tune = document.value.get("tune", {})
     with attribute_errors():
-        require_single(read_document(replace(document, value=checked), file), file)
+        if not isinstance(tune, dict) or not isinstance(tune.get("space", {}), dict):
+            validate()  # reports the wrong type
+        untuned = validate(tune=DEFAULT_TUNE)
+        # Any built-in algorithm can be a candidate, so add those that have a search space.
+        space = {label: values for label, values in tune.get("space", {}).items() if label != ALL_ALGORITHMS}
+        labels = {entry.label for entry in untuned.first.algorithms}
+        added = [label for label in space if label in BUILTIN_ALGORITHMS and label not in labels]
+        entries = document.value.get("algorithms", ["allreduce"])
+        entries = entries if isinstance(entries, list) else [entries]
+        validate(algorithms=[*entries, *added], tune={**DEFAULT_TUNE, **tune, "space": space})
     return dict(document.value)
 
 

@@ -99,5 +99,11 @@ def test_accepts_the_options_that_widen_a_search(tmp_path: Path) -> None:
     wider = ("--set", "tune.lr={min: 0.01, max: 3}", "--set", "tune.space.fedavg.local_steps=[2, 8, 32]")
     result = run_cli(tmp_path, *command, *wider, "--set", "tune.trials=20")
     assert "46 simulated trials" in result.stdout, result.stderr  # two algorithms have 20 trials and 3 repeats each
-    result = run_cli(tmp_path, *command, "--set", "tune.trials=many")
-    assert result.returncode == 2 and "--set" in result.stderr and "tune.trials" in result.stderr
+    for setting in (
+        "tune.trials=many",
+        "tune.space=3",
+        "tune.space.fedavg.steeps=[1, 2]",
+        "tune.space.fedav.lr=[1, 2]",
+    ):
+        result = run_cli(tmp_path, *command, "--set", setting)
+        assert result.returncode == 2 and "--set: tune." in result.stderr, result.stderr
