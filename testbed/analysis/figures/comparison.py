@@ -253,7 +253,8 @@ def _plot_preview(comparison: Comparison) -> Figure:
     styles = get_styles(comparison.results)
     _draw_time(axes, comparison, styles, faint=[])
     drawn = [styles[label] for label in sorted(set(comparison.steps["algorithm"]))]
-    handles = [Line2D([], [], **(style.line | {"linewidth": 1.6, "markersize": 6})) for style in drawn]
+    sizes: dict[str, Any] = {"linewidth": 1.6, "markersize": 6}
+    handles = [Line2D([], [], **(style.line | sizes)) for style in drawn]
     axes.legend(handles, [style.name for style in drawn], ncols=math.ceil(len(drawn) / MAX_DETAILED))
     summary = comparison.summary
     if note := describe_off_scale(comparison.steps, axes.get_ylim(), summary.metric, summary.display_names):

@@ -56,10 +56,10 @@ def test_experiment_uses_the_best_of_equally_many_trials_in_its_own_setup(name, 
     repeated = repeated.assign(
         mean_time=times.mean(axis=1, skipna=False),
         reached=times.count(axis=1),
-        shortest=times.min(axis=1),
+        finite=times.mean(axis=1),
         tail=repeated[["tail_score", "repeat_tail_score"]].mean(axis=1),
     )
-    best = repeated.sort_values(["mean_time", "reached", "shortest", "tail"], ascending=[True, False, True, False])
+    best = repeated.sort_values(["mean_time", "reached", "finite", "tail"], ascending=[True, False, True, False])
     best = best.drop_duplicates("algorithm")
     points = {row.algorithm: json.loads(row.settings) for row in best.itertuples()}
     searched = [config for config in tuning.algorithms if config.label in points or not config.is_control]
