@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from operator import attrgetter
 
 from testbed.analysis.checks.control import CONTROL_ACTION, CONTROL_PROBLEM, describe_control
@@ -46,16 +47,28 @@ def merge_similar(configs: Sequence[tuple[Mapping[str, str], Sequence[Caveat]]])
     merged = []
     for example, group in zip(examples, groups.values(), strict=True):
         if not is_repeated(example, examples):
-            merged.append(_describe_group(group, len(configs)))
+            merged.append(_describe_group(group, len(configs), _find_common_start(example, configs)))
     return merged
+
+
+def _find_common_start(warning: Caveat, configs: Sequence[tuple[Mapping[str, str], Sequence[Caveat]]]) -> str:
+    """Return the first sentences of a warning if the configurations without it have them as a note, and else ""."""
+    texts = [[caveat.text for caveat in caveats if caveat.kind == warning.kind] for _, caveats in configs]
+    for start in chain.from_iterable(texts):
+        if warning.text.startswith(f"{start}. ") and all(start in own or warning.text in own for own in texts):
+            return f"{start}. "
+    return ""
 
 
 def _format_scope(values: Mapping[str, str]) -> str:
     return ", ".join(f"{axis}={value}" for axis, value in values.items())
 
 
-def _describe_group(group: Sequence[tuple[str, Caveat]], num_configs: int) -> Caveat:
-    """Return the caveat that represents a group, with its scope unless every configuration has it."""
+def _describe_group(group: Sequence[tuple[str, Caveat]], num_configs: int, common_start: str) -> Caveat:
+    """Return the caveat that represents a group, with its scope unless every configuration has it.
+
+    `common_start` holds for every configuration, so the scope follows it.
+    """
     scope, caveat = group[0]
     if get_kind(caveat.kind).shows_last:
         scope, caveat = group[-1]
@@ -63,7 +76,7 @@ def _describe_group(group: Sequence[tuple[str, Caveat]], num_configs: int) -> Ca
         return caveat
     if len(group) > 1:
         scope += f" (similarly in {format_count(len(group) - 1, 'other configuration')})"
-    return replace(caveat, text=f"With {scope}: {caveat.text}")
+    return replace(caveat, text=f"{common_start}With {scope}: {caveat.text.removeprefix(common_start)}")
 
 
 def _merge_degraded(configs: Sequence[tuple[Mapping[str, str], Summary]]) -> Iterator[Caveat]:

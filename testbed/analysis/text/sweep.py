@@ -108,7 +108,7 @@ def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[l
     headings = map(sweep.get_heading, sweep.axes)
     rows = [[*headings, *(labels or ["Time"]), "Fastest", "Untuned speedup" if is_untuned else "Speedup", "95% CI"]]
     for values, summary in sweep.configs:
-        times = {row.algorithm: format_outcome(row) for row in summary.algorithms}
+        times = {row.algorithm: _format_time_cell(row) for row in summary.algorithms}
         best = summary.winning_control or summary.algorithms[0]
         cells = [times.get(label, MISSING) for label in labels or [best.algorithm]]
         fastest = format_verdict(summary, MAX_TIED if sweep.winners_only else 0)
@@ -119,6 +119,13 @@ def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[l
     for _ in range(2):  # the last columns are empty for one seed or one algorithm
         rows = [row[:-1] for row in rows] if all(row[-1] == MISSING for row in rows[1:]) else rows
     return [row[:-1] for row in rows] if len(sweep.algorithms) == 1 else rows
+
+
+def _format_time_cell(row: AlgorithmSummary) -> str:
+    """Format the median time. If it hides seeds that missed the target, add how many reached it."""
+    if math.isfinite(row.time.value) and row.num_reached < row.num_seeds:
+        return f"{format_outcome(row)} ({row.num_reached} of {row.num_seeds} seeds)"
+    return format_outcome(row)
 
 
 def _describe_step_times(sweep: SweepSummary) -> str:

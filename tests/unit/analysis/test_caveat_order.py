@@ -38,6 +38,14 @@ def test_note_of_one_configuration_does_not_hide_the_warning_of_another():
     assert replace(warning, text="With noise=1: epsilon is 50") in merged
 
 
+def test_only_the_part_of_a_warning_that_other_configurations_lack_has_a_scope():
+    note = Caveat("simulation", "note", "Times are rough")
+    warning = Caveat("simulation", "warning", "Times are rough. The winner may change")
+    configs = [({"rate": "1"}, [note]), ({"rate": "2"}, [warning])]
+    assert merge_similar(configs) == [replace(warning, text="Times are rough. With rate=2: The winner may change")]
+    assert merge_similar([*configs, ({"rate": "3"}, [])]) == [replace(warning, text=f"With rate=2: {warning.text}")]
+
+
 @pytest.mark.parametrize(
     ("model", "times", "severity"),
     [

@@ -89,8 +89,11 @@ def _describe_sweep(summary: SweepSummary, reference: Results | Sequence[Results
     notes = [f"Markers show the time to {summary.goal}"]
     if num_seeds > 1:
         notes = [f"Markers show the median time, and whiskers {describe_interval(num_seeds)}"]
-    if any(math.isinf(result.time.value) for _, config in summary.configs for result in config.algorithms):
+    times = [result.time for _, config in summary.configs for result in config.algorithms]
+    if any(math.isinf(time.value) for time in times):
         notes.append("hollow markers at the top missed the target")
+    if any(math.isfinite(time.value) and math.isinf(time.high) for time in times):
+        notes.append("a whisker that reaches the top includes a seed that missed the target")
     if any(config.stalls for _, config in summary.configs):
         notes.append("crosses mark stalled runs")
     if any(len(config.algorithms) < len(summary.algorithms) for _, config in summary.configs):

@@ -20,7 +20,7 @@ from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estima
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.formatting import unescape_formula
-from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline
+from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline, format_sweep_rows
 from testbed.engines import runtime_estimate
 from testbed.engines.runtime_estimate import RuntimePredictor, estimate_runtime
 from testbed.node.algorithm_loader import build_catalogue
@@ -119,6 +119,16 @@ def make_summary(**times: float) -> Summary:
         for label, t in sorted(times.items(), key=lambda item: item[1])
     ]
     return Summary("x", ACCURACY, 0.8, 100.0, 1.0, "", tuple(results), (), (), len(results))
+
+
+def test_table_says_when_a_median_hides_a_missed_seed() -> None:
+    summary = make_summary(a=5.0, b=8.0)
+    first, second = summary.algorithms
+    times = {1: 7.0, 2: 8.0, 3: math.inf}
+    second = AlgorithmSummary("b", 3, 2, Estimate(8.0, 7.0, math.inf), times, *[None] * 8)
+    parts = (({"rate": "1"}, summary), ({"rate": "2"}, replace(summary, algorithms=(first, second))))
+    rows = format_sweep_rows(SweepSummary("x", parts))
+    assert [row[:3] for row in rows[1:]] == [["1", "5 s", "8 s"], ["2", "5 s", "8 s (2 of 3 seeds)"]]
 
 
 def test_reports_winner_counts() -> None:
