@@ -1,4 +1,7 @@
-"""Saving of a run's final model as a PyTorch `state_dict`."""
+"""Saving of a run's final model as a PyTorch `state_dict`.
+
+With several servers, the last model that any of them submitted is saved.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Conversion of a dataset's samples to the batches that a model receives."""
+"""Conversion of a dataset's samples to the batches that a model receives.
+
+`normalise` uses the statistics of all training data, including that of workers that later fail. With
+`normalise: false`, the model receives the values of `uint8` images from 0 to 255.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """The step of a workload without `training_step`, which follows from its batches, its model and its loss.
 
 `testbed.workload.backends.step_checks` verifies it before any run starts.
+
+With `(x, y)` batches, `forward(x, targets=None)` receives the labels only if it cannot be trained without them.
 """
 
 from __future__ import annotations

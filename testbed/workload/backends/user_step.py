@@ -28,7 +28,17 @@ class StepError(UserCodeError):
 
 
 class UserStep(Step):
-    """Step that calls the user's function."""
+    """Step that calls the user's function.
+
+    Unless `workload.task` is set, the predictions and targets of some training samples decide how it is scored:
+
+    * A score per class, with class indices or one-hot vectors: classification.
+    * Integers or Booleans, with classes in the same shape: classification, without `auc`.
+    * Logits or probabilities, with binary targets in the same shape: binary or multi-label classification.
+    * Floats, with other numbers in the same shape: regression.
+
+    If the function fails on a batch of one test sample, it receives that sample twice.
+    """
 
     def __init__(
         self, name: str, module: nn.Module, info: DatasetInfo, ignore_index: int, device: str,

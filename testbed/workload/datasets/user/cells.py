@@ -1,4 +1,7 @@
-"""The cells of a site's CSV or Parquet file, and their interpretation as numbers, categories or missing values."""
+"""The cells of a site's CSV or Parquet file, and their interpretation as numbers, categories or missing values.
+
+Title rows above the header and a final row of totals are skipped.
+"""
 
 from __future__ import annotations
 
