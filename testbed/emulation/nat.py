@@ -5,6 +5,8 @@
     postrouting    ip saddr 10.1.0.0/16 ip daddr != 10.1.0.0/16 snat to 10.1.255.254
 
 Connection tracking does not pick up a TCP connection in mid-stream, so its packets are invalid once its entry expires.
+
+Peers see the router's address. Keepalives prevent the expiry. Local, transit and cross traffic are not affected.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 A crashed server resumes as an elastic job does, without support from the algorithm: it sends its last model to the
 workers, and every node starts its role again with that as the initial model. No connection spans a restart, so no
 message from before the crash reaches the new roles.
+
+Saving the server's model takes no time. A restarted worker continues with its next mini-batch.
 """
 
 from __future__ import annotations

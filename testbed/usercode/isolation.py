@@ -5,6 +5,8 @@ code proceeds, the scope puts its version of the package into `sys.modules`. Mod
 pickle and dataclasses rely on. Scopes that resolve a package and its imports to the same files share one copy.
 
 User modules are compiled from source, because bytecode misses an edit of equal size within the same second.
+
+Two versions cannot be kept apart if both call a shared function that executes `import config` during training.
 """
 
 from __future__ import annotations

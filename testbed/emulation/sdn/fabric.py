@@ -1,4 +1,7 @@
-"""The SDN fabric: Open vSwitch bridges and their controller in a shared network namespace."""
+"""The SDN fabric: Open vSwitch bridges and their controller in a shared network namespace.
+
+Compared with routers, a run takes one to three seconds longer to start, and about 20 ms longer per virtual second.
+"""
 
 from __future__ import annotations
 

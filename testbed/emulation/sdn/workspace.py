@@ -2,6 +2,8 @@
 
 The controller runs in its project's directory, as under `ryu-manager`. An overlay adds the files that a Mininet script
 exported, and receives all changes. Runs therefore affect neither each other nor the user's files.
+
+The controller sees a file that a program creates within a second.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Link and LAN sections: bandwidth, delay, packet loss, jitter and queueing for each direction."""
+"""Link and LAN sections: bandwidth, delay, packet loss, jitter and queueing for each direction.
+
+A `lan` makes its sender wait, unless it has a small `queue`. A packet meets its delay, jitter and loss after it has
+left that queue.
+"""
 
 from __future__ import annotations
 

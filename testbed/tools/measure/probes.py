@@ -2,6 +2,8 @@
 
 The iperf3 client always sends, and both ends report at intervals. Otherwise, versions differ in when `--bytes` ends a
 test: up to 3.9, a receiving client ignores it, and from 3.16, it is checked only at a report.
+
+Each server serves one test, and stops when its ssh connection closes. If that is lost silently, its timeout ends it.
 """
 
 from __future__ import annotations

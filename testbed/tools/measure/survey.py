@@ -1,4 +1,9 @@
-"""The sequence of tests on the real hosts, within a limit on their traffic."""
+"""The sequence of tests on the real hosts, within a limit on their traffic.
+
+The final check's traffic is reserved first. A test counts as what the hosts' interfaces sent, and at least its payload
+plus 10%. iperf3 discards what is in its send buffer when it finishes, so in the final check each host writes more than
+the message, and the emulation sends as much as arrived.
+"""
 
 from __future__ import annotations
 

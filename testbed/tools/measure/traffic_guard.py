@@ -1,4 +1,8 @@
-"""A limit on what each host sends during a test, which its shell enforces from the kernel's counters."""
+"""A limit on what each host sends during a test, which its shell enforces from the kernel's counters.
+
+The host's other traffic counts too. An iperf3 that ignores its size can exceed the limit only by what it sends between
+two readings.
+"""
 
 from __future__ import annotations
 

@@ -9,6 +9,8 @@
 
 Repeated measurements are combined, and pairs without a measurement get no link. See `headings` for the recognised
 column names and `formats` for the file formats.
+
+Rows for the same pair are combined by their median, and their loss by its mean. A latency of 0 counts as missing.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Recognition of the quantity, statistic and unit in a column heading, such as "avg_rtt_ms" or "DL (kbit/s)"."""
+"""Recognition of the quantity, statistic and unit in a column heading, such as "avg_rtt_ms" or "DL (kbit/s)".
+
+If a quantity has several statistics, the order of preference is the mean, the median, the plain value and the minimum.
+"""
 
 from __future__ import annotations
 
