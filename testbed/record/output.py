@@ -2,6 +2,9 @@
 
 Each process appends to a part in the run's `records` directory at once, so a killed process loses no complete line.
 The parts are merged into `output.log` when the run ends. Guests import this module.
+
+A line that a model or loss prints during a training step is labelled with that worker. The label is `setup` while the
+model is built. During evaluation, it is `evaluation` or the node that called `snapshot`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Selected values at the edge of a search, and the wider search that would show whether they are the best."""
+"""Selected values at the edge of a search, and the wider search that would show whether they are the best.
+
+A value is at the edge if it is the smallest or the largest of three or more numbers, or in the outer tenth of a range.
+A setting's own bound, such as momentum 0, is not an edge.
+"""
 
 from __future__ import annotations
 

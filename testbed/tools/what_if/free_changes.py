@@ -1,4 +1,8 @@
-"""The changes that cost nothing: the TCP settings to try, their combination, and what each needs on real hosts."""
+"""The changes that cost nothing: the TCP settings to try, their combination, and what each needs on real hosts.
+
+A free change needs no new hardware or link. The `sysctl` commands still need root on every host, streams need support
+in the training code, and another site may have other prices.
+"""
 
 from __future__ import annotations
 

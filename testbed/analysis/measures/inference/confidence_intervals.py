@@ -2,6 +2,8 @@
 
 A run that misses the target is right-censored, and its value is infinite. The percentile bootstrap is not used: it
 never leaves the range of the sample, which contains the median in only 75% of experiments with three seeds.
+
+One unusually slow run widens the interval of a speedup, even if it is a rival's. `seeds: auto` copes with such runs.
 """
 
 from __future__ import annotations
