@@ -97,7 +97,7 @@ programs: setup
 	@for file in $(if $(filter file,$(origin EXPERIMENT)),experiments/programs/*.yaml,$(EXPERIMENT)); do \
 		PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/testbed run $$file || exit 1; done
 
-# Takes up to three hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
+# Takes about three hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
 CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim)) nbsync-grid nbsync-grid-virtual
 CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster

@@ -2,7 +2,8 @@
 #
 #   testbed run experiments/protocol/netmax-classes.yaml
 #
-# The task was chosen before NetMax ran on it: pulling in one step of 20 took twice as long as pulling in one of 4.
+# The networks are those of netmax-networks.yaml. The task was chosen before NetMax ran on it: on three servers, pulling
+# in one step of 20 took twice as long as pulling in one of 4.
 
 network: three-servers
 
@@ -31,6 +32,12 @@ matrix:
     three servers:
       network: three-servers
       algorithms[1].pull_fraction: 0.27
+    three regions:
+      network: {use: aws10, workers: {virginia: 3, ireland: 3, tokyo: 2}, tcp: {slow_start_after_idle: false}}
+      algorithms[1].pull_fraction: 0.12
+    moving slow link:
+      network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
+      algorithms[1].pull_fraction: 0.21
 
 tune:
   trials: 8

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import Speedup
+from testbed.analysis.measures.summary import Summary
 from testbed.tools.studies.manual.learning import LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH
 from testbed.tools.studies.manual.real_networks import Predictions, format_median
@@ -86,14 +87,16 @@ def _format_nbsync(publication: Publication) -> str:
 
 def _format_netmax(*publications: Publication) -> str:
     """Format the range of NetMax's speedups in a study and in the checks that repeat it."""
-    over_control = [_compute_speedup(item, "netmax", "equal-traffic") for item in publications]
-    over_all_reduce = [_compute_speedup(item, "netmax", "allreduce") for item in publications]
+    summaries = [summary for item in publications for _, summary in item.sweep.configs]
+    over_control = [_compute_speedup(summary, "netmax", "equal-traffic") for summary in summaries]
+    over_all_reduce = [_compute_speedup(summary, "netmax", "allreduce") for summary in summaries]
     has_gain = all(speedup and speedup.interval and speedup.interval[0] > 1 for speedup in over_control)
     return (
         f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** on "
-        "[three servers](docs/claims.md#netmax) that hold different classes. A control ignores the links, but sends as "
-        f"much between servers. In simulation and emulation, NetMax is {format_speedup_range(over_control)} times as "
-        f"fast as that control, and {format_speedup_range(over_all_reduce)} times as fast as all-reduce. "
+        "[three networks](docs/claims.md#netmax) whose sites hold different classes. A control ignores the links, but "
+        "sends about as much between sites. In simulation and emulation, "
+        f"NetMax is {format_speedup_range(over_control)} times as fast as that control, "
+        f"and {format_speedup_range(over_all_reduce)} times as fast as all-reduce. "
         "Try `testbed run netmax`."
     )
 
@@ -107,14 +110,14 @@ def _compare_with_closest_rival(publication: Publication, algorithm: str) -> str
     return f"is {_format_speedup(publication, algorithm, rival)} {summary.get_name(rival)}"
 
 
-def _compute_speedup(publication: Publication, algorithm: str, baseline: str) -> Speedup | None:
-    ((_, summary),) = publication.sweep.configs
+def _compute_speedup(summary: Summary, algorithm: str, baseline: str) -> Speedup | None:
     rows = {row.algorithm: row for row in summary.algorithms}
     return compute_speedup(rows[algorithm], rows[baseline])
 
 
 def _format_speedup(publication: Publication, algorithm: str, baseline: str) -> str:
-    speedup = format_speedup_range([_compute_speedup(publication, algorithm, baseline)])
+    ((_, summary),) = publication.sweep.configs
+    speedup = format_speedup_range([_compute_speedup(summary, algorithm, baseline)])
     return f"{speedup} times as fast as"
 
 
