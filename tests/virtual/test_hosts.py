@@ -5,8 +5,8 @@ number of steps of AD-PSGD and NetMax differs by at most 0.5%. Gossip depends on
 differ more.
 
 With 0.5% packet loss, the two engines lose different packets. Each algorithm's steps, summed over three seeds, then
-differ by at most 8.6%, and those of a single run by up to 12.4%. AD-PSGD's steps vary by 11% between emulated seeds.
-The differences are random: with only AD-PSGD and SSGD and 12 seeds, each one's total is within 0.4%. With
+differ by at most 8.6%, and those of a single run by up to 13.4%. AD-PSGD's steps vary by 11% between emulated seeds.
+With only AD-PSGD, on its bipartite graph, and SSGD and 12 seeds, each one's total is within 0.4%. With
 `heartbeats: true`, one SSGD run took 23% more steps, because its rounds became one round trip shorter.
 """
 
