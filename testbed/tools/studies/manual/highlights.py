@@ -94,7 +94,7 @@ def _format_netmax(*publications: Publication) -> str:
     return (
         f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** on "
         "[three networks](docs/claims.md#netmax) whose sites hold different classes. A control ignores the links, but "
-        "sends about as much between sites. In simulation and emulation, "
+        "sends about as much between sites. In simulation, and in the emulation of one network, "
         f"NetMax is {format_speedup_range(over_control)} times as fast as that control, "
         f"and {format_speedup_range(over_all_reduce)} times as fast as all-reduce. "
         "Try `testbed run netmax`."
