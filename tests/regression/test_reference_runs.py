@@ -16,8 +16,8 @@ from tests.support.marks import mark_exhaustive
 
 SLOW_CASES = ("virtual.", "model.resnet", "model.mobilenet", "model.lstm", "dataset.shakespeare")
 QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(SLOW_CASES)}
-QUICK_CASES.add("virtual.fedavg")
-"""Cases that `make test` runs: every algorithm and most features, but not their variants, and one emulated run."""
+QUICK_CASES |= {"algorithm.netmax.total_time", "virtual.fedavg"}
+"""Cases that `make test` runs: every algorithm, most features, NetMax's default solver and one emulated run."""
 
 
 @pytest.fixture(scope="module", autouse=True)

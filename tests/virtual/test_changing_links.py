@@ -17,8 +17,6 @@ from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
 from tests.virtual.scenarios.ping_pong import NUM_PINGS
 
-pytestmark = pytest.mark.exhaustive
-
 QUEUE = 400_000
 NORMAL = Channel(8e6, 0.010, QUEUE)
 LINK = (("hub", "sitew1"),)
@@ -62,6 +60,7 @@ def test_halved_bandwidth_doubles_remaining_time(run_dir: RunDir) -> None:
     assert slowed == pytest.approx(warm + (warm - 1.0), rel=0.01)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("engine", ["sim", "virtual"])
 def test_brief_slowdown_has_no_lasting_cost(request: pytest.FixtureRequest, tmp_path: Path, engine: str) -> None:
     """The bandwidth drops to 1% during the second transfer. At that rate, one GSO packet takes 0.3 s."""
@@ -80,6 +79,7 @@ def test_latency_increase_delays_control_messages(run_dir: RunDir) -> None:
     assert latencies[3:] == pytest.approx([0.111] * 2, abs=3e-4)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("engine", ["sim", "virtual"])
 def test_latency_increase_applies_to_remaining_round_trips(
     request: pytest.FixtureRequest, tmp_path: Path, engine: str
@@ -112,6 +112,7 @@ def test_link_changes_are_recorded(run_dir: RunDir) -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("engine", ["sim", "virtual"])
 def test_trace_sets_rate_per_direction_delay_and_loss(
     request: pytest.FixtureRequest, tmp_path: Path, engine: str

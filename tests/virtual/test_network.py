@@ -129,7 +129,6 @@ def test_guest_modules_avoid_heavy_imports() -> None:
     assert result.stdout == "[]\n"
 
 
-@pytest.mark.exhaustive
 def test_queueing_delay_by_discipline(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     """A bulk transfer fills a FIFO, stays below RED's upper threshold, and adds at most 5 ms under CoDel."""
     result = run_in_guest(SCRIPTS / "measure_queueing.py", write_plan(tmp_path, small_networks.make_qdisc_star()))

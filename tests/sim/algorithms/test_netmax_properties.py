@@ -8,12 +8,14 @@ from __future__ import annotations
 import os
 import pickle
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 from scipy.optimize import linprog
 
 from algorithms._netmax_grid import find_best_policy
+from algorithms._netmax_planner import Planner
 from algorithms._netmax_policy import Matrix, is_connected
 from algorithms.netmax import Hyper, NetMax
 from testbed.engines.sim.trial import Trial, trial
@@ -24,8 +26,6 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.loader.expand import expand
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from tests.support.quadratic import Quadratic, get_models, get_notes, solve
-
-pytestmark = pytest.mark.exhaustive
 
 SEEDS = range(int(os.environ.get("NETMAX_NETWORKS", "3")))
 STEP = 0.05
@@ -89,6 +89,7 @@ def count_pulls(result: Trial, size: int, start: float = 0.0, end: float = np.in
     return counts
 
 
+@pytest.mark.exhaustive
 def test_equal_links_give_a_uniform_policy_on_any_graph() -> None:
     rng = np.random.default_rng(0)
     for size in rng.integers(2, 24, 100):
@@ -100,6 +101,7 @@ def test_equal_links_give_a_uniform_policy_on_any_graph() -> None:
         np.testing.assert_allclose(policy.probs, adj / adj.sum(axis=1, keepdims=True))
 
 
+@pytest.mark.exhaustive
 def test_policy_halves_the_use_of_slow_links_and_always_pulls() -> None:
     rng = np.random.default_rng(1)
     for size in rng.integers(4, 33, 500):
@@ -110,6 +112,7 @@ def test_policy_halves_the_use_of_slow_links_and_always_pulls() -> None:
         assert is_connected(policy.adj) and (policy.probs >= 2 * policy.lr_rho * policy.adj).all()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("ratio", [2, 12, 100])
 def test_policy_minimises_the_stated_cost(ratio: float) -> None:
     """Each of two groups of four has the same linear programme, and the gap is proportional to rho."""
@@ -125,6 +128,7 @@ def test_policy_minimises_the_stated_cost(ratio: float) -> None:
     assert cost <= min(costs) and policy.cost == pytest.approx(cost)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("network", ["preset: mesh, link", "preset: star, links"])
 def test_workers_select_uniformly_on_equal_links(tmp_path, network: str, seed: int) -> None:
@@ -178,6 +182,7 @@ def test_policy_follows_a_slow_link_that_moves(tmp_path, seed: int) -> None:
         assert is_avoided == [index == phase for index in range(3)]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", SEEDS)
 def test_own_models_learn_the_classes_of_other_sites(tmp_path, seed: int) -> None:
     """Each site has five of the ten classes. Without communication, the accuracy on the others would be 0."""
@@ -203,6 +208,7 @@ compute: {{step: 10 ms}}"""
         assert np.mean([score.accuracy for score in scores]) > 0.5
 
 
+@pytest.mark.exhaustive
 def test_unequal_workers_get_a_policy_and_are_not_weighted_by_speed() -> None:
     """w4's step outlasts every pull. Weighting the losses by the iteration rates would almost ignore its data."""
     network = build_network(np.full((4, 4), FAST_PULL))
@@ -216,6 +222,7 @@ def test_unequal_workers_get_a_policy_and_are_not_weighted_by_speed() -> None:
     assert distances[0] < distances[1]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     "settings",
     [{"solver": "grid"}, {"grid": 10}, {"accuracy": 0.1}, {"steps": 0.0}, {"prune": False}, {"unequal_rates": True}],
@@ -224,3 +231,14 @@ def test_options_of_the_grid_solver_select_it_even_at_their_defaults(settings: d
     hyper = make_algorithm(AlgorithmConfig("netmax", "netmax", hyper=settings)).hyper
     assert hyper.solver == replace(hyper, period=1.0).solver == pickle.loads(pickle.dumps(hyper)).solver == "grid"
     assert replace(Hyper(), period=1.0).solver == "auto"
+
+
+@pytest.mark.parametrize(("pulls", "reported"), [([1.0, 1.0, 10.0], 4.0), ([10.0, 1.0, 1.0], 1.0)])
+def test_latest_pulls_decide_whether_a_link_is_slow(pulls: list[float], reported: float) -> None:
+    """Both links average 4 s. One has just become slow, and the other has recovered and counts as the fastest."""
+    node = SimpleNamespace(rank=0, workers=["w1", "w2", "w3"], is_alive=lambda worker: True)
+    planner = Planner(period=10.0)
+    planner.add_sample(1, 1.0)
+    for seconds in pulls:
+        planner.add_sample(2, seconds)
+    assert planner.estimate_times(node, [0.5, 1.0, 4.0], current_peer=1, elapsed=0.0) == [0.5, 1.0, reported]

@@ -12,8 +12,11 @@ import pytest
 from testbed.analysis.comparison import summarise
 from testbed.analysis.measures.algorithm_summary import Estimate, compute_estimate
 from testbed.analysis.measures.inference.speedup import Speedup, compare_times, find_slowest
+from testbed.analysis.measures.replicas import ScoreOutcome
+from testbed.analysis.measures.summary import Verdict, judge_control
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
+from testbed.spec.horizon import WORKERS
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
@@ -162,3 +165,18 @@ def test_table_does_not_truncate_long_cells(tmp_path: Path) -> None:
     # The name is wrapped over several lines of the first column.
     lines = [line[1:].split("  ")[0].strip() for line in text.splitlines()]
     assert "fedavg-with-ten-steps" in "".join(lines)
+
+
+def test_control_needs_an_average_only_if_its_own_models_take_longer(tmp_path: Path) -> None:
+    FakeRun("local", 1, [(20.0, 0.9)]).write(tmp_path)
+    (control,) = summarise(load_results(tmp_path, "demo")).algorithms
+    assert judge_control(control) == Verdict.NO_COMMUNICATION
+    verdicts = {
+        10.0: Verdict.NO_COMMUNICATION,
+        20.0: Verdict.NO_COMMUNICATION,
+        60.0: Verdict.ONE_AVERAGE,
+        math.inf: Verdict.ONE_AVERAGE,
+    }
+    for own_time, verdict in verdicts.items():
+        scores = {WORKERS: ScoreOutcome(own_time, final=0.9)}
+        assert judge_control(replace(control, scores=scores)) == verdict
