@@ -9,13 +9,15 @@ import pytest
 from matplotlib.figure import Figure
 
 from testbed.analysis.figures.drawing.styles import assign_styles
+from testbed.analysis.text.caption import format_subtitle
 from testbed.node.algorithm_loader import build_catalogue
+from testbed.record import load_results
 from testbed.record.results import create_empty_results
 from testbed.runner.loading import read_experiment
 from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.runner.tuner.tuning import apply_tuning
 from tests.support.cli import run_without_report
-from tests.support.result_factory import make_run_spec
+from tests.support.result_factory import make_run_spec, write_demo_results
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 OLD_PARAMETERS = {
@@ -158,3 +160,23 @@ def test_lists_and_flags_that_traits_replaced():
     assert resolve("analysis.measures.validity.graphs:group_by_graph")(results) == [{"prague": "complete"}]
     assert resolve("analysis.measures.validity.graphs:get_fixed_graph")(specs["prague", 1]) == "complete"
     assert resolve("analysis.algorithm_names:load_builtin")(specs["fedavg", 1].algorithm).roles == ("server",)
+
+
+def test_spreads_labels_within_axes() -> None:
+    spread_labels = resolve("analysis.figures.comparison:spread_labels")
+    assert spread_labels({"a": 0.2, "b": 0.8}, 0.1) == pytest.approx({"a": 0.2, "b": 0.8})
+    assert spread_labels({"a": 0.5, "b": 0.52}, 0.1) == pytest.approx({"a": 0.46, "b": 0.56})
+    assert spread_labels({"a": 0.98, "b": 0.99}, 0.1) == pytest.approx({"a": 0.9, "b": 1.0})
+    positions = spread_labels({str(i): 0.5 for i in range(21)}, 0.1)
+    assert sorted(positions.values()) == pytest.approx([i / 20 for i in range(21)])
+
+
+def test_subtitle_describes_setup(tmp_path):
+    write_demo_results(tmp_path)
+    results = load_results(tmp_path, "demo")
+    assert [line.replace("\N{EN DASH}", "-") for line in format_subtitle(results)] == [
+        "demo: 2 workers, star, 10-100 Mbit/s, RTT to the server 20-40 ms; "
+        "mnist (iid), mlp, batch 32, lr 0.1, seeds 1-3",
+        "virtual time: emulated network, Linux TCP (cubic, slow start after idle, buffers sized for the path), "
+        "modelled compute 40 ms/step, slowdown 1-3x",
+    ]

@@ -11,7 +11,6 @@ import pytest
 from pydantic import ValidationError
 
 from testbed.analysis.checks.network import find_hashed_routes, find_tied_routes
-from testbed.deprecated.caveats import iter_network_warnings
 from testbed.engines.sim.simulate import simulate
 from testbed.network.ecmp import MAX_TABLE_SIZE, build_next_hop_tables
 from testbed.network.gso import get_gso_max_segs
@@ -21,6 +20,7 @@ from testbed.network.sysctl import compute_max_bdp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.runner.loading import read_document
 from testbed.spec.loader.network_checks import check_idle_links
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.network.topology import parse_topology
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
@@ -28,9 +28,10 @@ from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.sim_limits import list_unsupported
 from testbed.workload.objective import Objective
 from tests.support.multipath import DIAMOND, FAT_TREE, make_section, make_topology
+from tests.support.planned_warnings import list_settings_warnings
 
 
-def make_run(network: dict, **keys: object) -> RunSpec:
+def make_sweep(network: dict, **keys: object) -> Sweep:
     content = {
         "engine": "sim",
         "network": network | {"server": network["sites"]["a"]["hosts"][0]},
@@ -39,7 +40,11 @@ def make_run(network: dict, **keys: object) -> RunSpec:
         "algorithms": ["ssgd"],
         "horizon": {"time": "20 s", "evaluate_every": "20 s", "target": "99%", "rounds": 1},
     }
-    return read_document(Document("x.yaml", content | keys), Path("x.yaml")).runs[0]
+    return read_document(Document("x.yaml", content | keys), Path("x.yaml"))
+
+
+def make_run(network: dict, **keys: object) -> RunSpec:
+    return make_sweep(network, **keys).runs[0]
 
 
 def count_wan_bytes(run: RunSpec) -> dict[str, int]:
@@ -130,9 +135,10 @@ def test_one_draw_of_paths_gets_a_warning(seeds: list[int], severity: str) -> No
 
 @pytest.mark.parametrize(("model", "ignored"), [("packet", {"ecn", "dctcp"}), ("flow", {"ecn", "dctcp", "ecmp"})])
 def test_models_name_what_they_lack(model: str, ignored: set[str]) -> None:
-    run = make_run(make_section(DIAMOND, ecmp=True, ecn="10 kB", tcp={"congestion": "dctcp"}), sim={"model": model})
+    sweep = make_sweep(make_section(DIAMOND, ecmp=True, ecn="10 kB", tcp={"congestion": "dctcp"}), sim={"model": model})
+    run = sweep.runs[0]
     assert set(list_unsupported(run)) - {"packets"} == ignored
-    warnings = " ".join(iter_network_warnings([run])).lower()
+    warnings = " ".join(list_settings_warnings(sweep)).lower()
     assert all(key in warnings for key in ignored)
     reno = make_run(make_section(DIAMOND, ecmp=True, tcp={"congestion": "reno"}), sim={"model": model})
     assert count_wan_bytes(run) == count_wan_bytes(reno)
@@ -148,7 +154,7 @@ def test_models_name_what_they_lack(model: str, ignored: set[str]) -> None:
     ],
 )
 def test_ineffective_keys_warn(keys: dict, message: str) -> None:
-    (warning,) = iter_network_warnings([make_run(make_section(("a b",), **keys), engine="virtual")])
+    (warning,) = list_settings_warnings(make_sweep(make_section(("a b",), **keys), engine="virtual"))
     assert warning.startswith(message)
 
 

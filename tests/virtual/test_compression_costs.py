@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.text.caption import format_subtitle, list_warnings
+from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.costs import describe_zero_costs
+from testbed.analysis.text.setup import format_setup
 from testbed.network.model import Channel
 from testbed.record import load
 from testbed.record.results import Results
@@ -37,7 +38,7 @@ def test_sizes_and_times_follow_payload_model(kernel: Path, tmp_path: Path) -> N
     assert set(results.messages["bytes"]) == {8000 / 2 + 64}
     seconds = (results.spans["end"] - results.spans["start"]).groupby(results.spans["phase"]).median()
     assert seconds[["compress", "aggregate"]].tolist() == pytest.approx([0.05, 0.004], abs=2e-4)
-    assert "low_rank 80 MB/s, aggregation 1 MB/s" in format_subtitle(results)[1]
+    assert "low_rank 80 MB/s, aggregation 1 MB/s" in format_setup(results)
     assert "for compression (quantisation, top_k, dct) (see" in describe_zero_costs(results)[0]
     assert list_warnings(results) == []
 

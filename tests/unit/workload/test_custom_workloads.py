@@ -12,7 +12,6 @@ from sklearn.metrics import f1_score, roc_auc_score
 from torch.nn import functional
 from torch.utils.data import default_collate
 
-from testbed.deprecated.caveats import list_workload_warnings
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sections.target import parse_target_option
@@ -22,6 +21,7 @@ from testbed.workload.objective import Objective
 from testbed.workload.partition.class_counts import count_classes
 from testbed.workload.seeding import get_step_seed
 from tests.support.custom_workload import SITES, make_run, score
+from tests.support.planned_warnings import list_workload_warnings
 
 pytestmark = pytest.mark.exhaustive
 

@@ -15,7 +15,6 @@ from sklearn import metrics
 from torch import nn
 from torch.nn import functional
 
-from testbed.deprecated.caveats import list_workload_warnings
 from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.checks import describe_workload
@@ -24,6 +23,7 @@ from testbed.workload.objective import Objective
 from testbed.workload.task import score_majority
 from tests.support.cli import run_cli, run_without_report
 from tests.support.custom_workload import SITES, make_run, make_sections, score
+from tests.support.planned_warnings import list_workload_warnings
 
 pytestmark = pytest.mark.exhaustive
 

@@ -22,11 +22,11 @@ from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comp
 from testbed.analysis.figures.drawing.png import render_png
 from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
 from testbed.analysis.figures.drawing.styles import RED
-from testbed.analysis.text.caption import format_seeds, format_subtitle, list_warnings
+from testbed.analysis.text.caption import format_seeds, list_warnings
 from testbed.analysis.text.environment import describe_compute, describe_network
 from testbed.analysis.text.explanation import describe_bottleneck
+from testbed.analysis.text.setup import format_setup
 from testbed.analysis.text.workload import format_learning_rates
-from testbed.deprecated.figures import spread_labels
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Site
 from testbed.record import load_results
@@ -160,16 +160,17 @@ def test_missing_messages_or_evaluations(tmp_path: Path) -> None:
     assert list_warnings(results) == ["No evaluated model: a", UNTUNED]
 
 
-def test_subtitle_describes_setup(tmp_path: Path) -> None:
+def test_caption_describes_setup(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     RunDir.for_run(tmp_path, make_run_spec("ssgd", 9)).fail("out of memory")
     (tmp_path / "demo/ssgd/seed=2/fidelity.json").write_text('{"degraded": true}')
     results = load_results(tmp_path, "demo")
-    assert [line.replace("\N{EN DASH}", "-") for line in format_subtitle(results)] == [
-        "demo: 2 workers, star, 10-100 Mbit/s, RTT to the server 20-40 ms; "
-        "mnist (iid), mlp, batch 32, lr 0.1, seeds 1-3",
-        "virtual time: emulated network, Linux TCP (cubic, slow start after idle, buffers sized for the path), "
-        "modelled compute 40 ms/step, slowdown 1-3x",
+    assert format_setup(results).replace("\N{EN DASH}", "-").split(". ")[:4] == [
+        "The workers train mlp on mnist (iid), with batch size 32, learning rate 0.1",
+        "The network has 2 workers at 2 sites (star), with 10-100 Mbit/s, RTT to the server 20-40 ms",
+        "Times are measured in virtual time on an emulated network with Linux TCP "
+        "(cubic, slow start after idle, buffers sized for the path), with modelled compute 40 ms/step, slowdown 1-3x",
+        "The runs use seeds 1-3",
     ]
     assert list_warnings(results) == [
         "Not shown: 2 of 8 runs: FedAvg seed 9 (missing), SSGD seed 9 (failed)",
@@ -178,14 +179,14 @@ def test_subtitle_describes_setup(tmp_path: Path) -> None:
     ]
 
 
-def test_subtitle_shows_unscaled_bandwidth(tmp_path: Path) -> None:
+def test_caption_shows_unscaled_bandwidth(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
     workload = replace(results.specs["ssgd", 1].workload, payload=5_000_000, scale=1 / 150)
     event = Event("moment", (("s", "w1"),), {"at": 9.0, "rate": 1e6})
     specs = {key: replace(run, workload=workload, events=(event,)) for key, run in results.specs.items()}
-    text = " ".join(format_subtitle(replace(results, specs=specs))).replace("\N{EN DASH}", "-")
-    assert "demo: 2 workers, star, 1.5-15 Gbit/s, " in text
+    text = format_setup(replace(results, specs=specs)).replace("\N{EN DASH}", "-")
+    assert "2 workers at 2 sites (star), with 1.5-15 Gbit/s, " in text
     assert "from 9 s the link between s and w1 at 150 Mbit/s" in text
     assert "padded to a 5 MB model; for speed, the payload and all bandwidths were divided by 150" in text
 
@@ -197,13 +198,13 @@ def test_lists_per_algorithm_learning_rates() -> None:
     assert format_learning_rates(workload, {**dict.fromkeys("abc", 0.1), "e": 0.05}) == "lr 0.1 (a, b, c), 0.05 (e)"
 
 
-def test_subtitle_notes_averaged_scores(tmp_path: Path) -> None:
+def test_caption_notes_averaged_scores(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     results = load_results(tmp_path, "demo")
-    assert len(format_subtitle(results)) == 2
+    assert "score" not in format_setup(results)
     peers = results.metrics.assign(node=["w1" if version % 2 else "w2" for version in results.metrics["version"]])
     peers.loc[peers["algorithm"] == "ssgd", "node"] = "server"
-    assert format_subtitle(replace(results, metrics=peers))[2:] == ["FedAvg: mean score of the workers' local models"]
+    assert ". FedAvg: mean score of the workers' local models." in format_setup(replace(results, metrics=peers))
 
 
 def test_version_warning_appears_in_all_outputs(tmp_path: Path) -> None:
@@ -236,14 +237,6 @@ def test_describes_compute_model() -> None:
 def test_formats_seeds() -> None:
     text = [format_seeds(seeds) for seeds in ([4], [2, 1], [3, 1, 2], [1, 4, 9])]
     assert text == ["seed 4", "seeds 1, 2", "seeds 1\N{EN DASH}3", "seeds 1, 4, 9"]
-
-
-def test_spreads_labels_within_axes() -> None:
-    assert spread_labels({"a": 0.2, "b": 0.8}, 0.1) == pytest.approx({"a": 0.2, "b": 0.8})
-    assert spread_labels({"a": 0.5, "b": 0.52}, 0.1) == pytest.approx({"a": 0.46, "b": 0.56})
-    assert spread_labels({"a": 0.98, "b": 0.99}, 0.1) == pytest.approx({"a": 0.9, "b": 1.0})
-    positions = spread_labels({str(i): 0.5 for i in range(21)}, 0.1)
-    assert sorted(positions.values()) == pytest.approx([i / 20 for i in range(21)])
 
 
 def test_footnote_without_warnings_is_one_sentence(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from testbed.analysis.comparison import summarise
 from testbed.analysis.exports import export
 from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
 from testbed.analysis.measures.network_bytes import get_network_messages
-from testbed.analysis.text.caption import format_subtitle
+from testbed.analysis.text.setup import format_setup
 from testbed.record.progress_file import read_report
 from testbed.record.results import load_results
 from testbed.record.run_dir import RunDir
@@ -66,7 +66,7 @@ def test_every_output_of_a_scaled_run_is_at_full_size(tmp_path: Path) -> None:
 
     results = load_results(tmp_path / "results", "x")
     assert results.messages["bytes"].sum() == pytest.approx(10e6, rel=0.01)  # stored as sent
-    assert "traffic are reported at full size" in " ".join(format_subtitle(results))
+    assert "traffic are reported at full size" in format_setup(results)
     right = plot_metric_vs_time(results).axes[1]
     assert right.get_xlabel() == "Total data sent (MB)"
     assert max(max(line.get_xdata()) for line in right.lines) == pytest.approx(1000, rel=0.01)

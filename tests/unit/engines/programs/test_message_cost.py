@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from testbed.deprecated.caveats import iter_network_warnings
 from testbed.engines.programs import session
 from testbed.network.model import Processing
 from testbed.network.planner import plan_network
+from testbed.spec.loader.ineffective_settings import check_network_settings
 from testbed.spec.run import ProgramSpec, RunSpec
 from testbed.spec.serialisation import serialise
 from tests.support.small_runs import make_small_run
@@ -25,11 +25,11 @@ def make_runs(engine: str, cost: float) -> tuple[RunSpec, RunSpec]:
 
 
 def test_warns_only_about_programs_on_live() -> None:
-    assert list(iter_network_warnings(make_runs("live", 0.001))) == [
+    assert [str(caveat) for caveat in check_network_settings(make_runs("live", 0.001))] == [
         "live ignores processing.per_message for programs, so their times are wrong; use --engine virtual"
     ]
     for runs in (make_runs("live", 0.001)[1:], make_runs("live", 0.0), make_runs("virtual", 0.001)):
-        assert list(iter_network_warnings(runs)) == []
+        assert list(check_network_settings(runs)) == []
 
 
 def test_guest_without_the_extension_refuses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,25 +7,26 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.text.network import describe_topology
-from testbed.deprecated.caveats import iter_network_warnings
 from testbed.network import routes
 from testbed.network.gso import get_bulk_min_segs, get_gso_max_segs
 from testbed.network.model import Network, Processing
 from testbed.network.planner import plan_network
 from testbed.network.scaling import scale_network
 from testbed.runner.loading import read_document
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.parsing.yaml_loader import parse_yaml
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.sim_limits import list_unsupported
 from tests.support.cli import run_cli
 from tests.support.exchange import make_pair
 from tests.support.network_files import TOPOLOGIES, collect_errors, parse_network
+from tests.support.planned_warnings import list_settings_warnings
 
 LINK = "bandwidth: 1 Gbit/s, rtt: 100 ms"
 LIMITS = "mtu: 9000, connection_bandwidth: 200 Mbit/s, processing: {throughput: 100 MB/s, per_message: 2 ms}"
 
 
-def read_runs(network: str, keys: str = ""):
+def read_sweep(network: str, keys: str = "") -> Sweep:
     text = f"""
 network: {network}
 workload: {{data: digits, model: softmax, batch_size: 8, lr: 0.1, payload: 2 GB}}
@@ -34,7 +35,11 @@ algorithms: [allreduce]
 horizon: {{time: 100 s, evaluate_every: 100 s, target: 99%}}
 {keys}
 """
-    return read_document(parse_yaml(text, "limits.yaml"), Path("limits.yaml")).runs
+    return read_document(parse_yaml(text, "limits.yaml"), Path("limits.yaml"))
+
+
+def read_runs(network: str, keys: str = ""):
+    return read_sweep(network, keys).runs
 
 
 def test_description() -> None:
@@ -110,18 +115,18 @@ def test_errors(text: str, message: str) -> None:
 
 
 def test_flow_model_is_avoided_or_warns() -> None:
-    (automatic,) = read_runs(make_pair(LINK, keys=LIMITS), "engine: sim")
-    assert (list_unsupported(automatic), list(iter_network_warnings([automatic]))) == ([], [])
-    (flow,) = read_runs(make_pair(LINK, keys=LIMITS), "engine: sim\nsim: {model: flow}")
-    assert {"connection_bandwidth", "mtu"} < set(list_unsupported(flow))
-    (warning,) = iter_network_warnings([flow])
+    automatic = read_sweep(make_pair(LINK, keys=LIMITS), "engine: sim")
+    assert (list_unsupported(automatic.runs[0]), list_settings_warnings(automatic)) == ([], [])
+    flow = read_sweep(make_pair(LINK, keys=LIMITS), "engine: sim\nsim: {model: flow}")
+    assert {"connection_bandwidth", "mtu"} < set(list_unsupported(flow.runs[0]))
+    (warning,) = list_settings_warnings(flow)
     assert warning == 'Not simulated: connection_bandwidth, mtu; use "sim: {model: packet}"'
 
 
 @pytest.mark.parametrize(("slowdown", "warns"), [(2, True), (10, False)])
 def test_warns_if_a_slowdown_stays_above_the_connection_limit(slowdown: int, warns: bool) -> None:
     keys = f"connection_bandwidth: 200 Mbit/s, events: [{{at: 1 s, site: a, slowdown: {slowdown}}}]"
-    assert bool(list(iter_network_warnings(read_runs(make_pair(LINK, keys=keys))))) == warns
+    assert bool(list_settings_warnings(read_sweep(make_pair(LINK, keys=keys)))) == warns
 
 
 @pytest.mark.parametrize(
@@ -159,7 +164,7 @@ def test_stock_send_buffer_holds_the_same_data_at_any_gso_size(link: str, packet
     ],
 )
 def test_warns_about_cubic_with_a_shallow_queue(link: str, keys: str, warns: bool) -> None:
-    warnings = list(iter_network_warnings(read_runs(make_pair(link, keys=keys))))
+    warnings = list_settings_warnings(read_sweep(make_pair(link, keys=keys)))
     assert ["holds 1.0% of the bandwidth-delay product" in text for text in warnings] == ([True] if warns else [])
 
 

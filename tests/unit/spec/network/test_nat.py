@@ -8,10 +8,10 @@ import pytest
 from pydantic import ValidationError
 
 from testbed.analysis.text.network import describe_topology
-from testbed.deprecated.caveats import list_nat_warnings
 from testbed.runner.loading import read_experiment
 from testbed.spec.network.topology import parse_topology
-from tests.support.small_experiment import FILE, load
+from tests.support.planned_warnings import list_settings_warnings
+from tests.support.small_experiment import FILE
 
 STAR = {"preset": "star", "workers": 2, "links": {"rate": "1 Mbit/s", "rtt": "2 ms"}}
 SITES = {
@@ -54,7 +54,8 @@ def test_errors(section, message):
 
 def test_warns_about_algorithms_only(tmp_path: Path):
     network = "network: {preset: star, workers: 2, links: {rate: 1 Mbit/s, rtt: 2 ms}, nat: true}\n"
-    (warning,) = list_nat_warnings(load(tmp_path, network + FILE[FILE.index("workload") :] + "programs: {mine: ls}\n"))
+    (tmp_path / "x.yaml").write_text(network + FILE[FILE.index("workload") :] + "programs: {mine: ls}\n")
+    (warning,) = list_settings_warnings(read_experiment(tmp_path / "x.yaml"))
     assert warning.startswith("nat applies only to programs, so it is ignored for ") and "mine" not in warning
     (tmp_path / "x.yaml").write_text(network + "programs: [ls]\nhorizon: {time: 1 s, target: 80%}")
-    assert not list_nat_warnings(read_experiment(tmp_path / "x.yaml").first)
+    assert not list_settings_warnings(read_experiment(tmp_path / "x.yaml"))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.figures.class_distribution import plot_class_distribution, save_class_distribution
-from testbed.analysis.text.caption import format_subtitle
+from testbed.analysis.text.setup import format_setup
 from testbed.analysis.text.workload import describe_partition
 from testbed.cli import main
 from testbed.record import load_results
@@ -111,7 +111,7 @@ def test_figure_shows_classes_per_worker(tmp_path: Path) -> None:
     assert len(bubbles.collections[0].get_offsets()) == 10
     assert sum(bar.get_height() for bar in totals.patches) == 1438
     assert re.search(r"digits, 5 classes per worker", figure.texts[0].get_text())
-    assert "digits (5 classes per worker)" in format_subtitle(results)[0]
+    assert "digits (5 classes per worker)" in format_setup(results)
     first, second = (
         save_class_distribution(results, tmp_path / "one"),
         save_class_distribution(results, tmp_path / "two"),

@@ -11,11 +11,11 @@ import pandas as pd
 import pytest
 import yaml
 
-from testbed.deprecated.caveats import list_workload_warnings
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, load_dataset
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import SITES, make_run
+from tests.support.planned_warnings import list_workload_warnings
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +37,9 @@ def test_files_stay_at_their_sites(tmp_path, files):
     objective = Objective.from_run(run)
     hundreds = [set(objective.reader.read_train(part)[0][:, 0] // 100) for part in objective.parts]
     assert dict(zip(run.network.workers, hundreds, strict=True)) == {"w1": {1}, "w2": {2}, "w3": {1}}
-    assert sorted(map(len, objective.parts)) == [8, 16, 16] and not list_workload_warnings(run)
+    assert sorted(map(len, objective.parts)) == [8, 16, 16]
+    (warning,) = list_workload_warnings(run)  # none about the placement
+    assert warning.startswith("The features are not scaled")
     data = objective.data
     assert get_dataset_info(run.workload.data).class_names == ("ill", "well")
     assert np.array_equal(data.train_labels, data.train_inputs[:, 0] % 2 < 1)
@@ -168,7 +170,7 @@ def test_split_by_holds_out_whole_patients(tmp_path):
     )
     text = frame.assign(x=patients + rng.uniform(0, 0.1, 200)).to_csv(index=False)
     run, _, _ = read_text(tmp_path, text, drop="patient", group="site")
-    assert 'add "split_by: patient"' in list_workload_warnings(run)[0]
+    assert 'add "split_by: patient"' in " ".join(list_workload_warnings(run))
     run, info, data = read_text(tmp_path, text, split_by="patient", group="site")
     train, test = (set(inputs[:, 0].astype(int)) for inputs in (data.train_inputs, data.test_inputs))
     assert (len(train), len(test), train & test, info.caveats) == (32, 8, set(), ())
@@ -180,7 +182,7 @@ def test_split_by_holds_out_whole_patients(tmp_path):
 def test_row_number_is_found_in_incomplete_and_shuffled_rows(tmp_path):
     rows = [f"{row},{'' if row == 7 else row % 7},{row % 2}" for row in np.random.default_rng(0).permutation(30)]
     run, _, _ = read_text(tmp_path, "\n".join(["id,x,outcome", *rows]), missing="drop")
-    assert 'the feature "id" looks like a row number' in list_workload_warnings(run)[1]
+    assert 'The feature "id" looks like a row number' in list_workload_warnings(run)[1]
 
 
 def test_warns_if_f1_is_that_of_the_majority(tmp_path):
@@ -194,7 +196,7 @@ def test_warns_if_f1_is_that_of_the_majority(tmp_path):
 
 def test_warns_if_sites_name_their_classes_differently(tmp_path):
     text = "site,x,outcome\n" + "a,1,y\na,2,n\nb,1,yes\nb,2,no\n" * 5
-    assert "(a: n, y; b: no, yes)" in list_workload_warnings(read_text(tmp_path, text, group="site")[0])[0]
+    assert "(a: n, y; b: no, yes)" in list_workload_warnings(read_text(tmp_path, text, group="site")[0])[1]
 
 
 @pytest.mark.parametrize(
