@@ -12,6 +12,7 @@ from typing import Any
 
 from testbed.emulation import probe
 from testbed.emulation.probe import GoodputResult, Mismatch
+from testbed.listing import format_count
 from testbed.network.plan import Plan
 from testbed.spec.run import FidelityConfig
 from testbed.spec.serialisation import serialise
@@ -83,3 +84,9 @@ def measure_fidelity(
         "degraded": [str(mismatch) for mismatch in mismatches],
     }
     return record, mismatches
+
+
+def describe_failure(mismatches: Sequence[Mismatch]) -> str:
+    """Return the reason why a run stops: a line with the first mismatch and the remedy, and a table of all."""
+    problem = f"the network is out of tolerance ({format_count(len(mismatches), 'deviation')}): {mismatches[0]}"
+    return f"{problem}; to train on it anyway, use --keep-going\n{probe.format_mismatches(mismatches)}"

@@ -63,7 +63,8 @@ class PortCounterReader:
                     self._bodies[key], self._counters[key] = body, qdisc.parse_counters(body)
         result = {}
         for name, stages in self._ports:
-            roots = [self._counters[root_id] for root_id, _ in stages]
+            # A controller may have removed a qdisc, which the run reports when it verifies the shaping.
+            roots = [self._counters.get(root_id, _NO_COUNTERS) for root_id, _ in stages]
             queue, last = self._counters.get(stages[0][1], _NO_COUNTERS), roots[-1]
             # A parent qdisc's drop counter includes drops in its children.
             lost = sum(root.drops for root in roots) - queue.drops

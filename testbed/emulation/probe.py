@@ -21,7 +21,8 @@ from typing import Any
 
 from testbed.emulation.namespaces import connect, use_netns
 from testbed.emulation.ping import ECHO_SIZE, Pinger, Probe
-from testbed.network.model import FRAME_SIZE, HEADER_SIZE, MSS, Channel
+from testbed.emulation.probe_sizing import UNSHAPED_RATE, size_probe
+from testbed.network.model import FRAME_SIZE, HEADER_SIZE, MSS
 from testbed.network.plan import ExpectedPath, Plan
 from testbed.padding import ZEROS
 from testbed.spec.run import FidelityConfig
@@ -36,11 +37,10 @@ _POLLS_PER_CLOCK_READ = 8
 _WARMUP_WINDOWS = 3
 """Windows sent before measuring. Slow start ends after two."""
 _MEASURED_BYTES = 3_000_000
-"""Bytes measured per transfer, large enough to hide the granularity of GSO packets."""
+_MEASURED_PACKETS = 200
+"""Least bytes, and GSO packets, that a transfer measures. The result may be wrong by one packet."""
 _TAIL_BYTES = 20 * MSS
 """Bytes sent after the measured interval, since the tail of a transfer may be delayed by one RTT."""
-_PACING_MARGIN = 0.1
-"""Maximum fraction by which the pacing rate exceeds the link rate, to saturate it with a short queue."""
 _MAX_IN_FLIGHT = 300_000_000
 """Largest measurable bandwidth-delay product in bytes. Socket buffers of twice this size fit in any guest."""
 _SO_SNDBUFFORCE, _SO_RCVBUFFORCE, _SO_MAX_PACING_RATE, _TCP_WINDOW_CLAMP = 32, 33, 47, 10
@@ -75,7 +75,7 @@ class GoodputResult:
     target: str
     bottleneck: str | None
     expected: float | None
-    """Expected goodput; None if the path is unshaped, or if loss, jitter, the qdisc or ACKs limit TCP."""
+    """Expected goodput; None if the path is unshaped, or if loss, jitter, a queue or ACKs limit TCP."""
     measured: float | None
     """Measured goodput; None if the bandwidth-delay product exceeds socket memory or loss caused a timeout."""
     bytes: int
@@ -128,7 +128,7 @@ def measure_goodput(
 ) -> GoodputResult:
     """Run a TCP transfer of `size` bytes and measure the goodput of its second half.
 
-    If `size` is None, warm up for three windows and then measure for 3 MB or `max_seconds`, whichever is shorter.
+    If `size` is None, warm up for three windows and then measure 3 MB or more, for at most `max_seconds`.
 
     Raises:
         TimeoutError: If the transfer takes over five times as long as expected. On paths that a single flow cannot
@@ -137,31 +137,32 @@ def measure_goodput(
     """
     paths = {(e.source, e.target): e for e in plan.expectations}
     expected = paths[source, target]
-    rate = expected.rate or 1e9
+    rate = expected.rate or UNSHAPED_RATE
     bdp = rate * expected.round_trip / 8
     mss, frame_size = plan.framing.mss, plan.framing.frame_size
     ideal_goodput = None if expected.rate is None else expected.rate * mss / frame_size
     if bdp > _MAX_IN_FLIGHT:
         return GoodputResult(source, target, expected.bottleneck, ideal_goodput, None, 0)
-    bottleneck = {port.name: port.channel for port in plan.ports}.get(expected.bottleneck or "", Channel())
-    queue = bottleneck.queue or _CHUNK_SIZE
-    window = round((bdp + min(queue / 2, bdp / 10 + _CHUNK_SIZE)) * mss / frame_size)
-    warmup = _WARMUP_WINDOWS * window if size is None else size // 2
-    size = warmup + round(min(_MEASURED_BYTES, rate / 8 * max_seconds)) if size is None else size
+    settings = size_probe(plan, expected)
+    window = settings.window
+    if size is None:
+        warmup = _WARMUP_WINDOWS * window
+        measured_bytes = max(_MEASURED_BYTES, _MEASURED_PACKETS * settings.gso_max_segs * mss)
+        size = warmup + round(min(measured_bytes, rate / 8 * max_seconds))
+    else:
+        warmup = size // 2
     timeout = 30 + 20 * expected.round_trip + 5 * size * 8 / rate
     # With an ACK for every second segment, a narrow reverse path limits the goodput.
     is_ack_limited = (paths[target, source].rate or math.inf) < 1.1 * rate * HEADER_SIZE / (2 * frame_size)
-    if expected.loss or expected.jitter or bottleneck.qdisc != "fifo" or bottleneck.ecn or is_ack_limited:
+    if expected.loss or expected.jitter or not settings.is_lossless or is_ack_limited:
         ideal_goodput = None  # a single flow cannot saturate the path
-    # While the window opens, traffic above the link rate accumulates in the queue.
-    margin = min(_PACING_MARGIN, queue / 4 / bdp) if bdp else _PACING_MARGIN
     endpoint = net.get(target).IP(), _PORT
 
     def transfer(send_buffer: int) -> float | None:
         with _raise_rmem_limit(net.get(target).namespace, plan, window):
             sender, receiver = connect(net.get(source).namespace, net.get(target).namespace, endpoint, timeout)
         with sender, receiver:
-            _clamp_window(sender, receiver, rate * mss / frame_size * (1 + margin), window, send_buffer)
+            _clamp_window(sender, receiver, settings.pacing_rate, window, send_buffer)
             try:
                 return _transfer(sender, receiver, warmup, size, time.monotonic() + timeout)
             except TimeoutError:
@@ -169,16 +170,17 @@ def measure_goodput(
                     raise
                 return None
 
-    # A send buffer beyond the window usually wastes memory, but the kernel's overhead for small packets can fill it.
-    measured = transfer(window * 3 // 4)
-    if ideal_goodput and measured and measured < ideal_goodput * (1 - DEFAULT_TOLERANCE.goodput):
-        measured = transfer(window * 2)
+    with _limit_packet_size(net.get(source), plan, settings.gso_max_segs):
+        # A send buffer beyond the window usually wastes memory, but the overhead of small packets can fill it.
+        measured = transfer(window * 3 // 4)
+        if ideal_goodput and measured and measured < ideal_goodput * (1 - DEFAULT_TOLERANCE.goodput):
+            measured = transfer(window * 2)
     return GoodputResult(source, target, expected.bottleneck, ideal_goodput, measured, size)
 
 
 def estimate_transfer_size(path: ExpectedPath) -> float:
     """Return the approximate number of bytes that `measure_goodput` sends by default."""
-    bdp = (path.rate or 1e9) * path.round_trip / 8
+    bdp = (path.rate or UNSHAPED_RATE) * path.round_trip / 8
     return 0.0 if bdp > _MAX_IN_FLIGHT else _WARMUP_WINDOWS * bdp + _MEASURED_BYTES
 
 
@@ -199,6 +201,25 @@ def select_bottleneck_pairs(plan: Plan, limit: int | None = None, seed: int = 0)
     bounds = [round(i * len(pairs) / limit) for i in range(limit + 1)]
     rng = Random(seed)
     return tuple(rng.choice(pairs[start:end]) for start, end in pairwise(bounds))
+
+
+@contextmanager
+def _limit_packet_size(host: Any, plan: Plan, segments: int) -> Iterator[None]:
+    """Limit the GSO packets of a host's new connections to `segments`."""
+    if segments == plan.gso_max_segs:
+        yield
+        return
+
+    def set_limit(limit: int) -> None:
+        for interface in host.intfList():
+            interface.set_gso_max_segs(limit)
+        host.netlink.flush()
+
+    set_limit(segments)
+    try:
+        yield
+    finally:
+        set_limit(plan.gso_max_segs)
 
 
 @contextmanager

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import replace
 from typing import Any
 
@@ -68,6 +69,27 @@ def verify(net: Any, plan: Plan) -> None:
         expected = qdisc.build_hierarchy(port, port.channel)
         actual = settings[net.get(port.node).netlink]
         _verify_port(port, expected, actual)
+
+
+def verify_port(net: Any, port: Port, nodes: Container[str]) -> None:
+    """Check that the devices of a port that are on `nodes` still limit, delay and drop packets as its channel says.
+
+    Raises:
+        ShapingError: On the first mismatch.
+    """
+    channel = port.channel
+    if not (channel.rate or channel.delay or channel.loss):
+        return
+    for stage in port.stages:
+        if stage.node in nodes:
+            actual = _read_settings(net.get(stage.node), stage)
+            _verify_port(stage, qdisc.build_hierarchy(stage, stage.channel), actual)
+    if port.ifb is not None and port.ifb.source.node in nodes:
+        source = port.ifb.source
+        request = pack_tcmsg(source.index, 0, filters.INGRESS)
+        bodies = net.get(source.node).netlink.dump(netlink.RTM_GETTFILTER, request, f"{source.node}: filters")
+        if not any(b"mirred" in body for body in bodies):
+            raise ShapingError(source.node, source.interface, "the ingress filter", "mirred", "missing")
 
 
 def change_port(net: Any, port: Port, channel: Channel) -> None:

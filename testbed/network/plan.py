@@ -163,6 +163,8 @@ class ExpectedPath:
     """Bandwidth of one connection from source to target in bit/s; None if the path is unshaped."""
     bottleneck: str | None
     """Name of the port that limits it."""
+    ports: tuple[str, ...] = field(default=(), compare=False)
+    """Names of the ports that limit the bandwidth, in order from the source."""
 
 
 @dataclass(frozen=True)

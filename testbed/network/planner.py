@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from ipaddress import IPv4Address
-from itertools import count, pairwise, product
+from itertools import compress, count, pairwise, product
 from typing import Any
 
 from testbed.network import routes
@@ -317,11 +317,10 @@ def _predict_site_pair(network: Network, origin: Site, destination: Site) -> lis
     for source, target in product(origin.hosts, destination.hosts):
         if source == target:
             continue
-        bottleneck = None
-        if rate is not None:
-            uplink = f"{source}>{_label_router(origin.name)}"
-            downlink = f"{_label_router(destination.name)}>{target}"
-            ports = [uplink, *wan_ports, downlink]
-            bottleneck = ports[rates.index(rate)]
-        expectations.append(ExpectedPath(source, target, rtt, jitter, loss, rate, bottleneck))
+        uplink = f"{source}>{_label_router(origin.name)}"
+        downlink = f"{_label_router(destination.name)}>{target}"
+        ports = [uplink, *wan_ports, downlink]
+        bottleneck = None if rate is None else ports[rates.index(rate)]
+        limiting = tuple(compress(ports, rates))
+        expectations.append(ExpectedPath(source, target, rtt, jitter, loss, rate, bottleneck, limiting))
     return expectations

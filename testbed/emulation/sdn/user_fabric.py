@@ -16,7 +16,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -28,8 +28,9 @@ from testbed.emulation.sdn.app_main import READY, REST_WARNING
 from testbed.emulation.sdn.fabric import Switches
 from testbed.emulation.sdn.storms import StormDetector
 from testbed.emulation.sdn.workspace import Workspace
+from testbed.emulation.shaping import ShapingError, verify_port
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
-from testbed.network.plan import Plan
+from testbed.network.plan import Plan, Port
 from testbed.pidfd import pidfd_open
 from testbed.spec.serialisation import serialise
 
@@ -135,6 +136,19 @@ class UserFabric(Switches):
         examples = ", ".join(f"{source} to {target}" for source, target in unreachable[:_MAX_LISTED_PAIRS])
         problem = f"the controller leaves {len(unreachable)} of {len(pairs)} pairs of hosts unreachable ({examples})"
         raise ControllerError(f"{problem}; {self._diagnose(net, *unreachable[0])}; see {LOG_FILE}")
+
+    def require_shaping(self, net: Any, ports: Iterable[Port] | None = None) -> None:
+        """Raise `ControllerError` unless the switches shape `ports`, which are by default the plan's, as they say."""
+        switches = {router.name for router in self._plan.routers}
+        for port in self._plan.ports if ports is None else ports:
+            try:
+                verify_port(net, port, switches)
+            except ShapingError as error:
+                self.finish()
+                raise ControllerError(
+                    f"the controller replaced the shaping of port {port.name} ({error.port}), so the link no longer "
+                    "has its bandwidth and delay; use OpenFlow meters instead of tc or ovs-vsctl"
+                ) from None
 
     def _diagnose(self, net: Any, source: str, target: str) -> str:
         """Return the most likely reason why `source` cannot reach `target`."""

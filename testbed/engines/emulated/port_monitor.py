@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from dataclasses import replace
 from typing import Any
 
 from testbed.emulation.build import update_hosts
@@ -53,6 +54,8 @@ class PortRecorder:
         self._reader = PortCounterReader(net, plan)
         self._baseline = self._reader.read()  # exclude probe and handshake traffic
         self._meters = {port.name: UtilisationMeter(port.channel.rate) for port in plan.ports}
+        self._ports = {port.name: port for port in plan.ports}
+        """The ports with their current channels."""
         self._host_updates = deque(plan.host_updates)
         self.sent_bytes = 0
         """Total bytes sent by the WAN ports."""
@@ -63,9 +66,16 @@ class PortRecorder:
         """Apply and record the link change that is due at `time`, after any update of the hosts."""
         while self._host_updates and self._host_updates[0].time <= time:
             update_hosts(self._net, self._host_updates.popleft())
+        self.require_shaping(link.ports)  # the change would overwrite a controller's settings
         for port, channel in change_link(self._net, self._plan, link):
+            self._ports[port.name] = replace(port, channel=channel)
             self._journal.write("changes", time=self._now(), port=port.name, **channel.state)
             self._meters[port.name].set_rate(self._now(), channel.rate)
+
+    def require_shaping(self, names: Collection[str] = ()) -> None:
+        """Raise `ControllerError` if a user's controller has replaced the shaping of these ports, by default all."""
+        if self._plan.controller is not None:
+            self._net.fabric.require_shaping(self._net, [self._ports[name] for name in names or self._ports])
 
     def sample(self, timestamp: float) -> list[float | None]:
         """Record all port counters at `timestamp`, and return each port's utilisation since the last sample."""

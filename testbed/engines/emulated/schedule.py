@@ -68,6 +68,7 @@ class RunSchedule:
                 break
             action(when)
         self._poll_until(participants, math.inf, STAGE_TIMEOUT)
+        self._ports.require_shaping()
         if running := [child.name for child in participants.children if not child.finished]:
             raise RunError(f"still running after the horizon: {', '.join(running)}")
         if not math.isclose(self._last_capture_time, self._end):

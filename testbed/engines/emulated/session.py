@@ -18,8 +18,8 @@ import numpy as np
 from testbed.compute.client import RunObserver
 from testbed.emulation.capture import PacketRecorder
 from testbed.emulation.cross_traffic import BackgroundTraffic
-from testbed.emulation.fidelity import measure_fidelity
-from testbed.emulation.probe import GoodputResult, format_mismatches
+from testbed.emulation.fidelity import describe_failure, measure_fidelity
+from testbed.emulation.probe import GoodputResult
 from testbed.emulation.shaping import apply_shaping
 from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Child, Participants, RunError, fork
@@ -64,8 +64,7 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
     _write_fidelity(run_dir, fidelity)
     report_stage("probed")
     if errors and not config["keep_going"]:
-        table = format_mismatches(errors)
-        raise RunError(f"the network is out of tolerance ({len(errors)} deviations): {errors[0]}\n{table}")
+        raise RunError(describe_failure(errors))
     if plan.controller is not None:
         platform.begin_phase()
         start_user_controller(net, run, run_dir)

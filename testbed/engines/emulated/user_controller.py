@@ -15,10 +15,11 @@ def start_user_controller(net: Any, run: RunSpec, run_dir: Path) -> None:
     """Start the network's controller, and wait until it connects the run's hosts. A later crash or storm fails the run.
 
     Raises:
-        ControllerError: If the controller does not start, or leaves hosts unreachable.
+        ControllerError: If the controller does not start, leaves hosts unreachable, or replaces a port's shaping.
     """
     net.fabric.start_controller(run_dir, run.seed, lambda reason: report_status("failed", reason=reason))
     net.fabric.require_reachable(net, _list_pairs(run), partial(report_status, "probing"))
+    net.fabric.require_shaping(net)
 
 
 def _list_pairs(run: RunSpec) -> list[tuple[str, str]]:

@@ -24,9 +24,8 @@ from typing import Any
 
 from testbed.emulation.build import build_network, raise_network_limits
 from testbed.emulation.capture import PacketRecorder
-from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, measure_fidelity
+from testbed.emulation.fidelity import DEFAULT_SETTINGS, ProbeSettings, describe_failure, measure_fidelity
 from testbed.emulation.nat import enable_nat
-from testbed.emulation.probe import format_mismatches
 from testbed.emulation.shaping import apply_shaping
 from testbed.emulation.shared_resources import was_oom_killed
 from testbed.engines.emulated.port_monitor import PortRecorder, get_sample_times
@@ -88,7 +87,7 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         fidelity, errors = measure_fidelity(net, plan, run.fidelity, run.seed, lambda: report_status("probing"), probes)
         (run_dir / "fidelity.json").write_text(json.dumps(fidelity, indent=1) + "\n")
         if errors and not config["keep_going"]:
-            report_status("failed", reason=f"the network is out of tolerance: {format_mismatches(errors)}")
+            report_status("failed", reason=describe_failure(errors))
             return
     if plan.controller is not None:
         _begin_phase()
@@ -131,6 +130,7 @@ def execute_programs(config: dict[str, Any], run_dir: Path, probes: ProbeSetting
         traffic.stop()
     end, spans = time.monotonic() - start, list(read_compute_spans())
     packets.save(run_dir, start)
+    ports.require_shaping()
     if config["record"]:
         for span in (span for span in spans if span.seconds):
             journal.write("spans", node=span.host, phase="compute", start=span.start, end=span.end, peer="", bytes=0)
