@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 from testbed.network.gso import DEFAULT_SEGMENTS
-from testbed.network.model import MSS, Channel
+from testbed.network.model import FRAME_SIZE, MIN_QUEUE_SIZE, MSS, Channel
 from testbed.network.plan import ExpectedPath, Plan
 
 UNSHAPED_RATE = 1e9
@@ -20,8 +20,8 @@ _BACKLOG = 256 * 1024
 """Bytes that wait at the bottleneck of a short path, if its queue has room."""
 _PACKETS_PER_QUEUE = 4
 """Number of packets that every queue must hold, since half of it is reserved for bursts."""
-_INITIAL_BACKLOG = 9
-"""Frames that wait when TCP sends its initial window of ten (RFC 6928), which it does not pace."""
+_MIN_QUEUE_FRAMES = MIN_QUEUE_SIZE // FRAME_SIZE
+"""Frames that every queue must hold. Even a paced connection sends bursts, such as its initial window of ten."""
 _BURST_TIME = 10e-6
 """Seconds of traffic that an idle port lets through at once."""
 
@@ -88,7 +88,7 @@ def _holds_bursts(channel: Channel, rate: float) -> bool:
     limit = channel.ecn_threshold or channel.queue
     if limit is None:
         return True
-    if limit < _INITIAL_BACKLOG * channel.frame_size:
+    if limit < _MIN_QUEUE_FRAMES * channel.frame_size:
         return False
     if channel.qdisc == "red":  # it starts to drop at a sixth of its size
         limit //= 6
