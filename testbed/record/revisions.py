@@ -83,6 +83,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.sim.flows.plans", "a plan's streams advance together, and its LANs and full links are shared fairly"),
     ("engine.programs.timing_only", "NCCL has two channels, each with its own sockets and two slices in flight"),
     ("engine.programs.start", "programs start at an offset that the seed sets, however long the set-up takes"),
+    ("algorithm.adpsgd.free_peers", "on a graph that is not bipartite, workers avoid their latest partners"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -121,6 +122,15 @@ def _may_have_depended_on_names(run: RunSpec) -> bool:
     if algorithm.name in ("hips", "prague") and len(run.network.workers) >= 10:
         return True
     return any(host != name for host, name in run.network.name_by_rank().items())
+
+
+def _may_have_odd_cycle(run: RunSpec) -> bool:
+    """Return whether AD-PSGD's graph may not be bipartite."""
+    graph = run.algorithm.hyper.get("graph", "ring")
+    num_workers = len(run.network.workers)
+    if graph == "measured":
+        return num_workers % 2 == 1
+    return num_workers > 2 and graph not in ("ring", "exponential", "bipartite")
 
 
 FEATURES: dict[str, Callable[[RunSpec], object]] = {
@@ -200,6 +210,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
             or (run.workload.optimiser == "adamw" and run.algorithm.name in ("dgc", "dpsgd", "scaffold"))
         )
     ),
+    "algorithm.adpsgd.free_peers": lambda run: run.algorithm.name == "adpsgd" and _may_have_odd_cycle(run),
     "algorithm.dgc.unused": lambda run: (
         run.algorithm.name == "dgc"
         and run.workload.optimiser == "adamw"
