@@ -16,7 +16,6 @@ import pandas as pd
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
 from testbed.analysis.bottleneck.ranking import find_target_bottleneck
-from testbed.analysis.checks.buffers import may_need_tuned_buffers
 from testbed.analysis.checks.learning import check_learning
 from testbed.analysis.checks.registry import find_caveats, format_cell
 from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
@@ -36,13 +35,12 @@ from testbed.analysis.measures.curves import (
     get_metric,
 )
 from testbed.analysis.measures.epochs import get_epoch_sizes
-from testbed.analysis.measures.failures.contributions import list_counted_runs
 from testbed.analysis.measures.failures.outages import get_worker_downtime, has_failures
 from testbed.analysis.measures.failures.resilience import Incidents, find_incidents, summarise_outages
 from testbed.analysis.measures.failures.stalls import truncate_at_stalls
 from testbed.analysis.measures.inference import confidence_intervals as stats
 from testbed.analysis.measures.inference.sequential import SequentialTest
-from testbed.analysis.measures.inference.significance import compute_speedup
+from testbed.analysis.measures.inference.significance import TIME_DECIMALS, compute_speedup
 from testbed.analysis.measures.inference.speedup import find_slowest
 from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, list_quantities, milestones
 from testbed.analysis.measures.network_bytes import get_network_messages
@@ -65,7 +63,6 @@ from testbed.analysis.measures.run_times import (
 )
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.time_intervals import FloatArray
-from testbed.analysis.measures.validity.delivery import may_be_undelivered
 from testbed.analysis.measures.waiting.phases import (
     compute_mean_phases,
     compute_worker_breakdown,
@@ -79,7 +76,6 @@ from testbed.record.host_usage import StepTiming
 from testbed.record.results import Results
 from testbed.spec.horizon import AVERAGE, WORKERS
 from testbed.spec.metric import METRICS, Metric
-from testbed.spec.note_names import ACCEPTED
 from testbed.spec.pricing import Pricing
 
 NOT_ESTIMATED = ScaleEstimate(unknown="it is estimated only when the experiment file is given")
@@ -618,15 +614,6 @@ def format_delivery_warning(results: Results | Comparison) -> str:
     return "".join(str(item) for item in Comparison.of(results).caveats if item.kind in ("delivery", "snapshot"))
 
 
-def needs_activity(results: Results) -> bool:
-    """Return whether results that were loaded without spans and messages need them for their summary."""
-    if results.lacks_dataset or results.pricing.prices:
-        return True
-    if has_failures(results) or list_counted_runs(results, [ACCEPTED]):
-        return True
-    return may_be_undelivered(results) or may_need_tuned_buffers(results)
-
-
 def _select(table: pd.DataFrame, label: str) -> pd.DataFrame:
     return table[table["algorithm"] == label]
 
@@ -638,4 +625,4 @@ def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, fl
         final = result.final.value
     if metric.higher_is_better:
         final = -final
-    return not result.is_ranked, result.time.value, final, result.algorithm
+    return not result.is_ranked, round(result.time.value, TIME_DECIMALS), final, result.algorithm

@@ -20,6 +20,7 @@ from testbed.analysis.text.file_names import name_values, strip_paths
 from testbed.analysis.text.formatting import FORMULA, capitalise, escape_markdown, format_text_table
 from testbed.analysis.text.headline import format_headline, format_title
 from testbed.analysis.text.latex import format_latex_table, format_table
+from testbed.analysis.text.outcomes import name_verdict
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline, format_sweep_rows
 from testbed.atomic_write import write_atomically
@@ -215,7 +216,7 @@ def _describe_narrow_table(summary: Summary) -> list[str]:
     if summary.winning_control:
         sentences.append("Bold: the control.")
     elif len(summary.ranked) > 1 and summary.winners:
-        sentences.append(f"Bold: fastest ({summary.verdict}).")
+        sentences.append(f"Bold: fastest ({name_verdict(summary)}).")
     if summary.scale_errors:
         sentences.append("Traffic is reported at full size.")
     return sentences

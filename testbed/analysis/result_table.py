@@ -400,5 +400,5 @@ def _describe_columns(layout: ResultLayout) -> str:
     if most > 1:
         sentences.append("A range spans all seeds; CI is a confidence interval.")
     if any(row.is_leader for row in rows):
-        sentences.append("Bold: the fastest, and any that tie with it.")
+        sentences.append("Bold: the fastest, and any that the runs do not separate from it.")
     return " ".join(filter(None, dict.fromkeys(sentences)))

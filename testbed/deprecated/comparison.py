@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 CONTROL_WARNING = "this task cannot rank communication methods; use a harder target or non-IID data"
 MAX_FAILURE_WARNINGS = 8
+MAX_TIE_RATIO = 1.25
 WIRE_OVERHEAD = 1514 / 1448
 
 

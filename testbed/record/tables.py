@@ -199,19 +199,6 @@ def read_rows(path: Path) -> list[dict[str, Any]]:
     return list(pq.read_table(path).to_pylist())
 
 
-def read_maximum(path: Path, column: str) -> float:
-    """Return the largest value in a column of a Parquet file from its metadata; 0 if it is empty or unreadable."""
-    import pyarrow.parquet as pq
-
-    try:
-        metadata = pq.read_metadata(path)
-        index = metadata.schema.names.index(column)
-    except (OSError, ValueError):
-        return 0.0
-    groups = (metadata.row_group(group).column(index).statistics for group in range(metadata.num_row_groups))
-    return float(max((group.max for group in groups if group and group.has_min_max), default=0))
-
-
 def _read_parts(sources: Iterable[Path], truncated_parts: list[Path]) -> Iterator[dict[str, Any]]:
     """Yield every row of the parts; a part with an incomplete last line is added to `dropped`."""
     for part in sources:

@@ -40,7 +40,7 @@ PRELOADED_MODULES = (
     "testbed.runner.validation.settings_checks", "testbed.workload.objective",
     "fontTools.subset", "matplotlib.backends.backend_agg", "matplotlib.backends.backend_pdf", "plotly.basedatatypes",
     "plotly.io", "pyarrow.dataset", "pyarrow.pandas_compat", "rich._emoji_codes", "urllib.request",
-    "PIL.TiffImagePlugin", "scipy.fft", "scipy.stats", "testbed.runner.reporting.report_files",
+    "scipy.fft", "scipy.stats", "testbed.runner.reporting.report_files",
     "testbed.runner.tuner.search",
 )  # fmt: skip
 """Modules that most commands import, including those that the libraries import on first use."""

@@ -14,7 +14,6 @@ from testbed.analysis.measures.validity.stock_buffers import (
     BufferEffect,
     estimate_from_messages,
     estimate_from_totals,
-    has_limited_path,
 )
 from testbed.listing import list_names
 from testbed.network.model import Tcp
@@ -35,12 +34,6 @@ MEBIBYTE = 2**20
 def has_tuned_buffers(run: RunSpec, results: Results | None = None) -> bool:
     """Return whether a run's buffers never limit it: it sets no size, or `results` record that it was ignored."""
     return run.tcp.buffer is None or (results is not None and BUFFER in list_ignored_settings(results))
-
-
-def may_need_tuned_buffers(results: Results) -> bool:
-    """Return whether `find_buffer_caveats` may find anything, without reading the spans and messages."""
-    run = next(iter(results.specs.values()), None)
-    return run is not None and has_tuned_buffers(run, results) and has_limited_path(run)
 
 
 def find_buffer_caveats(results: Results, names: Mapping[str, str]) -> Iterator[Caveat]:

@@ -11,6 +11,7 @@ import pandas as pd
 from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.control import find_winning_control
+from testbed.analysis.measures.inference.significance import is_ahead
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.outcomes import describe_winning_control
 from testbed.listing import join_names, join_truncated
@@ -50,7 +51,7 @@ def describe_control(rows: Iterable[AlgorithmSummary], goal: str) -> Iterator[Ca
         return
     text = f"The control ({control.algorithm}) reaches {goal} in {_describe_outcome(control)}"
     time = control.time.value
-    is_beaten = any(row.time.value + control.resolution < time for row in rows if row.is_ranked)
+    is_beaten = any(is_ahead(row, control, control.resolution) for row in rows if row.is_ranked)
     if is_beaten or math.isinf(time):
         yield Caveat("control", "note", text)
     else:

@@ -21,7 +21,7 @@ from testbed.analysis.text.axis_labels import format_time_label
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.outcomes import format_outcome
+from testbed.analysis.text.outcomes import format_outcome, name_verdict
 from testbed.record.results import Results
 
 NAME_SIZE, NOTE_SIZE = 10.0, 9.0
@@ -105,7 +105,7 @@ def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
     elif not result.num_reached:
         note = f"ends at {summary.metric.format_value(result.final.value, 1)}" if result.final else "not evaluated"
     if summary.ranked[1:] and any(row.algorithm == result.algorithm for row in summary.winners):
-        text += f" ({summary.verdict})"
+        text += f" ({name_verdict(summary)})"
     seeds = list(result.times.values())
     return Row(result.algorithm, text, result.time.value, seeds, result.limit, [note], bound=result.bounds.value)
 

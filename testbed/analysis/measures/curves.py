@@ -78,8 +78,9 @@ def _score_run(run: pd.DataFrame, score: str = CONSENSUS) -> pd.DataFrame:
     by_node = last.pivot(index="time", columns="node", values="score").sort_index().ffill()
     max_version = last.groupby("node")["version"].max()
     trained = [node for node in by_node.columns if max_version[node] > 0]
-    for node in by_node.columns.difference(trained) if trained else ():
-        by_node = by_node[trained].apply(lambda column, start=by_node[node]: column.fillna(start))
+    if trained:
+        initial_score = by_node.drop(columns=trained).mean(axis=1)
+        by_node = by_node[trained].apply(lambda column: column.fillna(initial_score))
     return pd.DataFrame({"time": by_node.index.to_numpy(), "score": by_node.mean(axis=1).to_numpy()})
 
 

@@ -17,10 +17,12 @@ from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
 from testbed.analysis.measures.failures.stalls import Stall
 from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.measures.inference.significance import (
+    is_ahead,
     is_practical_tie,
     is_significantly_faster,
 )
 from testbed.analysis.measures.inference.speedup import round_time_bound
+from testbed.analysis.measures.inference.ties import are_close, are_equal, is_coarse, needs_evaluations
 from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
@@ -28,11 +30,12 @@ from testbed.spec.metric import STEP_TIME, Metric
 
 
 class Verdict(StrEnum):
-    """The answer of a comparison. The values are the words that outputs use."""
+    """The answer of a comparison. The values are those of the `verdict` columns."""
 
     SIGNIFICANT = "significant lead"
     UNCERTAIN = "uncertain lead"
     TIE = "tie"
+    """No algorithm leads. Text for people says "tie" only if `Summary.is_shown_tie`."""
     MISSED = "target missed"
     UNOPPOSED = "no rival"
     UNDECIDED = "undecided"
@@ -170,10 +173,7 @@ class Summary:
 
         winners = []
         for row in self.ranked:
-            # A time is rounded up by less than the resolution.
-            ranges_overlap = row.time.low < first.time.high + self.resolution
-            medians_agree = row.time.value <= first.time.value + self.resolution
-            if row not in self.leaders or math.isinf(row.time.value) or not (ranges_overlap or medians_agree):
+            if is_ahead(first, row, self.resolution):
                 break
             winners.append(row)
         return winners
@@ -208,6 +208,31 @@ class Summary:
             return Verdict.UNCERTAIN
         return Verdict.SIGNIFICANT
 
+    @cached_property
+    def is_shown_tie(self) -> bool:
+        """Whether there are several winners, whose times are shown to be close or are equal in every seed."""
+        if len(self.winners) < 2:
+            return False
+        first, *others = self.winners
+        return all(are_equal(first, row) or are_close(first, row) for row in others)
+
+    @cached_property
+    def unresolved(self) -> list[AlgorithmSummary]:
+        """The fastest row and those that only more frequent evaluations can separate from it; empty if none."""
+        if self.winning_control and is_coarse(self.winning_control):
+            first = self.winning_control
+            rivals = list(self.ranked)
+        elif self.verdict is Verdict.TIE:
+            first, *rivals = self.winners
+        elif self.verdict is Verdict.UNCERTAIN:
+            first, *rivals = self.leaders
+        else:
+            return []
+        rivals = [row for row in rivals if row.identical_to != first.algorithm and needs_evaluations(first, row)]
+        if not rivals:
+            return []
+        return [first, *rivals]
+
     @property
     def has_one_seed(self) -> bool:
         """Whether a ranked algorithm has a single seed, so that its variance is unknown."""
@@ -220,7 +245,8 @@ class Summary:
         if len(distinct) < len(self.algorithms):  # more seeds would not separate identical results
             return replace(self, algorithms=distinct).is_settled
         if self.verdict is Verdict.TIE:
-            return self.ranked[0].sequential is not None
+            first, *others = self.winners
+            return first.sequential is not None or all(are_close(first, row) for row in others)
         return self.verdict is not Verdict.UNCERTAIN
 
     @property

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import replace
 
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck
 from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
@@ -201,11 +200,6 @@ def explain_utilisation(leader: str, other: str, fractions: Mapping[str, float],
     is_dominant = waits.fractions.get(straggler, 0.0) > 0.5 * (1 - other_fraction)
     cause = f", as its rounds wait for {straggler}" if is_dominant else ""
     return f"{leader}'s workers compute {fraction:.0%} of the time, {other}'s {other_fraction:.0%}{cause}."
-
-
-def drop_messages(results: Results) -> Results:
-    """Drop the messages table, which can have millions of rows, for callers that need neither bytes nor energy."""
-    return replace(results, messages=results.messages.iloc[:0], power={})
 
 
 def explain_speedup(results: Results | Comparison, leader: str, other: str) -> str:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.inference.significance import compute_energy_ratio, get_tie_margin
+from testbed.analysis.measures.inference.significance import compute_energy_ratio, compute_gap
 from testbed.analysis.measures.inference.speedup import round_time_bound
+from testbed.analysis.measures.inference.ties import are_close, get_margin, is_at_first_evaluation
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import (
     format_factor,
@@ -22,8 +23,6 @@ from testbed.record.caveat import select_caveats
 
 MAX_NAMED = 3
 """Number of algorithms whose step times are named."""
-MAX_TIE_RATIO = 1.25
-"""Ratio of two tied times above which the headline says how to separate them."""
 
 
 def state_verdict(summary: Summary) -> str:
@@ -46,8 +45,7 @@ def state_verdict(summary: Summary) -> str:
     if summary.verdict is Verdict.MISSED:
         return _describe_missed_target(summary)
     if summary.verdict is Verdict.TIE:
-        entries = [f"{row.algorithm} ({format_time(row.time.value)})" for row in summary.winners]
-        return f"{list_names(entries, MAX_TIED_NAMES)} tie for the shortest time to {summary.goal}"
+        return _describe_joint_winners(summary)
 
     first = summary.winners[0]
     time = format_time(first.time.value)
@@ -56,6 +54,28 @@ def state_verdict(summary: Summary) -> str:
     if len(summary.ranked) == 1:
         return f"{first.algorithm} reaches {summary.goal} in {time}"
     return f"{first.algorithm} reaches {summary.goal} first, in {time}"
+
+
+def _describe_joint_winners(summary: Summary) -> str:
+    """Name the winners with their times, and say that they tie, or else what fails to separate them."""
+    winners = summary.winners
+    names = list_names([f"{row.algorithm} ({format_time(row.time.value)})" for row in winners], MAX_TIED_NAMES)
+    if _is_met_at_once(summary):
+        return f"{names} reach {summary.goal} by the first evaluation"
+    if summary.is_shown_tie:
+        return f"{names} tie for the shortest time to {summary.goal}"
+    text = f"{names} reach {summary.goal}"
+    if len(winners) < len(summary.ranked):
+        text += " first"
+    if summary.unresolved == winners:
+        return f"{text}, within one evaluation of each other"
+    if all(row.num_seeds == 1 for row in winners):
+        return f"{text}, but one seed does not separate them"
+    return f"{text}, but these seeds do not separate them"
+
+
+def _is_met_at_once(summary: Summary) -> bool:
+    return bool(summary.unresolved) and all(map(is_at_first_evaluation, summary.winners))
 
 
 def format_title(summary: Summary) -> str:
@@ -146,7 +166,7 @@ def _describe_ranking(summary: Summary, advice: bool) -> list[str]:
     if summary.verdict is Verdict.MISSED:
         sentences.append(_describe_closest(summary))
     elif summary.winners:
-        sentences += _describe_winners(summary, advice)
+        sentences += _describe_winners(summary)
     for caveat in select_caveats(summary.caveats):
         if caveat.kind == "control":  # it is slower by less than can be measured
             sentences.append(f"{caveat}." if advice else f"{caveat.text}.")
@@ -166,6 +186,7 @@ def _describe_beaten_algorithms(summary: Summary, control: AlgorithmSummary, adv
         sentences.append(f"{join_truncated(summary.unfinished)} cannot be compared yet.")
     if math.isinf(first.time.value):  # a harder target would not help
         return sentences
+    sentences.append(_describe_interval(summary))
     if control.num_seeds == 1:
         sentences.append("With one seed, this order is uncertain.")
     if advice:
@@ -173,16 +194,17 @@ def _describe_beaten_algorithms(summary: Summary, control: AlgorithmSummary, adv
     return sentences
 
 
-def _describe_winners(summary: Summary, advice: bool) -> list[str]:
+def _describe_winners(summary: Summary) -> list[str]:
     followers = [row for row in summary.ranked if row not in summary.winners]
     if len(summary.winners) > 1:
-        sentences = _describe_tie(summary, summary.winners, advice)
+        sentences = [_describe_interval(summary) or _describe_margin(summary.winners)]
         if followers:
             sentences.append(_describe_follower(followers[0], None, summary.is_untuned))
         return sentences
     if not followers:
         return []
-    return [_describe_follower(followers[0], summary.winners[0], summary.is_untuned), _describe_certainty(summary)]
+    follower = _describe_follower(followers[0], summary.winners[0], summary.is_untuned)
+    return [follower, _describe_certainty(summary), _describe_interval(summary)]
 
 
 def _describe_certainty(summary: Summary) -> str:
@@ -200,36 +222,37 @@ def _describe_certainty(summary: Summary) -> str:
         if first.num_seeds >= first.sequential.rule.max_seeds:
             return f"The lead is uncertain after {first.num_seeds} seeds, the maximum."
         return f"The lead is uncertain after {first.num_seeds} seeds."
-    if all(first.time.high < row.bounds.low for row in rivals):
+    slowest = max(first.times.values())
+    if all(compute_gap(slowest, _get_earliest_time(row)) > 0 for row in rivals):
         seeds = "both" if first.num_seeds == 2 else f"all {first.num_seeds}"
         return f"The lead holds in {seeds} seeds, which are too few to be certain."
     return "The lead is uncertain."
 
 
-def _describe_tie(summary: Summary, leaders: list[AlgorithmSummary], advice: bool) -> list[str]:
-    """Say how close the tied algorithms are, or how to separate them."""
-    if leaders[0].sequential:
-        return [_describe_margin(leaders, summary.resolution)]
-    sentences = []
-    first = leaders[0].time.value
-    last = leaders[-1].time.value
-    if advice and last > MAX_TIE_RATIO * first:
-        if last - first <= 2 * summary.resolution:
-            sentences.append("More frequent evaluations may separate them.")
-        else:
-            sentences.append("More seeds may separate them.")
-    return sentences
+def _get_earliest_time(row: AlgorithmSummary) -> float:
+    """Return a lower bound on the time to target of every seed."""
+    return min([row.bounds.low, *row.times.values(), *row.censored.values()])
 
 
-def _describe_margin(tied: list[AlgorithmSummary], resolution: float) -> str:
-    """State how close the algorithms of an established tie are."""
-    first, *others = tied
-    assert first.sequential is not None
-    margin = first.sequential.rule.margin
-    amount = f"{100 * margin:g}%"
-    if any(get_tie_margin(first, row) > margin for row in others):
-        amount = f"one evaluation interval, {format_time(resolution)}"
-    return f"They differ by at most {amount} (sequential test, {first.num_seeds} seeds)."
+def _describe_interval(summary: Summary) -> str:
+    """Say that the evaluation interval decided the answer, or return "" if it did not."""
+    if not summary.unresolved:
+        return ""
+    names = "them"
+    if summary.unresolved != summary.winners:
+        names = list_names([row.algorithm for row in summary.unresolved], MAX_TIED_NAMES)
+    return f"The evaluation interval, {format_time(summary.resolution)}, is too long to separate {names}."
+
+
+def _describe_margin(winners: list[AlgorithmSummary]) -> str:
+    """State how close the winners are shown to be, or return "" if they are not."""
+    first, *others = winners
+    if not all(are_close(first, row) for row in others):
+        return ""
+    if not first.sequential and all(row.identical_to for row in others):  # another sentence says so
+        return ""
+    test = "sequential test" if first.sequential else "95% confidence"
+    return f"They differ by at most {100 * get_margin(first):g}% ({test}, {first.num_seeds} seeds)."
 
 
 def _describe_follower(row: AlgorithmSummary, leader: AlgorithmSummary | None, is_untuned: bool) -> str:
@@ -303,5 +326,6 @@ def format_energy_headline(summary: Summary) -> str:
         other = others[0]
     interval = compute_energy_ratio(energy[best], energy[other]).interval
     if interval and interval[0] <= 1:
-        return f"{best} ({amounts[best]}) and {other} ({amounts[other]}) tie for the least energy."
+        doubt = f"these seeds do not separate it from {other} ({amounts[other]})"
+        return f"{best} uses the least energy, {amounts[best]}, but {doubt}."
     return f"{best} uses the least energy, {amounts[best]}; {other} uses {amounts[other]}."

@@ -45,6 +45,14 @@ def describe_failure(result: AlgorithmSummary) -> str:
     return ""
 
 
+def name_verdict(summary: Summary, other: AlgorithmSummary | None = None) -> str:
+    """Return the verdict in a few words for people: on all algorithms, or on the fastest and one `other`."""
+    verdict = summary.verdict if other is None else summary.get_verdict(other)
+    if verdict is Verdict.TIE and not summary.is_shown_tie:
+        return "not separated"
+    return verdict.value
+
+
 def format_verdict(summary: Summary, max_names: int = 0) -> str:
     """Format the verdict for a table cell: "FedAvg", "FedAvg (uncertain)", "FedAvg, SSGD (tie)" or "undecided".
 
@@ -56,7 +64,7 @@ def format_verdict(summary: Summary, max_names: int = 0) -> str:
     if not names:
         return summary.verdict.value
     if summary.verdict is Verdict.TIE:
-        return f"{join_truncated(names, max_names or MAX_TIED_NAMES)} (tie)"
+        return f"{join_truncated(names, max_names or MAX_TIED_NAMES)} ({name_verdict(summary)})"
     if summary.verdict is Verdict.UNCERTAIN:
         return f"{names[0]} (uncertain)"
     return names[0]

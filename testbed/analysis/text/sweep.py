@@ -11,7 +11,7 @@ from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval
-from testbed.analysis.sweep import SweepSummary, find_winner, group_by_leader
+from testbed.analysis.sweep import SweepSummary, group_by_leader
 from testbed.analysis.text.headline import format_headline, format_title, state_verdict
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
@@ -75,13 +75,15 @@ def _describe_outcome(sweep: SweepSummary, brief: bool, advice: bool) -> str:
         return outcome
     ranking = _describe_wins(sweep)
     if sweep.winners_only and group_by_leader(sweep):
-        num_clear = sum(bool(find_winner(summary)) for _, summary in sweep.configs)
+        num_clear = sum(summary.verdict is Verdict.SIGNIFICANT for _, summary in sweep.configs)
         ranking += f" {num_clear or 'None'} {'has' if num_clear < 2 else 'have'} a clear winner."
     uncertain = [summary for _, summary in sweep.configs if summary.verdict is Verdict.UNCERTAIN]
     if uncertain and all(summary.has_one_seed for _, summary in sweep.configs):
         ranking += " With one seed, the leads are uncertain."
     elif uncertain:
         ranking += f" The lead is uncertain in {format_count(len(uncertain), 'configuration')}."
+    if num_coarse := sum(bool(summary.unresolved) for _, summary in sweep.configs):
+        ranking += f" The evaluation interval is too long to decide {format_count(num_coarse, 'configuration')}."
     stalls = Counter(label for _, summary in sweep.configs for label, _ in summary.stalls)
     if stalls:
         total = sum(result.num_seeds for _, summary in sweep.configs for result in summary.algorithms)
@@ -141,7 +143,7 @@ def _describe_wins(sweep: SweepSummary) -> str:
     needs = {need: verdicts[verdict] for verdict, need in CONTROL_NEEDS.items() if verdicts[verdict]}
     if sweep.winners_only and (leaders := group_by_leader(sweep)):
         counts = [(label, len(configs)) for label, configs in leaders.items()][:MAX_NAMED]
-        rank = "first or ties for first"
+        rank = "first or among the first"
         suffix = ""
         if len(leaders) > MAX_NAMED:
             suffix = ", among others"
@@ -149,8 +151,11 @@ def _describe_wins(sweep: SweepSummary) -> str:
     elif wins:
         counts, rank = wins.most_common(), "first"
         suffix = ""
-        if num_ties := verdicts[Verdict.TIE]:
+        num_ties = sum(summary.is_shown_tie for _, summary in sweep.configs)
+        if num_ties:
             suffix += "; 1 is a tie" if num_ties == 1 else f"; {num_ties} are ties"
+        if num_open := verdicts[Verdict.TIE] - num_ties:
+            suffix += f"; in {num_open}, the runs do not separate the leaders"
         suffix += _list_needs(needs)
         if num_missed := verdicts[Verdict.MISSED]:
             suffix += f"; in {num_missed}, no algorithm reaches it"

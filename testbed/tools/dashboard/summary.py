@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeAlias
 
 from joblib import Memory
 
-from testbed.analysis.comparison import Comparison, needs_activity
+from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.cost.link_speed import LinkMeasurement, measure_link
 from testbed.analysis.measures.failures.outages import DowntimeProfile, compute_downtime_profile
 from testbed.analysis.measures.inference.speedup import round_time_bound
@@ -20,7 +20,7 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.report.curves import AXES, list_axes
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.tables import Table
-from testbed.analysis.text.explanation import describe_bottleneck, drop_messages
+from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.tuning import list_outdated_settings
 from testbed.errors import UserError
@@ -118,19 +118,13 @@ def load_summary(
         path: Experiment directory.
         state: Cache key.
         version: Cache key.
-        detailed: Whether to add traffic, energy, bottlenecks, trials and the other plots, which take longer.
+        detailed: Whether to add bottlenecks, trials and the other plots, which take longer.
         only: The label and seed of the runs to load; all by default.
 
     Raises:
         ValueError: If the runs cannot be compared.
     """
-    if detailed:
-        results = load_results(path.parent, path.name, only)
-    else:
-        tables = ("metrics", "classes", "links", "changes", "notes")
-        results = drop_messages(load_results(path.parent, path.name, only, tables))
-        if needs_activity(results) or any(run.max_rounds for run in results.specs.values()):
-            results = load_results(path.parent, path.name, only, (*tables, "spans", "messages"))
+    results = load_results(path.parent, path.name, only)
     results = replace(results, unlike=(*results.warnings, *list_outdated_settings(results)))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():

@@ -9,6 +9,8 @@ from statistics import median
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.inference.significance import is_ahead
+from testbed.analysis.measures.summary import Summary
 from testbed.tools.prediction.pairing import Pairing
 
 
@@ -68,12 +70,15 @@ def compute_round_time(comparison: Comparison, label: str) -> float:
 
 
 def list_leads(comparison: Comparison) -> set[tuple[str, str]]:
-    """Return the pairs of labels of which the first is faster by more than the precision of its times."""
-    ranked = [row for row in comparison.ranking.values() if row.is_ranked]
-    return {(first.algorithm, second.algorithm) for first, second in permutations(ranked, 2) if _leads(first, second)}
+    """Return the pairs of labels of which the first is ahead. Algorithms that share the verdict have no order."""
+    summary = comparison.summary
+    pairs = permutations(summary.ranked, 2)
+    return {(first.algorithm, second.algorithm) for first, second in pairs if _leads(first, second, summary)}
 
 
-def _leads(first: AlgorithmSummary, second: AlgorithmSummary) -> bool:
+def _leads(first: AlgorithmSummary, second: AlgorithmSummary, summary: Summary) -> bool:
     if first.timing and second.timing:
         return first.timing.seconds < second.timing.seconds
-    return first.time.value < second.time.value - second.resolution
+    if first in summary.fastest and second in summary.fastest:
+        return False
+    return is_ahead(first, second, summary.resolution)

@@ -12,6 +12,7 @@ import pandas as pd
 
 from testbed.analysis.measures.algorithm_summary import Estimate
 from testbed.analysis.measures.inference.confidence_intervals import compute_ratio_interval
+from testbed.analysis.measures.inference.significance import compute_gap
 from testbed.analysis.quantities import format_time
 from testbed.analysis.sweep import AxisValues, SweepSummary, get_axis_column
 from testbed.analysis.text.formatting import unescape_formula
@@ -99,8 +100,9 @@ def compute_ranks(sweep: SweepSummary, reference: ReferenceTimes) -> list[RankEn
             result, limit, resolution = summary.algorithms[0].time, summary.algorithms[0].limit, summary.resolution
         baseline = min(others, key=lambda other: others[other].value, default="")
         best = others.get(baseline, NOT_REACHED)
-        rank = 1 + sum(time.value < result.value for time in others.values())
-        differs = _is_significant(result, best, resolution) and abs(result.value - best.value) > resolution
+        rank = 1 + sum(compute_gap(time.value, result.value) > 0 for time in others.values())
+        earlier, later = sorted((result.value, best.value))
+        differs = _is_significant(result, best, resolution) and compute_gap(earlier, later, resolution) > 0
         name = baseline if math.isfinite(best.value) else ""
         rows.append(RankEntry(dict(config), result.value, limit, rank, len(others), name, best.value, differs))
     return rows

@@ -29,7 +29,7 @@ from tests.support.generated_experiments import ALGORITHMS, generate_experiment,
 from tests.support.result_factory import FakeRun
 
 NAMES = {"nbsync": "NBSync", "netmax": "NetMax", "fedavg": "FedAvg", "adpsgd": "AD-PSGD", "ssgd": "SSGD"}
-CLAIMS_A_WIN = re.compile(r"reaches .* first|tie for|reaches \S+ in")
+CLAIMS_A_WIN = re.compile(r"reaches .* first|tie for|\) reach |reaches \S+ in")
 
 
 def write_times(directory: Path, times: dict[str, list[float]], experiment: str = "demo", engine="virtual") -> None:
@@ -141,8 +141,9 @@ def test_sweep_names_ties_and_counts_wins_of_the_control(tmp_path: Path) -> None
     texts = [path.read_text() for path in export_sweep(comparison.sweep, tmp_path)]
     for text in (render_blocks(format_result(comparison)), *texts):
         text = text.replace("\\", "")
-        assert "FedAvg, NBSync (tie)" in text and "no communication needed" in text
-        assert "FedAvg reaches 80% first in 1 of 3 configurations; 1 is a tie; in 1, it needs no communication." in text
+        assert "FedAvg, NBSync (not separated)" in text and "no communication needed" in text
+        assert "FedAvg reaches 80% first in 1 of 3 configurations; in 1, the runs do not separate the leaders" in text
+        assert "; in 1, it needs no communication." in text
     assert "clearly faster" not in render_blocks(format_result(comparison))
 
 

@@ -41,7 +41,10 @@ def test_six_algorithms_fit_in_20_lines(tmp_path, capsys):
     listener.reported(comparison, [tmp_path / name for name in ("time_to_accuracy.png", "other.pdf", "report.html")])
     lines = capsys.readouterr().out.strip().splitlines()
     assert len(lines) <= 20
-    assert lines[0] == "FedAvg (36 s) and NBSync (37 s) tie for the shortest time to 80%. SSGD takes 69 s."
+    assert (
+        lines[0] == "FedAvg (36 s) and NBSync (37 s) tie for the shortest time to 80%. "
+        "They differ by at most 10% (95% confidence, 3 seeds). SSGD takes 69 s."
+    )
     assert re.split(r"\s{2,}", lines[3]) == ["FedAvg", "36 s", "35\N{EN DASH}37 s", "3.0x", "1 MB", "90.0%", "compute"]
     assert "Untuned speedup" in lines[2]
     warnings = [line for line in lines if line.startswith("Warning: ")]

@@ -6,6 +6,7 @@ import math
 from collections.abc import Collection
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.inference.significance import compute_gap
 
 
 def find_winning_control(rows: Collection[AlgorithmSummary]) -> AlgorithmSummary | None:
@@ -19,6 +20,6 @@ def find_winning_control(rows: Collection[AlgorithmSummary]) -> AlgorithmSummary
         return None
     control = min(controls, key=lambda row: row.time.value)
     time = control.time.value
-    if any(row.time.value < time or row.is_stopped_before(time) for row in ranked):
+    if any(compute_gap(row.time.value, time) > 0 or row.is_stopped_before(time) for row in ranked):
         return None
     return control

@@ -16,6 +16,8 @@ from testbed.analysis.measures.inference.speedup import Speedup, compare_times, 
 from testbed.spec.horizon import TIME_RTOL
 
 RATIO_INTERVAL_NAME = "the 95% confidence interval"
+TIME_DECIMALS = 9
+"""Decimal places to which times in seconds are compared. Smaller differences are rounding errors."""
 
 
 def compute_speedup(result: AlgorithmSummary, base: AlgorithmSummary) -> Speedup | None:
@@ -114,7 +116,24 @@ def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, r
         return False
     interval = compute_speedup_interval(result, other)
     if interval:
-        significant = interval[0] > 1
+        significant = interval[0] > 1 + TIME_RTOL
     else:
-        significant = result.time.high < other.time.low
-    return significant and other.time.value - result.time.value > resolution
+        significant = compute_gap(result.time.high, other.time.low) > 0
+    return significant and compute_gap(result.time.value, other.time.value, resolution) > 0
+
+
+def compute_gap(time: float, later: float, resolution: float = 0.0) -> float:
+    """Return the seconds by which `later` exceeds `time` and one evaluation interval, without rounding errors."""
+    return round(later - time - resolution, TIME_DECIMALS)
+
+
+def is_ahead(first: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
+    """Return whether `first` leads `other`: significantly, or with a range of times that ends before the other's."""
+    if math.isinf(first.time.value):
+        return False
+    if math.isinf(other.time.value) or is_significantly_faster(first, other, resolution):
+        return True
+    # A time is rounded up by less than the resolution.
+    ranges_differ = compute_gap(first.time.high, other.time.low, resolution) >= 0
+    medians_differ = compute_gap(first.time.value, other.time.value, resolution) > 0
+    return ranges_differ and medians_differ

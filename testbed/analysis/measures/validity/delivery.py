@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from itertools import permutations
-from pathlib import Path
 
 from testbed.analysis.measures.activity import find_ring_pieces
 from testbed.network.routes import compute_rtt, get_connection_rate
 from testbed.record.results import Results
-from testbed.record.run_dir import RunDir
-from testbed.record.tables import read_maximum
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
@@ -34,17 +31,6 @@ def find_undelivered(results: Results) -> list[str]:
             max_sizes[str(label)] = max(max_sizes[str(label)], float(size))
     labels = [label for label in dict.fromkeys(results.done["algorithm"]) if label in communicating]
     return [label for label in labels if max_sizes.get(label, 0.0) <= CONTROL_SIZE_RATIO * model_size]
-
-
-def may_be_undelivered(results: Results) -> bool:
-    """Return whether `find_undelivered` may find an algorithm, without reading the spans and messages."""
-    for label, seed, path in results.done[["algorithm", "seed", "path"]].itertuples(index=False, name=None):
-        run, (messages, spans) = results.specs[label, seed], map(RunDir(Path(path)).table_path, ("messages", "spans"))
-        size = max(read_maximum(spans, "bytes"), (run.workload.payload or 0) * run.workload.scale)
-        is_active = not run.algorithm.is_control and read_maximum(spans, "end") > 0
-        if is_active and read_maximum(messages, "bytes") <= CONTROL_SIZE_RATIO * size:
-            return True
-    return False
 
 
 def find_unevaluated(results: Results) -> list[str]:

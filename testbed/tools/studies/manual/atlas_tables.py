@@ -24,7 +24,8 @@ def format_leaders(publication: Publication) -> str:
                 ties += f" ({summary.verdict})"
             cells = [first.algorithm, format_time_to_target(first), epochs, ties]
         rows.append([*values.values(), *cells])
-    header = [*map(capitalise, publication.sweep.axes), "Shortest median", "Time to target", "Epochs", "Tied with"]
+    axes = map(capitalise, publication.sweep.axes)
+    header = [*axes, "Shortest median", "Time to target", "Epochs", "Not separated from"]
     return format_markdown_table(header, rows)
 
 

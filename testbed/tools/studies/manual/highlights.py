@@ -106,7 +106,8 @@ def _compare_with_closest_rival(publication: Publication, algorithm: str) -> str
     ((_, summary),) = publication.sweep.configs
     rival = next(row.algorithm for row in summary.ranked if row.algorithm != algorithm)
     if {algorithm, rival} <= {row.algorithm for row in summary.winners}:
-        return f"ties with {summary.get_name(rival)}"
+        relation = "ties with" if summary.is_shown_tie else "is not separated from"
+        return f"{relation} {summary.get_name(rival)}"
     return f"is {_format_speedup(publication, algorithm, rival)} {summary.get_name(rival)}"
 
 

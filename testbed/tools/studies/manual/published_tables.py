@@ -12,7 +12,13 @@ from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_megabytes
 from testbed.analysis.text.formatting import capitalise, format_markdown_table
-from testbed.analysis.text.outcomes import format_outcome, format_speedup, format_time_or_failure, format_time_to_target
+from testbed.analysis.text.outcomes import (
+    format_outcome,
+    format_speedup,
+    format_time_or_failure,
+    format_time_to_target,
+    name_verdict,
+)
 from testbed.analysis.text.sweep import describe_sweep
 from testbed.listing import format_count
 from testbed.paths import EXPERIMENTS, PROJECT
@@ -141,7 +147,7 @@ def format_leads(*publications: Publication) -> str:
         first, *others = summary.ranked
         for other in others:
             cells = [f"{item.algorithm}, {format_outcome(item)}" for item in (first, other)]
-            outcome = summary.get_verdict(other)
+            outcome = name_verdict(summary, other)
             rows.append([*values.values(), *cells, format_speedup(compute_speedup(first, other)), outcome])
     axes = map(capitalise, publications[0].sweep.axes)
     table = format_markdown_table([*axes, "Shortest median", "Baseline", "Speedup", "Outcome"], rows)

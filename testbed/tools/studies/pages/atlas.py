@@ -177,7 +177,7 @@ def _format_leaderboard(sweep: SweepSummary, axis: str, labels: Sequence[str]) -
         (label, str(len(wins)), "; ".join(dict.fromkeys(format_label(values[axis]) for values in wins)))
         for label, wins in leaders.items()
     ]
-    header = ("Algorithm", f"Fastest or tied (of {len(sweep.configs)})", capitalise(axis))
+    header = ("Algorithm", f"Among the fastest (of {len(sweep.configs)})", capitalise(axis))
     losers = ", ".join(label for label in labels if label not in leaders)
     note = _wrap(f"Always slower, or eliminated during tuning: {losers}.") if losers else ""
     return "\n".join([f"## All {len(labels)} algorithms\n", format_text_table(header, rows), note, ""])

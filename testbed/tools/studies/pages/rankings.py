@@ -66,4 +66,4 @@ def format_profile_table(sweep: SweepSummary) -> str:
         for label, profile in compute_profiles(sweep).items()
     ]  # fmt: skip
     within = (f"Within {ratio:g}x" for ratio in PROFILE_RATIOS)
-    return format_text_table(["Algorithm", f"Ran in (of {count})", "Fastest or tied", *within, "Score"], rows)
+    return format_text_table(["Algorithm", f"Ran in (of {count})", "Among the fastest", *within, "Score"], rows)

@@ -92,3 +92,9 @@ def test_byte_count_includes_end_time() -> None:
 def test_empty_metrics() -> None:
     steps = compute_scores(make_metrics())
     assert len(steps) == len(compute_time_to_target(steps, 0.8, 120)) == len(compute_mean_curve(steps)) == 0
+
+
+def test_initial_models_of_several_workers_count_once() -> None:
+    rows = [(0.0, "w1", 0, 0.1), (0.0, "w2", 0, 0.1), (1.0, "ps", 1, 0.6), (2.0, "ps", 2, 0.9)]
+    metrics = pd.DataFrame(rows, columns=["time", "node", "version", "accuracy"]).assign(algorithm="a", seed=1)
+    assert list(compute_scores(metrics)["score"]) == [0.1, 0.6, 0.9]

@@ -140,7 +140,8 @@ def test_reports_winner_counts() -> None:
         ({"rate": "5"}, make_summary(a=10.0, b=10.9)),  # within the 1 s evaluation interval
     ]
     matrix = SweepSummary("x", tuple(parts))
-    wins = "a reaches 80% first in 2 of 5 configurations, b in 1; 1 is a tie; in 1, no algorithm reaches it."
+    wins = "a reaches 80% first in 2 of 5 configurations, b in 1; in 1, the runs do not separate the leaders; "
+    wins += "in 1, no algorithm reaches it."
     assert format_sweep_headline(matrix) == f"{wins} With one seed, the leads are uncertain."
     single = "a reaches 80% first, in 10 s. b takes 40 s, 4.0x as long. With one seed, the lead is uncertain."
     assert format_sweep_headline(SweepSummary("x", tuple(parts[:1]))) == single

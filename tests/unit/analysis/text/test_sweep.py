@@ -80,5 +80,5 @@ def test_large_sweep_summary_lists_frequent_leaders() -> None:
     sweep = SweepSummary("x", tuple(({"rate": str(index)}, result) for index, result in enumerate(parts)))
     assert (
         format_sweep_headline(sweep)
-        == "b reaches 80% first or ties for first in 3 of 3 configurations, a in 1. 2 have a clear winner."
+        == "b reaches 80% first or among the first in 3 of 3 configurations, a in 1. 2 have a clear winner."
     )

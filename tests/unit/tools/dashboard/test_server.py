@@ -111,13 +111,13 @@ def test_headline_matches_report(results: Path, base_url: str) -> None:
     assert "SSGD 55 s 50 to 66 - 81.0% 81.0 to 81.0 3 of 3" in table
 
 
-def test_omits_energy(results: Path, base_url: str) -> None:
-    """Energy depends on the messages table, which the server does not load."""
+def test_overview_has_the_headline_of_the_report(results: Path, base_url: str) -> None:
+    """Energy depends on the messages table."""
     write_demo_results(results)
     write_power(results / "demo", {"w0": Power(computing=10, waiting=3, sent=5e-6, received=4e-6)})
     assert "the least energy" in format_headline(summarise(load_results(results, "demo")))
     page = read_loaded(base_url)
-    assert "FedAvg reaches 80% first" in page and "energy" not in page
+    assert "FedAvg reaches 80% first" in page and "the least energy" in page
 
 
 def test_plots_initial_evaluation(results: Path, base_url: str) -> None:

@@ -87,3 +87,10 @@ def test_figure_is_saved(tmp_path):
     write(tmp_path, "hosts", {"fedavg": 25.0, "ssgd": 60.0})
     show_predictions(compare_directory(tmp_path / "demo-hosts"), tmp_path, "demo")
     assert (tmp_path / "demo-hosts/predicted_and_real.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_algorithms_whose_seeds_overlap_have_no_order_to_reverse(tmp_path):
+    for seed, (first, second) in enumerate([(40, 58), (50, 42), (60, 54)]):
+        write(tmp_path, "sim", {"adpsgd": first, "netmax": second}, seed)
+        write(tmp_path, "hosts", {"adpsgd": second, "netmax": first}, seed)
+    assert "cannot be checked" in describe_ranking(pair(tmp_path)[0])

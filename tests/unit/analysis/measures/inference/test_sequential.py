@@ -82,7 +82,12 @@ def test_new_leader_must_beat_an_eliminated_algorithm_itself() -> None:
         ([[100], [200]], EXACT, Verdict.SIGNIFICANT, "is statistically significant (sequential test, 4 seeds)."),
         ([[100], [100]], EXACT, Verdict.TIE, "They differ by at most 10% (sequential test, 4 seeds)."),
         ([[0], [0]], EXACT, Verdict.TIE, "They differ by at most 10% (sequential test, 4 seeds)."),
-        ([[20], [30]], SCENARIOS["discretised"], Verdict.TIE, "evaluation interval, 10 s (sequential test, 4 seeds)."),
+        (
+            [[20], [30]],
+            SCENARIOS["discretised"],
+            Verdict.TIE,
+            "evaluation interval, 10 s, is too long to separate them.",
+        ),
         ([[50, 150], [160, 60]], EXACT, Verdict.UNCERTAIN, "The lead is uncertain after 30 seeds, the maximum."),
         ([[110], [math.inf]], SCENARIOS["censored"], Verdict.SIGNIFICANT, "(sequential test, 4 seeds)."),
         ([[math.inf], [math.inf]], SCENARIOS["censored"], Verdict.MISSED, "within 113 s."),
