@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
-from itertools import pairwise
+from dataclasses import dataclass, field, replace
+from itertools import pairwise, permutations
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.network.link_state import Effect, build_timeline
 from testbed.network.model import Change, Network
-from testbed.network.routes import find_used_links
+from testbed.network.routes import find_site_paths, find_used_links
 
 if TYPE_CHECKING:  # also imported by guests that only build the network
     import numpy as np
@@ -62,6 +62,24 @@ class Event:
         rates = [self.steps, *(self.series.get(direction, ()) for direction in DIRECTIONS)]
         has_outage = any(rate == 0 for steps in rates for _, rate in steps[:-1])
         return has_outage or any(loss == 1 for _, loss in self.series.get("loss", ())[:-1])
+
+
+def may_reroute(network: Network, events: Sequence[Event], end: float = math.inf) -> bool:
+    """Return whether, before `end`, events cut a link that an SDN controller can route around."""
+    if network.forwarding != "sdn":
+        return False
+    for event in events:
+        if not event.cuts_links or event.start >= end:
+            continue
+        down = set(map(frozenset, event.links))
+        intact = tuple(link for link in network.links if frozenset((link.a, link.b)) not in down)
+        detours = find_site_paths(replace(network, links=intact))
+        ends = {site for link in event.links for site in link}
+        for source, target in permutations(ends, 2):
+            detour = detours.find(source, target)
+            if detour and detour != find_site_paths(network).find(source, target):
+                return True
+    return False
 
 
 def expand_events(

@@ -195,7 +195,7 @@ class _Layout:
         ifb = None
         if needs_netem:  # which must not be on the host; see `Port.ifb`
             ifb = Ifb(veth.a, f"ifb{veth.a.index}", _IFB_OFFSET + veth.a.index)
-        router = _label_router(site.name)
+        router = label_router(site.name)
         host = veth.b.node
         self._add_port(f"{router}>{host}", veth.a, downlink, wan=False, exempts_acks=site.is_receive_limited)
         self._add_port(
@@ -250,14 +250,14 @@ def _get_subnet(index: int) -> IPv4Address:
     return _SITE_BASE + (index << 16)
 
 
-def _label_router(site: str) -> str:
+def label_router(site: str) -> str:
     """Return the router name used in results, such as "r_rack_a" or "r_上海"."""
     return "r_" + re.sub(r"\W", "_", site)
 
 
 def _make_router_name(site: str) -> str:
     """Return an ASCII router name for the Mininet CLI, or "" if stripping diacritics does not yield one."""
-    decomposed = unicodedata.normalize("NFKD", _label_router(site))
+    decomposed = unicodedata.normalize("NFKD", label_router(site))
     name = re.sub(r"[\u0300-\u036f]", "", decomposed)  # combining diacritical marks
     return name if name.isascii() else ""
 
@@ -317,8 +317,8 @@ def _predict_site_pair(network: Network, origin: Site, destination: Site) -> lis
     for source, target in product(origin.hosts, destination.hosts):
         if source == target:
             continue
-        uplink = f"{source}>{_label_router(origin.name)}"
-        downlink = f"{_label_router(destination.name)}>{target}"
+        uplink = f"{source}>{label_router(origin.name)}"
+        downlink = f"{label_router(destination.name)}>{target}"
         ports = [uplink, *wan_ports, downlink]
         bottleneck = None if rate is None else ports[rates.index(rate)]
         limiting = tuple(compress(ports, rates))

@@ -103,6 +103,7 @@ KINDS = {
     # Network
     "idle link": CaveatKind(Consequence.VERDICT, has_names_as_details=True, is_captioned=False),
     "events": CaveatKind(Consequence.VERDICT, has_names_as_details=True),
+    "replaced": CaveatKind(Consequence.VERDICT, is_captioned=False),
     # Axes usually ascend, and the fastest or longest path needs the largest buffers.
     "buffers": CaveatKind(Consequence.TIMES, Merge.BY_SEVERITY, shows_last=True),
     "queue": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),

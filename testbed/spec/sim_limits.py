@@ -5,11 +5,7 @@ The engine stores their labels with each run, so that reports can list them.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
-from testbed.network.dynamics import Event
-from testbed.network.model import Network
-from testbed.network.routes import find_site_paths
+from testbed.network.dynamics import may_reroute
 from testbed.spec.run import RunSpec
 
 UNSUPPORTED_KEY = "left_out"
@@ -54,15 +50,6 @@ def list_packet_level_settings(run: RunSpec) -> list[str]:
         "ecn": run.network.has_ecn,
         "dctcp": run.tcp.congestion == "dctcp",
         BUFFER: run.tcp.buffer is not None,
-        REROUTING: run.network.forwarding == "sdn" and any(_can_reroute(run.network, event) for event in events),
+        REROUTING: may_reroute(run.network, events),
     }
     return [setting for setting, is_used in used.items() if is_used]
-
-
-def _can_reroute(network: Network, event: Event) -> bool:
-    """Return whether the event takes down a link whose endpoints remain connected by another path."""
-    if event.numbers.get("loss") != 1 and "flap" not in event.numbers:
-        return False
-    down = {frozenset(pair) for pair in event.links}
-    remaining = replace(network, links=tuple(link for link in network.links if frozenset((link.a, link.b)) not in down))
-    return any(b in find_site_paths(remaining)[a] for a, b in event.links)

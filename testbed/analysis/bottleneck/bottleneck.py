@@ -62,7 +62,7 @@ class Bottleneck:
     the fastest algorithm, with which samples are compared."""
     value: float = 0.0
     """The limit: a rate in bit/s, the round-trip time or the cost per message in seconds, the TCP window in bytes, the
-    loss probability, or the ratio of samples (0 if it is unknown)."""
+    loss probability, a queue's fraction of the BDP, or the ratio of samples (0 if it is unknown)."""
     is_dominant: bool = True
     """Whether relaxing only `subject` gives most of the saving."""
     pace: Bottleneck | None = None
@@ -105,14 +105,14 @@ def _find_limit(runs: Sequence[RunSampler], samples: Bottleneck) -> Bottleneck |
             critical += _rename(sample_workers(run), ["straggler"], "compute")
     if not critical:
         return None
-    critical = _hide_routes(runs[0], critical)
+    critical = _hide_routes(runs, critical)
     cause = _choose_cause(critical)
     if cause == "failure":
         return _find_failure_bottleneck(runs, critical)
     if cause == "compute" and (paced := _find_overlap_bottleneck(runs)):
         return paced
 
-    worker_time = _hide_routes(runs[0], [part for run in runs for part in sample_workers(run)])
+    worker_time = _hide_routes(runs, [part for run in runs for part in sample_workers(run)])
     computing = _compute_fraction(worker_time, "compute")
     if samples.cause == "samples" and samples.value * computing > 1:
         return samples
@@ -148,7 +148,7 @@ def _find_lagging_limit(runs: Sequence[RunSampler], cause: Cause) -> Bottleneck 
     paths = [path for run in runs if (path := list(run.sample_lagging_path(count)))]
     if 2 * len(paths) < len(runs) or np.median([run.compute_total_fall() for run in runs]) < EARLY_FALL:
         return None
-    parts = _hide_routes(runs[0], [part for path in paths for part in path])
+    parts = _hide_routes(runs, [part for path in paths for part in path])
     own = _choose_cause(parts)
     if own == "idle" or not _has_clear_lead(parts, own, cause):  # an algorithm may leave a worker idle by design
         return None
@@ -162,7 +162,7 @@ def _find_overlap_bottleneck(runs: Sequence[RunSampler]) -> Bottleneck | None:
     if 2 * len(paced) < len(runs):
         return None
     count = math.ceil(NUM_ROUND_SAMPLES / len(paced))
-    rounds = _hide_routes(runs[0], [part for run in paced for part in run.sample_rounds(count)])
+    rounds = _hide_routes(runs, [part for run in paced for part in run.sample_rounds(count)])
     cause = _choose_cause(rounds)
     if cause == "compute":
         return None
@@ -301,10 +301,10 @@ def _rename(parts: Iterable[Attribution], causes: Sequence[str], name: Cause) ->
     return [part._replace(cause=name) if part.cause in causes else part for part in parts]
 
 
-def _hide_routes(run: RunSampler, parts: list[Attribution]) -> list[Attribution]:
+def _hide_routes(runs: Sequence[RunSampler], parts: list[Attribution]) -> list[Attribution]:
     """Merge the causes that depend on a message's path, if that is unknown."""
-    if run.spec.network.has_unknown_routes:
-        return _rename(parts, ["bandwidth", "latency", "loss", "transfers"], "network")
+    if any(run.has_unknown_paths for run in runs):
+        return _rename(parts, ["bandwidth", "latency", "loss", "queue", "transfers"], "network")
     return parts
 
 

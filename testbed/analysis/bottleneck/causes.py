@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple, TypeAlias
 Cause: TypeAlias = Literal[
     "compute", "samples", "straggler", "data", "stage", "peer", "bandwidth", "latency", "loss", "buffer", "connection",
     "host", "message", "encrypt", "compress", "aggregate", "timeout", "idle", "transfers", "network",
-    "failure", "overlap", "ambiguous",
+    "failure", "overlap", "ambiguous", "queue",
 ]  # fmt: skip
 """A limit on the time to target. The names that do not explain themselves are:
 
@@ -16,6 +16,7 @@ Cause: TypeAlias = Literal[
   an equally fast worker.
 * `buffer`, `connection`: `tcp.buffer` and `connection_bandwidth`.
 * `host`, `message`: `processing.throughput` and `processing.per_message`.
+* `queue`: drops at a queue that is small for the bandwidth-delay product (BDP) of a path.
 * `failure`: hosts that are down.
 * `overlap`: either the steps or the rounds that they overlap.
 * `ambiguous`: one of two causes, depending on how much each update contributes to learning.

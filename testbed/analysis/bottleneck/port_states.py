@@ -9,15 +9,33 @@ from collections.abc import Hashable
 from functools import cache
 from itertools import pairwise
 from operator import itemgetter
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import pandas as pd
 
+from testbed.network.dynamics import may_reroute
 from testbed.network.model import Channel, Network
+from testbed.network.planner import label_router
 from testbed.network.routes import find_site_paths, get_channels
+from testbed.spec.engines import ENGINES
+from testbed.spec.run import RunSpec
 
 PortPath: TypeAlias = list[tuple[str, Channel]]
 """The name and the initial configuration of each port between two hosts."""
+SMALL_QUEUE = 0.25
+"""Fraction of a path's bandwidth-delay product below which a queue that overflows is blamed for TCP's small windows."""
+
+
+class SmallQueue(NamedTuple):
+    """A queue that is small for a path."""
+
+    fraction: float
+    """Its size as a fraction of the path's bandwidth-delay product."""
+    port: str
+    size: float
+    """Size in bytes."""
+    rtt: float
+    """Round-trip time of the path in seconds."""
 
 
 def drop_repeated_readings(links: pd.DataFrame) -> pd.DataFrame:
@@ -31,6 +49,13 @@ def drop_repeated_readings(links: pd.DataFrame) -> pd.DataFrame:
     following = links.groupby("port", observed=True)[counters].shift(-1)
     is_misplaced = (links[counters] > following).any(axis="columns")
     return links[~is_misplaced]
+
+
+def has_unknown_paths(run: RunSpec, end: float = math.inf) -> bool:
+    """Return whether messages may have left their shortest paths before `end`. The simulator does not reroute."""
+    if run.network.has_unknown_routes:
+        return True
+    return ENGINES[run.engine].emulated and may_reroute(run.network, run.events, min(end, run.horizon.time))
 
 
 class PortStates:
@@ -77,6 +102,26 @@ class PortStates:
         if not self.is_monitored(port):
             return 0.0
         return self._get_readings(port, "drops")[-1] / max(1, self._get_readings(port, "packets")[-1])
+
+    def find_small_queue(self, path: PortPath, rtt: float, time: float) -> SmallQueue | None:
+        """Return the smallest queue of a path that overflowed during the run, if it is small for that path."""
+        overflowed = [(port, channel) for port, channel in path if self._has_drops(port)]
+        if not overflowed:
+            return None
+        rates = [self.get_rate(port, channel, time) for port, channel in path]
+        rates += [channel.connection_bandwidth for _, channel in path if channel.connection_bandwidth]
+        bdp = min(rates) * rtt / 8
+        sizes = {port: self._get_state(port, "queue", channel.queue or math.inf, time) for port, channel in overflowed}
+        port = min(sizes, key=sizes.__getitem__)
+        if sizes[port] < SMALL_QUEUE * bdp < math.inf:
+            return SmallQueue(sizes[port] / bdp, port, sizes[port], rtt)
+        return None
+
+    def _has_drops(self, port: str) -> bool:
+        if not self.is_monitored(port):  # emulated engines name a LAN's port after its router
+            site, _, host = port.partition(">")
+            port = f"{label_router(site)}>{host}"
+        return self.get_drop_fraction(port) > 0
 
     def get_utilisation(self, port: str, channel: Channel, time: float) -> float:
         """Return a port's utilisation between the readings around `time`. It includes background traffic."""

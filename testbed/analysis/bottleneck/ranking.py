@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import pandas as pd
 
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck, find_bottleneck, find_step_bottleneck
+from testbed.analysis.bottleneck.port_states import has_unknown_paths
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.record.results import Results
 
@@ -17,8 +18,8 @@ def find_target_bottleneck(
     """Return what limits an algorithm until it reaches the target. `samples` has each seed's samples to target."""
     row = ranking[label]
     if row.timing and not results.lacks_dataset:
-        network = next(iter(results.specs.values())).network
-        return find_step_bottleneck(row.timing, network.has_unknown_routes)
+        run = next(iter(results.specs.values()))
+        return find_step_bottleneck(row.timing, has_unknown_paths(run))
 
     ends = {}
     for seed, time in row.times.items():

@@ -15,7 +15,7 @@ from testbed.analysis.bottleneck.counter_limits import CounterLimits
 from testbed.analysis.bottleneck.critical_path import MAX_REACTION_TIME, EventGraph, Segment
 from testbed.analysis.bottleneck.failure_cost import FailureCost
 from testbed.analysis.bottleneck.loss_curve import LossCurve
-from testbed.analysis.bottleneck.port_states import PortStates
+from testbed.analysis.bottleneck.port_states import PortStates, has_unknown_paths
 from testbed.analysis.bottleneck.transfer_limits import Transfers
 from testbed.record.results import Results
 
@@ -41,6 +41,7 @@ class RunSampler:
 
         self.spec = results.specs[label, seed]
         self._end = end
+        self.has_unknown_paths = has_unknown_paths(self.spec, end)
         spans = select(results.spans)
         messages = select(results.messages)
         ports = PortStates(self.spec.network, select(results.links), select(results.changes))

@@ -2,7 +2,8 @@
 
 A message pays its host's fixed cost and the propagation delay. Its bytes then pass the tightest of four limits on their
 rate: a link, a host, the connection and the socket buffer. Of the remaining time, latency gets only the round trips
-that TCP's congestion window accounts for. The rest is loss recovery on a lossy path, and otherwise unexplained.
+that TCP's congestion window accounts for. The rest is loss recovery on a lossy path or after a small queue overflows,
+and otherwise unexplained.
 """
 
 from __future__ import annotations
@@ -187,7 +188,15 @@ class Transfers:
         max_window = segments * rtt / busy if busy > rtt else segments
         round_trips = min(duration - busy, rtt * _count_round_trips(segments, max_window, max(loss, drops)))
         rest = duration - busy - round_trips
-        if tightest.cause == "bandwidth" and _holds_bdp(dict(path)[tightest.subject]):
+        overflow = Attribution("queue", weight=0.0)
+        queue = self._ports.find_small_queue(path, rtt, (start + end) / 2)
+        if queue and loss <= drops / 2:
+            # Slow start queues half of its window, so it ends early. Further round trips are due to the drops.
+            max_window = min(max_window, 2 * queue.size / path[0][1].frame_size)
+            round_trips = min(round_trips, rtt * _count_round_trips(segments, max_window, loss))
+            overflow = Attribution("queue", queue.port, queue.fraction, weight=duration - busy - round_trips)
+            rest = 0.0
+        elif tightest.cause == "bandwidth" and _holds_bdp(dict(path)[tightest.subject]):
             # Such a queue overflows only if its link is overloaded, so the smaller windows are due to bandwidth.
             round_trips = min(round_trips, rtt * _count_round_trips(segments, max_window, loss))
             busy = duration - round_trips - rest
@@ -202,7 +211,8 @@ class Transfers:
             saving = min(0.5, 1 - next_limit / tightest.weight)
             saving = max(0.0, saving - min(rtt, round_trips) / busy / 2)
         remainder = Attribution("loss", "", loss, rest) if loss > drops / 2 else Attribution("transfers", weight=rest)
-        return [tightest._replace(weight=busy, saving=saving), latency._replace(weight=round_trips), remainder]
+        limit = tightest._replace(weight=busy, saving=saving)
+        return [limit, latency._replace(weight=round_trips), overflow, remainder]
 
     def _time_ports(self, path: PortPath, start: float, end: float) -> list[Attribution]:
         """Return the seconds for which each shaped port of a path is busy in an interval."""

@@ -27,6 +27,7 @@ from testbed.analysis.checks.network import (
     check_script,
 )
 from testbed.analysis.checks.programs import check_programs
+from testbed.analysis.checks.queues import check_queues
 from testbed.analysis.checks.runs import (
     check_algorithms,
     check_delivery,
@@ -78,6 +79,7 @@ CHECKS = (
     # Network
     check_buffers,
     check_streams,
+    check_queues,
     check_network,
     check_disturbances,
     check_controller,

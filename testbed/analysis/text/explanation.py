@@ -162,6 +162,10 @@ def _name_cause(results: Results, item: Bottleneck, amounts: bool = True) -> tup
     if item.cause == "loss":
         phrase = add_amount("packet loss", f"{format_number(100 * item.value)}%")
         return phrase, phrase
+    if item.cause == "queue":
+        phrase = f"the queue of {_format_link(results, item.subject)}"
+        size = f"{100 * item.value:.2g}% of the path's bandwidth-delay product"
+        return phrase.removeprefix("the "), f"TCP to recover from drops at {phrase} ({size})"
     if item.cause == "buffer":
         return "socket buffers", f"socket buffers (tcp.buffer allows {item.value / 1e6:.3g} MB per round trip)"
     if item.cause == "connection":

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import Any
 
+from testbed.network.dynamics import may_reroute
 from testbed.network.routes import find_site_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
@@ -45,8 +46,7 @@ def reconcile(
             expected[f"{site}>{next_site}"] += row["bytes"] + HEADER_BYTES * row["segments"]
             dropped[f"{site}>{next_site}"] += math.ceil(row["again"] * overhead)
     states = [*network.links, *(change.link for change in run.changes)]
-    rerouted = network.controller is not None or (network.forwarding == "sdn" and bool(run.changes))
-    rerouted |= network.has_unknown_routes
+    rerouted = network.controller is not None or network.has_unknown_routes or may_reroute(network, run.events)
     comparable = not rerouted and not any(link.forward.loss or link.backward.loss for link in states)
     last_rows = {row["port"]: row for row in sorted(links, key=lambda row: float(row["time"]))}
     skew = MAX_READ_SKEW if ENGINES[run.engine].real_time else 0.0

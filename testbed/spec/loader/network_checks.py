@@ -13,6 +13,7 @@ from testbed.network.model import Link, Network
 from testbed.spec.caveat import Caveat
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.experiment import Experiment
+from testbed.spec.loader.replaced_settings import check_replaced_settings
 from testbed.spec.loader.sweep import Sweep
 from testbed.spec.network.topology import Topology
 from testbed.spec.parsing.units import RATE, format_quantity
@@ -24,18 +25,21 @@ CHOOSE_ROUTES = 'add "routes: fewest-links" to the network to avoid detours, or 
 
 
 def check_networks(sweep: Sweep) -> Iterator[Caveat]:
-    """Find idle links, cuts that are not routed around, and events that speed up one direction of a link."""
+    """Find idle links, cuts that are not routed around, and keys or events that replace the values of links."""
     checked = []
+    topologies = []
     for config in sweep.configs:
         if ENGINES[config.experiment.engine].real_network:  # the file's links are not used
             continue
         topology = config.experiment.network
+        topologies.append(topology)
         identity = topology, topology.sets_routes
         if identity not in checked:
             checked.append(identity)
             yield from check_idle_links(topology)
             yield from _check_directions(topology)
         yield from _check_cuts(config.experiment)
+    yield from check_replaced_settings(topologies)
 
 
 def check_idle_links(topology: Topology) -> Iterator[Caveat]:

@@ -43,6 +43,11 @@ def parse_worker_counts(value: Any) -> int | dict[str, int]:
     return value  # type: ignore[no-any-return]  # checked above
 
 
+def is_worker_name(host: str) -> bool:
+    """Return whether a host is named like a generated worker, such as "w1"."""
+    return _WORKER_NAME.fullmatch(host) is not None
+
+
 def list_hosts(sites: Sequence[Site]) -> list[str]:
     """Return the hosts of all sites, in order."""
     return [host for site in sites for host in site.hosts]
@@ -96,7 +101,7 @@ def place_server(
     if workers:
         spare = [host for host in site.hosts if host not in workers]
     else:
-        spare = [host for host in site.hosts if not _WORKER_NAME.fullmatch(host)]
+        spare = [host for host in site.hosts if not is_worker_name(host)]
     if SERVER in spare:
         return sites, SERVER
     if len(spare) > 1:
@@ -136,7 +141,7 @@ def replace_workers(
         servers: Hosts that remain, and do not train.
         named: Hosts to which other keys refer. They also remain, unless they have a worker's name.
     """
-    kept = {*servers, *(host for host in named if not _WORKER_NAME.fullmatch(host))}
+    kept = {*servers, *(host for host in named if not is_worker_name(host))}
     present = tuple(host for host in list_hosts(sites) if host not in kept)
     names = tuple(site.name for site in sites)
     if counts == len(present):

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from dataclasses import replace
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import Field, ValidationInfo, field_validator, model_validator
+from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
 from testbed.network.model import Network
 from testbed.network.traffic import Traffic
@@ -20,7 +20,7 @@ from testbed.spec.network.roles import Roles, resolve_roles, with_roles
 from testbed.spec.network.tcp import TcpSection
 from testbed.spec.network.traffic import Flows, resolve_traffic
 from testbed.spec.parsing.diagnostics import field_error
-from testbed.spec.parsing.units import Rate
+from testbed.spec.parsing.units import Percent, Rate
 
 
 class NetworkSection(NetworkLimits):
@@ -30,6 +30,8 @@ class NetworkSection(NetworkLimits):
     """Bandwidth of every link, instead of its own."""
     slow: Annotated[float, Field(gt=0, examples=["100"])] = 1.0
     """Divisor of every link's bandwidth. The field name is a legacy YAML key; files should use `slowdown`."""
+    loss: Annotated[Percent | None, Field(examples=["0.1%"])] = None
+    """Loss probability of every link between sites, instead of its own."""
     server: Annotated[str | None, Field(examples=["paris"])] = None
     """The host or the site of the parameter server."""
     roles: Roles = Field(default_factory=dict)
@@ -49,12 +51,41 @@ class NetworkSection(NetworkLimits):
     def to_network(self) -> Network:
         """Build the network, including its limits, forwarding mode, roles and NAT."""
         network = self.apply_routes(self.build())
+        network = self._apply_loss(network)
         network = self.apply_limits(replace(network, forwarding=self.forwarding))
         network = with_controller(network, self.controller, self.model_fields_set)
         network = with_ecn(network, self.ecn)
         network = with_ecmp(network, self.ecmp)
         network = with_roles(network, resolve_roles(self.roles, network, self.resolve_site))
         return with_nat(network, self.nat)
+
+    def build_original(self) -> Network | None:
+        """Build the links with the values that `bandwidth` and `loss` replace; None if neither key is set."""
+        if self.rate is None and self.loss is None:
+            return None
+        # Unlike a copy, a new instance has no cached layout.
+        values = {name: getattr(self, name) for name in type(self).model_fields} | {"rate": None, "slow": 1.0}
+        try:
+            return self.model_construct(self.model_fields_set, **values).build()
+        except ValidationError:  # other keys depend on the bandwidth
+            return None
+
+    def _apply_loss(self, network: Network) -> Network:
+        if self.loss is None:
+            return network
+        if not network.links:
+            hint = 'within a site, use "lan: {loss: ...}"'
+            raise field_error(f"applies to links between sites, but there are none; {hint}.", "loss")
+        links = []
+        for link in network.links:
+            forward = replace(link.forward, loss=self.loss)
+            backward = replace(link.backward, loss=self.loss)
+            links.append(replace(link, forward=forward, backward=backward))
+        return replace(network, links=tuple(links))
+
+    def find_former_server(self, network: Network) -> str | None:
+        """Return a worker that was probably the server until `server` named another site."""
+        return None
 
     def apply_routes(self, network: Network) -> Network:
         """Return the network with the section's `routes`, if it has any. Each kind of network has its own default."""
@@ -82,12 +113,13 @@ class NetworkSection(NetworkLimits):
     @field_validator("link", "links", mode="before", check_fields=False)
     @classmethod
     def _make_bandwidth_optional(cls, links: Any, info: ValidationInfo) -> Any:
-        """Give a placeholder to links without a bandwidth, if the network's own replaces it."""
+        """Give the network's bandwidth to links that have none."""
         if "rate" in info.data and info.data["rate"] is None:  # an invalid bandwidth is absent from the data
             return links
+        rate = info.data.get("rate", 1e9)
         if isinstance(links, list):
-            return [_add_placeholder(link) for link in links]
-        return _add_placeholder(links)
+            return [_add_bandwidth(link, rate) for link in links]
+        return _add_bandwidth(links, rate)
 
     @model_validator(mode="after")
     def _check_references(self) -> Self:
@@ -108,7 +140,7 @@ class NetworkSection(NetworkLimits):
                 raise field_error(f"applies to links between sites, but there are none; {hint}.", key)
 
 
-def _add_placeholder(link: Any) -> Any:
+def _add_bandwidth(link: Any, rate: float) -> Any:
     if not isinstance(link, dict) or "bandwidth" in link or "rate" in link:
         return link
-    return {**link, "bandwidth": "1 Gbit/s"}
+    return {**link, "bandwidth": f"{rate:f} bit/s"}

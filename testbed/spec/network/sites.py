@@ -65,7 +65,8 @@ class SitesSection(NetworkSection):
     def format_unknown_key(cls, key: str) -> str:
         """Return the error message for an unknown key, which may be a property of links."""
         if key in SiteLink._map_keys():
-            return f'belongs in an entry of "links"; move it there (in a matrix, use "network.links[0].{key}").'
+            move = f'move it there (in a matrix, use "network.links[0].{key}")'
+            return f'belongs in an entry of "links"; {move}. With "use", edit a copy of that network\'s file.'
         return super().format_unknown_key(key)
 
     @property
@@ -123,6 +124,14 @@ class SitesSection(NetworkSection):
             raise field_error("at least one worker is required.", "workers")
         links = tuple(Link(*link.between, *link.to_channels(self.rate, self.slow)) for link in self.links)
         return Network(self.name, sites, links, workers, servers[0] if servers else None)
+
+    def find_former_server(self, network: Network) -> str | None:
+        if self.workers is not None or network.server is None:
+            return None
+        if any(network.server in site.hosts for site in self.sites.values()):
+            return None
+        others = [host for host in network.workers if not placement.is_worker_name(host)]
+        return others[0] if len(others) == 1 < len(network.workers) else None
 
     def _place_servers(self) -> tuple[tuple[Site, ...], list[str]]:
         sites = tuple(site.to_site(name) for name, site in self.sites.items())

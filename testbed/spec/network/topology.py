@@ -68,6 +68,13 @@ class Topology:
     """Whether the file sets `routes`, so that its author knows that links may be bypassed."""
     expects_traffic_on_all_links: bool = field(default=False, compare=False)
     """Whether the user chose each link for these hosts, unlike those of an imported backbone."""
+    original: Network | None = field(default=None, compare=False)
+    """The links before the network's `bandwidth` or `loss` replaced their values."""
+    bandwidth: float | None = field(default=None, compare=False)
+    loss: float | None = field(default=None, compare=False)
+    """The values of those two keys."""
+    former_server: str | None = field(default=None, compare=False)
+    """A worker that was probably the server until `server` named another site."""
 
     @property
     def has_missing_rates(self) -> bool:
@@ -296,6 +303,10 @@ def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
         rates_note=section.describe_rates(),
         sets_routes="routes" in value,
         expects_traffic_on_all_links=section.expects_traffic_on_all_links,
+        original=section.build_original(),
+        bandwidth=section.rate,
+        loss=section.loss,
+        former_server=section.find_former_server(network),
     )
 
 

@@ -19,7 +19,7 @@ import pandas as pd
 from testbed.analysis.measures.network_bytes import get_hosts
 from testbed.analysis.measures.time_intervals import NO_INTERVALS, FloatArray, Intervals, merge_intervals
 from testbed.network import routes
-from testbed.network.dynamics import Event, expand_event, number_streams
+from testbed.network.dynamics import Event, expand_event, may_reroute, number_streams
 from testbed.network.link_state import Effect
 from testbed.network.model import Network
 from testbed.network.traffic import SEND_INTERVAL, Traffic
@@ -121,9 +121,8 @@ class _Usage:
         self._messages = messages[messages["sent"] < end]
         self._min_data_size = min(DATA_PACKET, messages["bytes"].max() / 4) if len(messages) else 0
         self._counted: dict[str, Intervals] = {}
-        may_reroute = self._network.controller is not None or any(event.cuts_links for event in run.events)
-        has_loops = len(self._network.links) >= len(self._network.sites)
-        self._is_rerouted = self._network.forwarding == "sdn" and may_reroute and has_loops
+        has_own_routes = run.network.controller is not None and run.network.has_unknown_routes
+        self._is_rerouted = has_own_routes or may_reroute(run.network, run.events)
 
     def meets_effect(self, effect: Effect) -> bool:
         """Return whether traffic was on a link, or waited for it, while an effect lasted."""

@@ -85,7 +85,7 @@ def read_egress(interface: Mapping[str, Any], notes: Notes, link: str, version: 
             has_failed = True
             is_status_known = True
             if not any(following.get("is_fallback") for following in interface["steps"][index + 1 : index + 2]):
-                notes.add(f"ignored the tc command on {line} ({error})", interface["name"], "correct or remove it")
+                notes.add(f"ignored the tc command on {line} ({error})", interface["name"], error.action)
         else:
             has_failed = False
             is_deletion = not {"del", "delete"}.isdisjoint(step["tc"])

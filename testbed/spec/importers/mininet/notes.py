@@ -15,6 +15,7 @@ DEPENDENT_SHAPING = ImportCaveat(
     "shaping may depend on the output or status of a command, but commands are not run",
     'compare the links in "testbed network show" with the script, or shape them unconditionally',
 )
+PER_DESTINATION = 'for a delay or bandwidth per destination, replace the script with a "matrix" of pairs'
 _ADDRESSING = "addresses, interface names and routes are assigned automatically"
 _FORWARDING = 'switches forward along fixed routes, unless "controller" is set'
 _CONTAINERS = 'containers are plain hosts, so name their image in "workers.container"'
@@ -37,6 +38,7 @@ _HINTS = {
         _CONTAINERS,
     ),
     "enable_ecn": "packets are dropped instead of marked",
+    "tc prio": PER_DESTINATION,
     "class NAT": _NAT,
 }
 

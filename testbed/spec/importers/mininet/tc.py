@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 
 from testbed.network.model import Channel
+from testbed.spec.importers.mininet.notes import PER_DESTINATION
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.network.importer_version import LATEST_VERSION
 
@@ -45,6 +46,14 @@ _CATCH_ALL = re.compile(r".*(u32 match (ip (src|dst) 0\.0\.0\.0/0|u32 0 0)|match
 
 class TcError(ValueError):
     """A command that tc would reject, or that cannot be interpreted."""
+
+    action = "correct or remove it"
+
+
+class FilterError(TcError):
+    """A filter that selects some of the traffic, which tc accepts."""
+
+    action = PER_DESTINATION
 
 
 @dataclass
@@ -118,7 +127,7 @@ class TcTree:
     def _apply_filter(self, words: list[str]) -> None:
         match = _CATCH_ALL.fullmatch(" ".join(words))
         if match is None or (handle := _parse_handle(match["class"])) not in self.nodes:
-            raise TcError("filters are not supported, so all traffic takes the default class")
+            raise FilterError("filters are not supported, so all traffic takes the default class")
         self.nodes[_get_qdisc(handle)].default = handle.partition(":")[2]
 
     def _edit(self, is_class: bool, verb: str, words: list[str]) -> None:

@@ -100,3 +100,62 @@ def test_batch_size_that_costs_no_time() -> None:
     (warning,) = list_warnings(DIRECT, matrix=matrix)
     assert '"step: {base: 0 ms, sample: 5 ms}"' in warning
     assert not list_warnings(DIRECT, matrix=matrix, compute={"step": {"base": "0 ms", "sample": "5 ms"}})
+
+
+def make_star(*links: dict, **keys) -> dict:
+    return {"preset": "star", "links": [{"rtt": "20 ms", **link} for link in links], **keys}
+
+
+SLOW, FAST = {"bandwidth": "2 Mbit/s"}, {"bandwidth": "5 Mbit/s"}
+SWEEP = {"network.bandwidth": ["4 Mbit/s", "5 Mbit/s"]}
+
+
+@pytest.mark.parametrize("links", [(SLOW, FAST), (SLOW, {}), (FAST | {"up": SLOW}, FAST)])
+def test_bandwidth_names_a_value_that_it_replaces(links: tuple[dict, ...]) -> None:
+    (warning,) = list_warnings(make_star(*links, bandwidth="5 Mbit/s"))
+    assert "replaces the 2 Mbit/s from" in warning and "site1" in warning and '"slowdown"' in warning
+
+
+@pytest.mark.parametrize("links", [(SLOW, SLOW), ({}, {}), (FAST, {})])
+def test_bandwidth_that_erases_no_difference_is_silent(links: tuple[dict, ...]) -> None:
+    assert list_warnings(make_star(*links, bandwidth="5 Mbit/s", slowdown=2)) == []
+
+
+def test_sweep_may_equalise_only_similar_symmetric_links() -> None:
+    assert list_warnings(make_star(SLOW, FAST), matrix=SWEEP) == []
+    for links in ((SLOW, {"bandwidth": "50 Mbit/s"}), (FAST | {"up": SLOW}, FAST), (SLOW, {})):
+        (warning,) = list_warnings(make_star(*links), matrix=SWEEP)
+        assert "replaces the 2 Mbit/s" in warning
+
+
+@pytest.mark.parametrize("name", ["aws4", "aws10", "star"])
+def test_loss_applies_to_all_links(name: str) -> None:
+    network = parse_topology({"use": name, "loss": "1%"}, [NETWORKS]).network
+    assert {channel.loss for link in network.links for channel in link.ports.values()} == {0.01}
+    assert not any(site.lan.loss for site in network.sites)
+
+
+def test_loss_names_a_value_that_it_replaces() -> None:
+    (warning,) = list_warnings(DIRECT | {"loss": "0.1%"})
+    assert "replaces the 0.5% from a to c" in warning
+
+
+def test_trace_replaces_swept_bandwidth(tmp_path: Path) -> None:
+    (tmp_path / "up.csv").write_text("time_s,up_mbps\n0,1\n5,2\n10,\n")
+    trace = {"trace": str(tmp_path / "up.csv"), "site": "site1", "columns": {"up": "up_mbps"}}
+    network = make_star(FAST, FAST, events=[trace])
+    (warning,) = list_warnings(network, matrix=SWEEP)
+    assert "A trace replaces the swept bandwidth from site1 to hub;" in warning
+    assert list_warnings(network, matrix={"network.links[1].bandwidth": ["1 Mbit/s", "2 Mbit/s"]}) == []
+
+
+def test_former_server_is_named_if_it_trains() -> None:
+    sites = {"a": {"hosts": ["ps"]}, "b": {"hosts": ["w1", "w2"]}}
+    network = {"sites": sites, "links": TRIANGLE["links"][:1], "server": "ps"}
+    for warnings in (
+        list_warnings(network | {"server": "b"}),
+        list_warnings(network, matrix={"network.server": ["a", "b"]}),
+    ):
+        assert [text.split()[0] for text in warnings] == ["ps"] and "relax.server" in warnings[0]
+    assert not any("trains" in text for text in list_warnings(network, matrix={"relax.server": ["a", "b"]}))
+    assert list_warnings(network | {"workers": ["w1", "w2"]}, matrix={"network.server": ["a", "b"]}) == []

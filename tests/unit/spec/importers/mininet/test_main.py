@@ -357,6 +357,12 @@ def test_tc_queues_and_unsupported_options() -> None:
             apply_tc(f"qdisc {command}")
 
 
+def test_filter_per_destination_suggests_a_matrix() -> None:
+    with pytest.raises(TcError) as error:
+        apply_tc("qdisc add root handle 1: prio; filter add parent 1: u32 match ip dst 10.0.0.2/32 flowid 1:1")
+    assert '"matrix"' in error.value.action
+
+
 def test_host_names_of_the_script_work_in_other_sections() -> None:
     settings = [
         "compute={step: 50 ms, slowdown: {client_2: 3}, changes: [{at: 0.5 s, worker: client_1, slowdown: 2}]}",
