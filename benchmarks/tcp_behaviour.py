@@ -141,6 +141,17 @@ MEASUREMENTS: dict[str, tuple[str, list[Transfer]]] = {
              changes=[(3.9, {"loss": 1}), (5, {"loss": 0, "rate": 5e6})]),
         send(1160, rate=26.6e6, rtt=0.00746, rivals=[RECEIVER]), send(5000, rate=193e6, rtt=0.054, queue=651_375),
     ]),
+    "hystart-again": ("cwnd ssthresh state", [
+        send(6000, (8, 6000), rate=1e8, queue=DEEP, changes=[(8.12, {"delay": 0.08})]),
+        send(200, (3, 9000), changes=[(2, {"delay": 0.06})]),
+        send(3000, (8, 3000), rate=1e8, queue=400_000, changes=[(7, {"rate": 5e6, "queue": DEEP})]),
+    ]),
+    "rounds": ("cwnd ssthresh unacked rto", [
+        repeat(1000, 4, 8, rate=1e9, tcp=Tcp("cubic", False), changes=[(0.12, {"delay": 0.06})]),
+        repeat(3000, 9, 4, rate=1e8, queue=DEEP, changes=outage(0.3, 0.35)),
+        *(send(30, (0.68, size), rate=1e9, rtt=0.2) for size in (25, 30)), send(3000, rate=1e9, rtt=0.14),
+        send(6474, rate=1e8, rtt=0.15, queue=DEEP), repeat(7000, 4, 4, rate=1e8, rtt=0.03),
+    ]),
     "cubic": ("cwnd ssthresh state", [
         *(send(6000, rate=1e8, gso=1, drop=drop) for drop in ([200], [200, 900])),
         send(6000, rate=1e8, gso=1, rtt=0.005, drop=[40]), send(6000, rate=1e7, rtt=0.04, queue=DEEP),

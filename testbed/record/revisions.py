@@ -84,6 +84,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs.timing_only", "NCCL has two channels, each with its own sockets and two slices in flight"),
     ("engine.programs.start", "programs start at an offset that the seed sets, however long the set-up takes"),
     ("algorithm.adpsgd.free_peers", "on a graph that is not bipartite, workers avoid their latest partners"),
+    ("engine.sim.packets", "HyStart, CUBIC after an idle period, the RTO and both windows' growth follow the guest"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

@@ -239,6 +239,11 @@ CASES: dict[str, Case] = {
     "network.traffic": {"network": {"traffic": [{"between": ["w1", "w4"], "rate": "6 Mbit/s"}]}},
     "network.streams": {"network": {"tcp": {"streams": 3}}},
     "network.reno": {"network": {"tcp": {"congestion": "reno"}, "links": LINK | {"loss": "3%"}}},
+    "network.long_paths": {
+        "network": {"links": {"rate": "100 Mbit/s", "delay": "40 ms"}},
+        "workload": {"payload": "10 MB"},
+        "horizon": {"time": "12 s", "evaluate_every": "3 s"},
+    },
     "network.flow_model": {"sim": {"model": "flow"}},
     "network.flow_model.window": {"sim": {"model": "flow"}, "network": {"tcp": {"buffer": "16 kB"}}},
     "network.flow_model.plan": {

@@ -3,19 +3,16 @@
 
 #define MIN_THRESHOLD 2 /* RFC 5681, equation 4 */
 
-/* Returns pipeACK, which is 0 if its sample is older than the sampling period (RFC 7661, section 4.2). */
-static int32_t get_pipe_ack(const Connection *c) {
-    return now - c->usage.pipe_ack_time <= MAX(3 * c->rtt.smoothed, 1.0) ? c->usage.pipe_ack : 0;
-}
-
-/* Records how much of the window is in use when the sender stops. The data in flight is what the next RTT acknowledges,
- * so it serves as the pipeACK sample. */
+/* Samples the use of the window when the sender stops, unless an earlier sample is larger and still holds. */
 void note_window_usage(Connection *c) {
     Usage *usage = &c->usage;
-    usage->is_cwnd_limited = count_in_flight(c) >= c->window.cwnd;
-    if (count_in_flight(c) < get_pipe_ack(c)) return;
-    usage->pipe_ack = count_in_flight(c);
-    usage->pipe_ack_time = now;
+    int32_t in_flight = count_in_flight(c);
+    bool is_full = in_flight >= c->window.cwnd;
+    bool was_larger = usage->is_cwnd_limited || usage->pipe_ack >= in_flight;
+    if (!is_full && was_larger && c->board.una < usage->sample_end) return;
+    usage->is_cwnd_limited = is_full;
+    usage->pipe_ack = in_flight;
+    usage->sample_end = c->board.next;
 }
 
 /* Responds to an ACK of new data (RFC 5681, section 3.1, with the byte counting of RFC 3465). */
@@ -24,7 +21,7 @@ void grow_window(Connection *c, int32_t acked) {
     double elapsed = now - c->usage.last_ack;
     c->usage.last_ack = now;
     /* A window that is not full (RFC 2861, section 3) only grows in slow start, if validated (RFC 7661, section 4.4). */
-    bool is_validated = 2 * get_pipe_ack(c) > window->cwnd;
+    bool is_validated = 2 * c->usage.pipe_ack > window->cwnd;
     if (!c->usage.is_cwnd_limited && !(is_validated && window->cwnd < window->ssthresh)) {
         pause_cubic(&window->cubic, elapsed);
     } else if (window->cwnd < window->ssthresh) {
@@ -55,6 +52,4 @@ void restart_after_idle(Connection *c) {
     int32_t halvings = MIN(idle / c->rtt.rto, 31.0);
     window->ssthresh = MAX(window->ssthresh, 3 * (int64_t)window->cwnd / 4);
     window->cwnd = MAX(window->cwnd >> halvings, restart_window);
-    window->cubic.t_epoch = NEVER;
-    init_hystart(c);
 }

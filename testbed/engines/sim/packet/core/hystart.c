@@ -5,31 +5,31 @@
 #define MIN_RTT_THRESH 4e-3
 #define MAX_RTT_THRESH 16e-3
 #define MIN_RTT_DIVISOR 8
-#define N_RTT_SAMPLE 8
+
+#define N_RTT_SAMPLE 9 /* measured; one more than in the RFC */
 
 /* Ha and Rhee. */
 #define LOW_WINDOW 16
 #define MAX_ACK_SPACING 2e-3
 
-/* Forgets all rounds. The next ACK starts one. */
+/* Lets HyStart end one slow start. The next ACK starts a round. */
 void init_hystart(Connection *c) { c->hystart = (HyStart){.current_round_min_rtt = NEVER}; }
 
 /* RFC 9406, section 4.2. */
 static void start_round(Connection *c) {
     c->hystart = (HyStart){
         .window_end = c->board.next,
-        .last_round_min_rtt = c->hystart.current_round_min_rtt,
         .current_round_min_rtt = NEVER,
         .train_start = now,
         .train_end = now,
     };
 }
 
-/* RFC 9406, section 4.2. */
-static bool has_delay_increased(const HyStart *hystart) {
-    if (hystart->rtt_sample_count < N_RTT_SAMPLE || hystart->last_round_min_rtt == NEVER) return false;
-    double rtt_thresh = MAX(MIN_RTT_THRESH, MIN(hystart->last_round_min_rtt / MIN_RTT_DIVISOR, MAX_RTT_THRESH));
-    return hystart->current_round_min_rtt >= hystart->last_round_min_rtt + rtt_thresh;
+/* RFC 9406, section 4.2, but relative to the minimum RTT instead of the previous round's (measured). */
+static bool has_delay_increased(const Connection *c) {
+    if (c->hystart.rtt_sample_count < N_RTT_SAMPLE) return false;
+    double rtt_thresh = MAX(MIN_RTT_THRESH, MIN(c->rtt.min / MIN_RTT_DIVISOR, MAX_RTT_THRESH));
+    return c->hystart.current_round_min_rtt >= c->rtt.min + rtt_thresh;
 }
 
 /* Half the minimum RTT (Ha and Rhee), or twice that with a maximum rate (measured). */
@@ -40,10 +40,13 @@ static bool is_train_long(const Connection *c) {
 /* Takes the RTT sample of an ACK, and ends slow start if either sign is present. */
 void run_hystart(Connection *c, double rtt) {
     HyStart *hystart = &c->hystart;
-    if (c->window.cwnd >= c->window.ssthresh) return;
+    if (hystart->has_ended || c->window.cwnd >= c->window.ssthresh) return;
     if (c->board.una > hystart->window_end) start_round(c);
     hystart->current_round_min_rtt = MIN(hystart->current_round_min_rtt, rtt);
     hystart->rtt_sample_count++;
     if (now - hystart->train_end <= MAX_ACK_SPACING) hystart->train_end = now;
-    if (c->window.cwnd >= LOW_WINDOW && (has_delay_increased(hystart) || is_train_long(c))) c->window.ssthresh = c->window.cwnd;
+    if (c->window.cwnd >= LOW_WINDOW && (has_delay_increased(c) || is_train_long(c))) {
+        c->window.ssthresh = c->window.cwnd;
+        hystart->has_ended = true;
+    }
 }

@@ -6,6 +6,7 @@
 #define MAX_LOW_WATER (1 << 20)   /* as in `testbed.node.wire.receiver` */
 #define MAX_UNIT (1 << 14)        /* RFC 7323, section 2.3 */
 #define AUTOTUNING_GAIN 12        /* measured: buffer per byte read in an RTT */
+#define LIMIT_GAIN 2              /* measured: window per byte received */
 #define MIN_PREDICTED_SIZE 16384
 
 void init_receive_window(Connection *c, int32_t max_buffer) {
@@ -14,6 +15,7 @@ void init_receive_window(Connection *c, int32_t max_buffer) {
     for (window->unit = 1; window->unit < MAX_UNIT && max_buffer / window->unit > UINT16_MAX;) window->unit *= 2;
     window->buffer = MIN(INITIAL_BUFFER, max_buffer);
     window->edge = MAX(window->buffer / 2 / settings.mss, 1) * settings.mss;
+    window->limit = window->edge;
     window->counted_at = -NEVER;
     c->reader.expected = 1;
 }
@@ -24,16 +26,18 @@ static int32_t get_free_space(const Connection *c) {
     return MAX(window->buffer - stored - (int64_t)window->num_pieces * PACKET_OVERHEAD, 0) / 2;
 }
 
+static int32_t get_offer(const Connection *c) { return MIN(get_free_space(c), c->receive_window.limit); }
+
 /* Returns whether an ACK would now offer at least twice as much as the last. */
 bool has_window_doubled(const Connection *c) {
     const ReceiveWindow *window = &c->receive_window;
-    return get_free_space(c) >= 2 * (window->edge - c->receiver.next_offset);
+    return get_offer(c) >= 2 * (window->edge - c->receiver.next_offset);
 }
 
 /* Returns the right edge of the window for an ACK. */
 int64_t advertise_window(Connection *c) {
     ReceiveWindow *window = &c->receive_window;
-    int64_t size = MAX(get_free_space(c) & -window->unit, settings.mss);
+    int64_t size = MAX(get_offer(c) & -window->unit, settings.mss);
     size = MAX(size, window->edge - c->receiver.next_offset);
     return window->edge = c->receiver.next_offset + ((size + window->unit - 1) & -window->unit);
 }
@@ -47,6 +51,8 @@ void charge_receive_buffer(Connection *c, int32_t payload) {
         window->piece_start = c->receiver.next_offset - payload;
     }
     window->piece_packets++;
+    int32_t raised_limit = MIN(window->limit + LIMIT_GAIN * payload, get_free_space(c));
+    window->limit = MAX(window->limit, raised_limit);
 }
 
 static void grow_buffer(ReceiveWindow *window, double size) {

@@ -8,7 +8,8 @@
 
 /* RFC 6298, sections 2.2, 2.3 and 2.5. */
 static void update_rto(RttEstimate *rtt) {
-    rtt->rto = MIN(round_up_to_tick(rtt->smoothed + MAX(G, K * rtt->variation)), MAX_RTO);
+    rtt->margin = MAX(rtt->margin, MAX(G, K * rtt->variation));
+    rtt->rto = MIN(round_up_to_tick(rtt->smoothed + rtt->margin), MAX_RTO);
 }
 
 /* RFC 6298, section 2.2. */
@@ -25,6 +26,10 @@ void add_rtt_sample(Connection *c, double sample) {
     rtt->variation = (1 - BETA) * rtt->variation + BETA * __builtin_fabs(rtt->smoothed - sample);
     rtt->smoothed = (1 - ALPHA) * rtt->smoothed + ALPHA * sample;
     rtt->min = MIN(rtt->min, sample);
+    if (c->board.una > rtt->round_end) { /* measured: the margin falls once per round, and not with every ACK */
+        rtt->margin = (1 - BETA) * rtt->margin + BETA * MAX(G, K * rtt->variation);
+        rtt->round_end = c->board.next;
+    }
     update_rto(rtt);
 }
 

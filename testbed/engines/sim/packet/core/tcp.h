@@ -54,6 +54,8 @@ typedef struct {
 
 typedef struct {
     double smoothed, variation, min, rto;
+    double margin;     /* by which the RTO exceeds SRTT */
+    int64_t round_end; /* the margin may fall when `una` passes this */
 } RttEstimate;
 
 /* RFC 9438, section 4.1.2. */
@@ -67,7 +69,8 @@ typedef struct {
 typedef struct {
     int64_t window_end; /* RFC 9406, section 4.2 */
     int32_t rtt_sample_count;
-    double last_round_min_rtt, current_round_min_rtt;
+    bool has_ended;     /* a slow start, since the handshake or the last timeout */
+    double current_round_min_rtt;
     double train_start, train_end; /* of the closely spaced ACKs with which the round began */
 } HyStart;
 
@@ -79,9 +82,9 @@ typedef struct {
 
 /* The use of the congestion window (RFC 7661). */
 typedef struct {
-    bool is_cwnd_limited;     /* when the sender last stopped */
-    int32_t pipe_ack;         /* the largest recent sample */
-    double pipe_ack_time;
+    bool is_cwnd_limited;
+    int32_t pipe_ack;         /* the data in flight, which the next RTT acknowledges */
+    int64_t sample_end;       /* both hold until `una` gets here */
     double last_ack;          /* or the end of an idle period, if that is later */
 } Usage;
 
@@ -138,6 +141,7 @@ typedef struct {
 typedef struct {
     int64_t edge;
     int32_t unit, buffer, max_buffer;
+    int32_t limit;                       /* on the window, which arriving data raises */
     int32_t num_pieces, piece_packets;   /* in the buffer, and in its last piece */
     int64_t piece_start, freed_offset;
     int64_t counted_offset;              /* autotuning: what had been read at `counted_at` */
