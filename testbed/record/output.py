@@ -71,7 +71,7 @@ class OutputLog:
         self._hidden_values = list_private_values()
 
     def open(self) -> io.FileIO:
-        """Return the file, which stays open. Opening or closing it advances a guest's clock; writing does not."""
+        """Return the file, which stays open."""
         if self._file is None:
             self._file = io.FileIO(self.path, "a+")
         return self._file

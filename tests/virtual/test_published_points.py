@@ -40,8 +40,6 @@ def benchmark_module(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
 def test_point_has_its_published_value(benchmark_module: ModuleType, name: str, label: str, seed: int) -> None:
     predictions = Predictions.read(SUMMARY)
     stored = dict(zip(benchmark_module.SETS, predictions.sets, strict=True))[name]
-    if changes := predictions.list_set_changes(stored):
-        pytest.skip(f"the manual marks this point as out of date: {changes[0]}")
     _, median, _ = stored.points[label]
     published = stored.samples.get(label, [median])[seed - 1]
 
@@ -50,6 +48,9 @@ def test_point_has_its_published_value(benchmark_module: ModuleType, name: str, 
     value = benchmark_module.predict(point, seed)
 
     expected = pytest.approx(published, rel=1e-3)
+    changes = predictions.list_set_changes(stored)
+    if value != expected and changes:
+        pytest.skip(f"{value:.5g} differs from {published}, which the manual marks as out of date: {changes[0]}")
     if value != expected and stored.software != benchmark_module.describe_software():
         pytest.skip(f"{value:.5g} differs from {published}, but that was computed with {stored.software}")
     command = f"python benchmarks/real_networks.py {name} --save {SUMMARY.relative_to(ROOT)}"

@@ -16,11 +16,13 @@ from testbed.engines.emulated.context import build_run_context, warm_up
 from testbed.engines.emulated.status import RESULTS_DIR
 from testbed.engines.virtual.compute_backend import GuestComputeProvider
 from testbed.node.process.participant import Pipes, run_participant
+from testbed.syscall_batch import SyscallBatch
 
 
 def main(path: str) -> None:
     """Start the workers in a launch config, print their PIDs and the package versions, and exit."""
     config = json.loads(Path(path).read_text())
+    SyscallBatch.detect()
     context = build_run_context(config, RESULTS_DIR / "records", GuestComputeProvider())
     warm_up(context.run)
     container = context.run.container

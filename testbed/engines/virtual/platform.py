@@ -18,6 +18,7 @@ from testbed.engines.virtual.reproducibility import align_clock_and_rng, priorit
 from testbed.network.plan import Plan
 from testbed.node.placement import NodePlacement
 from testbed.node.process.participant import RunContext
+from testbed.node.process.private_clock import use_private_clock
 
 
 class GuestPlatform(GuestComputeProvider, Platform):
@@ -47,6 +48,7 @@ class GuestPlatform(GuestComputeProvider, Platform):
             prioritise_softirqs(priority + 1)
 
     def start_participant(self, net: Any, context: RunContext, placement: NodePlacement) -> Child:
+        use_private_clock(step_ns=0)  # from now on, the time that this process takes would delay the nodes
         if context.run.container is None or placement.role != "worker":
             return super().start_participant(net, context, placement)
         if not context.run.container.image:

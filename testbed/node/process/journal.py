@@ -35,7 +35,7 @@ class Journal:
     def _flush(self, table: str, rows: list[dict[str, Any]]) -> None:
         data = memoryview("\n".join([*map(_encode_json, rows), ""]).encode())
         rows.clear()
-        # A buffered `open` would issue an ioctl that fails, and failing system calls advance a guest's clock.
+        # A buffered `open` would make more system calls, which are expensive in a guest.
         with (self._directory / f"{self._node}-{table}.jsonl").open("ab", buffering=0) as file:
             while data:
                 data = data[file.write(data) :]

@@ -17,6 +17,7 @@ import struct
 import sys
 import time
 
+from testbed.node.process.private_clock import read_shared_clock
 from testbed.syscall_batch import CLOCK_GETTIME, EPOLL_PWAIT2, SyscallBatch
 
 _EVENT = struct.Struct("=Ii4x")  # struct epoll_event, packed on x86-64; Python sets only 32 bits of its data
@@ -46,7 +47,7 @@ class HighResSelector(selectors.EpollSelector):
 
     def __init__(self) -> None:
         super().__init__()
-        self.now = time.monotonic()
+        self.now = read_shared_clock()
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._events = ctypes.create_string_buffer(_EVENT.size * _MAX_EVENTS)
         self._event_bytes = memoryview(self._events).cast("B")
@@ -83,7 +84,8 @@ class HighResSelector(selectors.EpollSelector):
 
     def resume(self) -> None:
         """Refresh the clock, and poll for I/O before any timer fires."""
-        self.now, self._skipped_polls = time.monotonic(), _MAX_SKIPPED_POLLS
+        self.now = read_shared_clock()
+        self._skipped_polls = _MAX_SKIPPED_POLLS
 
     def _wait(self, timeout_address: int, read_clock: bool) -> int:
         """Wait for events, and return their number or a negated errno."""
@@ -95,7 +97,7 @@ class HighResSelector(selectors.EpollSelector):
         args = self.fileno(), self._events, _MAX_EVENTS, ctypes.c_void_p(timeout_address), None, ctypes.c_size_t(8)
         count: int = self._libc.syscall(EPOLL_PWAIT2, *args)
         if read_clock:
-            self.now = time.monotonic()
+            self.now = read_shared_clock()
         return -ctypes.get_errno() if count < 0 else count
 
 

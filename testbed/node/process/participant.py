@@ -23,6 +23,7 @@ from testbed.node.node import NodeImpl
 from testbed.node.placement import NodePlacement, Participants
 from testbed.node.process.journal import Journal
 from testbed.node.process.loop import NodeLoop
+from testbed.node.process.private_clock import use_private_clock
 from testbed.node.process.supervisor import NodeSupervisor
 from testbed.node.tasks import format_task_error
 from testbed.node.wire.incarnations import Incarnation
@@ -70,9 +71,10 @@ def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes,
     code = 1
     output = OutputLog(context.records_dir, placement.name, lambda: Origin(placement.name, 0.0))
     try:
+        use_private_clock()
         capture_output(output)
         if context.run.algorithm.is_custom:
-            output.open()  # before training, so that printing takes no virtual time
+            output.open()  # before training, since this takes virtual time on an older kernel
         reject_breakpoints()
         setns()
         if context.run.algorithm.file:  # relative paths in a custom algorithm refer to the run directory

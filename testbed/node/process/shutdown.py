@@ -9,6 +9,7 @@ import time
 from typing import cast
 
 from testbed.node.process.loop import NodeLoop
+from testbed.node.process.private_clock import read_shared_clock
 
 
 class ShutdownTimer:
@@ -31,7 +32,7 @@ class ShutdownTimer:
 
     def suspend_until(self, when: float) -> None:
         """Block the whole process until `when` or the stop time. The kernel keeps acknowledging data meanwhile."""
-        while (timeout := self._start + min(when, self._stop_time) - time.monotonic()) > 0:
+        while (timeout := self._start + min(when, self._stop_time) - read_shared_clock()) > 0:
             poll = select.poll()
             if self._stop_fd is not None:
                 poll.register(self._stop_fd, select.POLLIN)
