@@ -36,6 +36,7 @@ from testbed.spec.parsing.yaml_loader import read_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.tools.studies.common import summarise_study
+from testbed.tools.studies.trajectories import describe_software, hash_trajectories
 
 DIGITS = 7
 """Significant digits of stored numbers."""
@@ -79,6 +80,10 @@ class Publication:
     """Values that replace the file's, as given to `--set`."""
     kernel: str = ""
     """Digest of the patch and configuration of the runs' guest kernel; empty if there is none, or it is unknown."""
+    trajectories: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """Digests of each run's tables, for a virtual experiment without a matrix."""
+    software: str = ""
+    """The kernel source, compiler and packages that gave these trajectories."""
 
     @property
     def arguments(self) -> list[str]:
@@ -120,7 +125,8 @@ def publish(
     sweep = read_experiment(root / file, engine, only, settings=settings, results=results)
     study = summarise_study(Path(file), sweep, results, engine, [])
     revisions: dict[str, int] = {}
-    runs = [*apply_tuning(sweep, results).runs, *list_trials(sweep, results)]
+    main_runs = apply_tuning(sweep, results).runs
+    runs = [*main_runs, *list_trials(sweep, results)]
     for run in runs:
         provenance = RunDir.for_run(results, run).read_provenance(run)
         for name in list_components(run):
@@ -128,10 +134,15 @@ def publish(
             revisions[name] = min(revision, revisions.get(name, revision))
     if figure:
         write_atomically(root / figure, study.figure.read_bytes())
+    trajectories = {}
+    software = ""
+    if study.engine == "virtual" and not sweep.has_matrix:
+        trajectories = hash_trajectories(main_runs, results)
+        software = describe_software(RunDir.for_run(results, main_runs[0]))
     return Publication(
         file, study.engine, study.num_runs, study.num_trials, _hash_experiment(root / file, sweep),
         dict(sorted(revisions.items())), study.sweep, engine, tuple(only), figure, _read_selections(sweep, results),
-        tuple(settings), _find_kernel_digest(runs, results),
+        tuple(settings), _find_kernel_digest(runs, results), trajectories, software,
     )  # fmt: skip
 
 
