@@ -32,6 +32,8 @@ NUM_SAMPLES = 60
 def check_queues(comparison: Checked) -> Iterator[Caveat]:
     """Find queues whose drops slow the first seed of an algorithm or program."""
     results = comparison.results
+    if "drops" not in results.links or not results.links["drops"].any():
+        return
     first_runs = results.done.drop_duplicates("algorithm")[["algorithm", "seed"]].itertuples(index=False, name=None)
     queues = []
     labels = []
