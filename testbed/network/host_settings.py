@@ -27,7 +27,12 @@ class HostSettings:
 
 
 def list_host_settings(
-    network: Network, tcp: Tcp, changes: Sequence[Change], bulk: bool = False, sizes_buffers: bool = True
+    network: Network,
+    tcp: Tcp,
+    changes: Sequence[Change],
+    bulk: bool = False,
+    sizes_buffers: bool = True,
+    payload: float = 0,
 ) -> list[HostSettings]:
     """Return the initial settings, followed by those of each later time at which they differ.
 
@@ -37,15 +42,16 @@ def list_host_settings(
         changes: Link changes in chronological order.
         bulk: Whether to prefer large GSO packets; see `get_gso_max_segs`.
         sizes_buffers: Whether to compute `max_bdp`, which takes quadratic time. If not, it is 0.
+        payload: Bytes of `workload.payload` after scaling, which may also select large packets.
     """
     bdp = compute_max_bdp(network, ()) if sizes_buffers else 0.0
     peak_bdp = compute_max_bdp(network, changes) if sizes_buffers else 0.0
-    settings = [HostSettings(0.0, get_gso_max_segs(network, (), tcp, bulk), bdp)]
+    settings = [HostSettings(0.0, get_gso_max_segs(network, (), tcp, bulk, payload), bdp)]
     for time, extremes in _iter_extremes(changes):
         buffer = compute_buffer_size(tcp, bdp)
         if buffer < compute_buffer_size(tcp, peak_bdp):
             bdp = compute_max_bdp(network, extremes)
-        current = HostSettings(time, get_gso_max_segs(network, extremes, tcp, bulk), bdp)
+        current = HostSettings(time, get_gso_max_segs(network, extremes, tcp, bulk, payload), bdp)
         if time <= 0:
             settings = [current]
         elif current.gso_max_segs != settings[-1].gso_max_segs or compute_buffer_size(tcp, bdp) != buffer:

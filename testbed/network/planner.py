@@ -96,14 +96,20 @@ def plan_probed_network(plan: Plan) -> Plan:
 
 
 def plan_changing_network(
-    network: Network, tcp: Tcp, changes: Sequence[Change], bulk: bool = False, max_message: float = math.inf
+    network: Network,
+    tcp: Tcp,
+    changes: Sequence[Change],
+    bulk: bool = False,
+    max_message: float = math.inf,
+    payload: float = 0,
 ) -> Plan:
     """Return a plan as `plan_network` does, but whose hosts adapt to each of the `changes` only when it happens.
 
     This needs a kernel of its own, because the window scale of a growing buffer is a global setting. That scale
     cannot change, so it is raised from the start if messages of `max_message` bytes would otherwise be slowed down.
+    `payload` may select larger GSO packets; see `get_gso_max_segs`.
     """
-    settings = list_host_settings(network, tcp, changes, bulk)
+    settings = list_host_settings(network, tcp, changes, bulk, payload=payload)
     updates = []
     for item in settings:
         sysctls = build_sysctls(tcp, item.max_bdp, item.gso_max_segs * network.framing.mss)

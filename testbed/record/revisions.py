@@ -20,7 +20,7 @@ import re
 from collections.abc import Callable
 
 from testbed.network.dynamics import number_streams, select_links
-from testbed.network.gso import get_queue_fraction
+from testbed.network.gso import get_queue_fraction, suits_large_packets
 from testbed.network.routes import is_routed
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, HELPER_MODULES
 from testbed.spec.engines import ENGINES
@@ -85,6 +85,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.programs.start", "programs start at an offset that the seed sets, however long the set-up takes"),
     ("algorithm.adpsgd.free_peers", "on a graph that is not bipartite, workers avoid their latest partners"),
     ("engine.sim.packets", "HyStart, CUBIC after an idle period, the RTO and both windows' growth follow the guest"),
+    ("network.large_packets", "a payload of 10 MB or more is sent in GSO packets of up to 64 kB on long, fast links"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -162,6 +163,10 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
     "network.lan": lambda run: any(site.uplink.rate or site.lan.delay or site.lan.loss for site in run.network.sites),
     "network.bursts": lambda run: (
         run.tcp.send_buffer or any(get_queue_fraction(link) < 1 for link in run.network.links)
+    ),
+    "network.large_packets": lambda run: (
+        (run.engine == "virtual" or FEATURES["engine.sim.packets"](run))
+        and suits_large_packets(run.network, (), run.tcp, run.scaled_payload)
     ),
     "collectives.ring": lambda run: (
         not run.algorithm.programs and (run.algorithm.file or run.algorithm.name in _RING_USERS)

@@ -572,6 +572,13 @@ class RunSpec:
         return self.algorithm.traits.needs_lr_agreement
 
     @property
+    def scaled_payload(self) -> float:
+        """Bytes of `workload.payload` after scaling; 0 if there is none, and for programs, which ignore it."""
+        if self.algorithm.programs:
+            return 0.0
+        return (self.workload.payload or 0) * self.workload.scale
+
+    @property
     def has_large_payload(self) -> bool:
         """Whether the payload is so large that `sim` prefers its flow model, whose cost does not grow with it."""
         return (self.workload.payload or 0) * self.workload.scale > MAX_PACKET_PAYLOAD

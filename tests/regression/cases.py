@@ -93,6 +93,11 @@ WEIGHTED = {"workload": {"weighting": "samples", "partition": {"quantity": 1.5}}
 CLIP = {"workload": {"clip": 0.3}}
 DECAY = {"workload": {"weight_decay": 0.05}}
 PAYLOAD = {"workload": {"payload": "resnet18"}, "network": {"links": {"rate": "10 Gbit/s", "delay": "1 ms"}}}
+LARGE_PACKETS = {
+    "workload": {"payload": "20 MB"},
+    "network": {"links": {"rate": "2 Gbit/s", "delay": "2 ms", "queue": "10 MB"}},
+    "horizon": {"rounds": 2},
+}
 SLOW_LINK = {"network": {"events": [{"at": "0.2 s", "site": "site4", "slow": 5, "lasts": "1 s"}]}}
 IDLE_LINKS = {
     "preset": None, "links": None, "use": "aws10-hundredth", "workers": {"virginia": 2, "tokyo": 2},
@@ -252,10 +257,12 @@ CASES: dict[str, Case] = {
         "horizon": None,
         "torch": None,
     },
+    "network.large_packets": LARGE_PACKETS,
     "network.no_slow_start": {"sim": {"slow_start": False}},
     "virtual.fedavg": VIRTUAL,
     "virtual.arithmetic": VIRTUAL | use_algorithm("powersgd"),
     "virtual.large_payload": VIRTUAL | PAYLOAD | {"horizon": {"rounds": 1}},
+    "virtual.large_packets": VIRTUAL | LARGE_PACKETS,
     "virtual.lan": VIRTUAL | {"network": {"lan": {"rate": "8 Mbit/s", "delay": "1 ms"}}},
     "virtual.limits": VIRTUAL | {"network": LIMITS},
     "virtual.stock_buffers": VIRTUAL | STOCK_BUFFERS,

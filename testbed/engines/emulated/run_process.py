@@ -49,7 +49,8 @@ class RunProcess(ABC):
     def plan_network(self, run: RunSpec) -> Plan:
         """Return the run's network plan for this kernel."""
         max_message = math.inf if run.algorithm.programs else get_message_size(run)
-        return plan_changing_network(run.network, run.tcp, run.changes, run.algorithm.is_timing_only, max_message)
+        bulk = run.algorithm.is_timing_only
+        return plan_changing_network(run.network, run.tcp, run.changes, bulk, max_message, run.scaled_payload)
 
     def prepare(self, run: RunSpec, plan: Plan) -> bool:
         """Start a process that must exit before `start` is called, if the run needs one. Return whether it does."""

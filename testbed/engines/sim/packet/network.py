@@ -48,7 +48,9 @@ class PacketNetwork:
         self._tcp = tcp = run.tcp
         self._limited_network = run.network if run.network.has_connection_limits else None
         is_small = len(run.network.sites) <= MAX_SITES_FOR_SHARED_BUFFER
-        initial, *updates = list_host_settings(run.network, tcp, run.changes, sizes_buffers=is_small)
+        initial, *updates = list_host_settings(
+            run.network, tcp, run.changes, sizes_buffers=is_small, payload=run.scaled_payload
+        )
         self._host_updates = deque(updates)
         self._max_bdp = initial.max_bdp
         channels = self.paths.channels
