@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,10 +13,16 @@ from testbed.confinement.context import report_unconfined
 from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.spec.engines import ENGINES
-from testbed.terminal.console import echo, show
+from testbed.terminal.console import echo, echo_unwrapped, show
 
 if TYPE_CHECKING:
+    from testbed.runner.planning import ExperimentPlan
     from testbed.spec.loader.sweep import Sweep
+
+LONG_DURATION = 300.0
+"""Estimated wall-clock seconds from which the duration of an experiment is printed."""
+MAX_SIMULATED_COST = 0.75
+"""Fraction of that duration below which the simulator is suggested. It computes the same gradients."""
 
 
 @report_unconfined()
@@ -63,6 +71,7 @@ def check(
             find_pending_runs(apply_stored_rates(sweep, results), results)
             if sweep.has_auto_seeds and (headline := _read_headline(sweep, results)):
                 echo(f"results so far: {headline}")
+        _show_duration(plan)
     except UserError as error:  # only a warning: the file itself is valid
         print(error, file=sys.stderr)
 
@@ -78,7 +87,10 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
     labels = ", ".join(dict.fromkeys(run.algorithm.label for run in runs))
     unit = "seconds" if ENGINES[experiment.engine].real_time else "virtual seconds"
     times = " or ".join(dict.fromkeys(f"{config.experiment.horizon.time:g}" for config in sweep.configs))
-    workers = format_count(len(runs[0].network.workers), "worker")
+    counts = [len(run.network.workers) for run in runs]
+    workers = format_count(max(counts), "worker")
+    if min(counts) < max(counts):
+        workers = f"{min(counts):,} to {workers}"
     length = f"{times} {unit} each"
     if experiment.workload.parameters and experiment.horizon.rounds:
         length = "timed without a dataset"
@@ -105,6 +117,33 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
     for label, search in experiment.searches.items():
         space = "; ".join(f"{key} {format_values(values)}" for key, values in search.space.items())
         echo(f"{label}: {format_count(len(search.points), 'configuration')} of {space or 'fixed settings'}")
+
+
+def _show_duration(plan: ExperimentPlan) -> None:
+    """Print the rough duration of the pending trials and runs if it is long, and what would shorten it."""
+    from testbed.analysis.quantities import format_duration
+    from testbed.engines.runtime_estimate import estimate_runtime
+    from testbed.runner.executor import LocalExecutor
+    from testbed.runner.forecast import build_forecast
+
+    runs = plan.specs
+    if not runs or any(run.algorithm.programs for run in runs):  # a program's cost is unknown
+        return
+    engine = plan.sweep.first.engine
+    jobs = LocalExecutor(None, None, math.inf).count_slots(engine)
+    seconds = build_forecast(plan.sweep.runs, plan.results).predict_makespan(runs, jobs)
+    if seconds < LONG_DURATION:
+        return
+    text = f"rough duration: {format_duration(seconds)} with {jobs} in parallel"
+    if plan.sweep.has_auto_seeds or (plan.trials and plan.untuned.first.searches):
+        text += ", before any further seeds or trials"
+    simulated = sum(estimate_runtime(replace(run, engine="sim")) for run in runs)
+    if ENGINES[engine].emulated and simulated < MAX_SIMULATED_COST * sum(map(estimate_runtime, runs)):
+        text += "; to save time, use --engine sim"
+        if engine == "virtual" and any(run.scaled_payload for run in runs):
+            text += " or, with a larger error, workload.scale"
+    print()
+    echo_unwrapped(text)
 
 
 def _show_paths(sweep: Sweep) -> None:

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from statistics import median
 
+from testbed.network.gso import MAX_BURST_TIME, get_gso_max_segs
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets.registry import get_dataset_info
@@ -30,8 +31,13 @@ TIME_PER_STEP = 2e-4
 """Seconds of scheduling and recording per step."""
 TARGET_FRACTION = 0.5
 """Fraction of its horizon after which a run with `until_target` is assumed to stop."""
-TIME_PER_BYTE = 1 / 500e6
-"""Seconds per byte sent over an emulated network."""
+TIME_PER_BYTE = 1e-10
+TIME_PER_PACKET = 1.2e-5
+"""Seconds per byte, and per GSO packet, sent over an emulated network."""
+TIME_PER_SIMULATED_BYTE = 1.5e-10
+"""Seconds per byte in the simulator's packet model."""
+UTILISATION = 0.3
+"""Fraction of the capacity of all ports that an algorithm uses if the network limits it."""
 EVAL_COST = 1000
 """Approximate cost of one evaluation, in training samples."""
 
@@ -54,14 +60,31 @@ def estimate_runtime(run: RunSpec) -> float:
     steps = min(steps, (run.max_samples or math.inf) / workload.batch)
     num_evals = duration / run.horizon.evaluate_every
     samples = workload.batch * steps + EVAL_COST * num_evals * (1 if get_dataset_info(workload.data).classes else 0.1)
-    capacity = sum((channel.rate or 1e9) / 8 for link in run.network.links for channel in link.ports.values())
+    local_steps = run.algorithm.hyper.get("local_steps")
+    if isinstance(local_steps, int) and local_steps > 1:  # a custom algorithm may give it any type
+        rounds = min(rounds, steps / local_steps)
     exchanges = 0 if run.algorithm.is_control else min(steps, rounds)
-    sent = min(capacity * duration, 2 * exchanges * (size + workload.get_padding(size, size)))
+    demand = 2 * exchanges * (size + workload.get_padding(size, size))
     time_per_param = MODEL_TIMES.get(workload.model.removesuffix("-bn"), TIME_PER_PARAM)
     seconds = STARTUP_TIME + steps * TIME_PER_STEP + samples * size / 4 * time_per_param
-    if ENGINES[run.engine].emulated:
-        seconds += sent * TIME_PER_BYTE
-    return seconds
+    if ENGINES[run.engine].real_time:
+        return max(seconds, STARTUP_TIME + duration)
+    return seconds + _estimate_network_time(run, demand, duration)
+
+
+def _estimate_network_time(run: RunSpec, demand: float, duration: float) -> float:
+    """Return the CPU seconds for sending `demand` bytes, or as many as the links carry in `duration` seconds."""
+    byte_rates = [(channel.rate or 1e9) / 8 for link in run.network.links for channel in (link.forward, link.backward)]
+    if not byte_rates:
+        return 0.0
+    sent = min(demand, UTILISATION * sum(byte_rates) * duration)
+    if ENGINES[run.engine].simulated:
+        return sent * TIME_PER_SIMULATED_BYTE if run.simulates_packets else 0.0
+    mss = run.network.framing.mss
+    max_segments = get_gso_max_segs(run.network, (), run.tcp, payload=run.scaled_payload)
+    segments = min(max_segments, max(2, median(byte_rates) * MAX_BURST_TIME / mss))
+    packets = sent / (segments * mss)
+    return sent * TIME_PER_BYTE + packets * TIME_PER_PACKET
 
 
 class RuntimePredictor:
