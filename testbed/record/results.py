@@ -24,6 +24,7 @@ from testbed.record.annotations.energy import read_power
 from testbed.record.annotations.pricing import read_pricing
 from testbed.record.annotations.scale_error import ScaleEstimate, read_scale_errors
 from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan
+from testbed.record.annotations.selection import Selection, describe_omitted, read_selection
 from testbed.record.annotations.tuned_entries import mark_tuned_entries
 from testbed.record.caveat import Caveat, read_caveats
 from testbed.record.discovery import StoredRun, apply_observations, read_table, relabel_unpoolable
@@ -222,6 +223,8 @@ def load_results(
     experiment: str,
     expected: Iterable[tuple[str, int]] = (),
     tables: Collection[str] = tuple(TABLES),
+    *,
+    all_runs: bool = True,
 ) -> Results:
     """Load the runs of an experiment by name.
 
@@ -231,6 +234,7 @@ def load_results(
         expected: The (algorithm, seed) pairs to load. Defaults to all combinations of the algorithms and seeds on disk,
             except where an algorithm is meant to have fewer seeds. Pairs without a directory are reported as missing.
         tables: Names of the tables to read. The others are left empty.
+        all_runs: Whether the default of `expected` includes the runs that an edit of the experiment file deselected.
 
     Returns:
         The results. A run with an unreadable file is reported as damaged.
@@ -244,7 +248,12 @@ def load_results(
         raise FileNotFoundError(f"no results for {experiment!r} in {results}")
     check_symlinks(root)
     plan = read_seed_plan(root)
-    stored_runs = [StoredRun(label, seed, path) for label, seed, path in _list_runs(root, list(expected), plan)]
+    selection = Selection()
+    if not all_runs and find_selected_keys(root):  # a deselected configuration can still be opened by itself
+        selection = read_selection(root)
+    if plan.rule and selection.has_fixed_seeds:
+        plan = SeedPlan()
+    stored_runs = [StoredRun(*run) for run in _list_runs(root, list(expected), plan, selection.omitted_runs)]
     warnings = relabel_unpoolable(stored_runs)
     apply_observations(stored_runs)
     runs, specs, frames = _read_runs(stored_runs, tables)
@@ -331,13 +340,27 @@ def find_run_keys(root: Path) -> set[tuple[str, int]]:
     }
 
 
-def _list_runs(root: Path, expected: list[tuple[str, int]], plan: SeedPlan) -> list[tuple[str, int, Path]]:
+def find_selected_keys(root: Path) -> set[tuple[str, int]]:
+    """Return the label and seed of each run directory that no edit of the experiment file has deselected."""
+    return find_run_keys(root) - read_selection(root).omitted_runs
+
+
+def note_omitted_runs(results: Results, root: Path) -> Results:
+    """Add a note if the directory from which the results were loaded has further finished runs."""
+    notes = describe_omitted(root, results.runs["path"])
+    return replace(results, settings_caveats=(*results.settings_caveats, *notes))
+
+
+def _list_runs(
+    root: Path, expected: list[tuple[str, int]], plan: SeedPlan, omitted: set[tuple[str, int]]
+) -> list[tuple[str, int, Path]]:
     """Return the label, seed and directory of every existing or expected run, sorted by algorithm and seed."""
-    existing = find_run_keys(root)
+    existing = find_run_keys(root) - omitted
     expected_labels = list(dict.fromkeys(label for label, _ in expected))
     labels = expected_labels + sorted({label for label, _ in existing} - set(expected_labels))
     shared = set() if plan.rule else {seed for _, seed in existing}
-    grid = set(expected) or existing | {(label, seed) for label in labels for seed in plan.seeds.get(label, shared)}
+    planned = {(label, seed) for label in labels for seed in plan.seeds.get(label, shared)}
+    grid = set(expected) or existing | (planned - omitted)
     ordered = sorted(grid, key=lambda run: (labels.index(run[0]), run[1]))
     return [(label, seed, root / label / f"{SEED_PREFIX}{seed}") for label, seed in ordered]
 

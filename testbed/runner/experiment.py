@@ -34,7 +34,8 @@ from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from testbed.runner.reporting.comparison import DirectoryComparison, retarget_comparison, write_report
 from testbed.runner.reporting.finished_runs import update_source
-from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer
+from testbed.runner.reporting.generated_files import warn_about_outdated_papers
+from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer, remove_preview
 from testbed.runner.reporting.report_cache import record_report, restore_report
 from testbed.runner.reporting.settle import is_seeds_setting
 from testbed.runner.reporting.stored_runs import compare
@@ -142,7 +143,10 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
             These checks precede any output.
         IncompleteError: If the connection to the cluster is lost.
     """
+    from testbed.runner.selection import find_edits, record_selection
+
     sweep = open_results(sweep, results)
+    is_edited = bool(find_edits(sweep, results))  # a replacement moves the evidence aside
     plan, kernel = _prepare(sweep, results, options)
 
     possible_runs = plan.specs
@@ -157,6 +161,10 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
             result_follows = options.report and listener.prints_result
             findings = _warn_about_settings(plan, options, result_follows)
             plan = _tune(plan, locks, executor, options, listener)
+            if is_edited:
+                remove_preview(results / sweep.name)
+            if not options.quiet:
+                record_selection(plan.sweep, results, is_edited, plan.specs)
             _record_plan(plan, findings, options, result_follows)
             observer = listener
             if options.report and listener.shows_preview:
@@ -297,6 +305,8 @@ def _execute_added_seeds(
 
     A failed run is not repeated, and its configuration gets no more seeds.
     """
+    from testbed.runner.selection import record_selection
+
     attempted = {run_dir.path for _, run_dir in plan.runs}
     num_failed = 0
     while True:
@@ -306,6 +316,8 @@ def _execute_added_seeds(
             return plan, num_failed
         attempted |= {run_dir.path for _, run_dir in work}
         record_seeds(plan.sweep, plan.results)
+        if not options.quiet:
+            record_selection(plan.sweep, plan.results, is_edited=False)
         log_added_seeds(plan.sweep, [run for run, _ in work])
         num_failed += _execute_runs(plan, work, executor, options, listener)
 
@@ -378,6 +390,7 @@ def read_with_results(
     Raises:
         UserError: If there are no results, or their settings differ from the file.
     """
+    from testbed.runner.selection import find_edits
     from testbed.runner.validation.settings_checks import update_caveats
 
     read = partial(read_experiment, file, settings=settings, name=name, results=results)
@@ -392,7 +405,7 @@ def read_with_results(
     except (ConflictError, IncompleteTuningError) as error:  # the main runs do not need their trials
         command = shlex.join(["testbed", "report", str(results / sweep.name)])
         raise type(error)(f"{error}. To read the runs as they are: {command}") from None
-    if any(map(is_seeds_setting, settings)):
+    if any(map(is_seeds_setting, settings)) or "seeds" in find_edits(sweep, results):
         sweep = restore_seeds(sweep, results)
     else:
         sweep = restore_rule(sweep, results)
@@ -436,6 +449,7 @@ def report_experiment(
         paths = list(write_report(comparison, sections))
         record_report(comparison, sections, paths)
     listener.reported(comparison, paths)
+    warn_about_outdated_papers(comparison.path)
     return comparison
 
 

@@ -17,27 +17,28 @@ from typing import TYPE_CHECKING
 
 from testbed.engines.host.signals import defer_signals
 from testbed.errors import convert_write_errors
+from testbed.record.annotations import display_names, selection, tuned_entries
+from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.run_dir import LOCK_FILE, RunDir, lock_experiment
 from testbed.record.spec_diff import summarise_changes
 from testbed.record.superseded import replace_experiment
 from testbed.runner.loading import match_stored_axes
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.staleness import ConflictError, find_missing_or_stale, has_result, is_legacy_trial
+from testbed.runner.stored_settings import Changes, compare_runs, find_changed_settings
 from testbed.runner.tuner.search import SearchState, list_stored_trials, read_searches
-from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists, restore_tuned
+from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists
 from testbed.runner.tuner.tuning_trials import TRIALS_DIR
 from testbed.runner.upgrades import find_builtin_file, is_upgrade
-from testbed.spec.loader.expand import expand
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
     from testbed.spec.loader.experiment import Experiment
     from testbed.spec.loader.sweep import Sweep
-    from testbed.spec.run import AlgorithmConfig, RunSpec
 
 log = logging.getLogger(__name__)
-Changes = dict[Path, list[str]]
-"""The changed settings of each finished run, by directory; an empty list if the run is not affected."""
+KEPT_ANNOTATIONS = (selection.FILE, display_names.FILE, tuned_entries.FILE, RATES_FILE, TRIALS_FILE, TUNING_FILE)
+"""The files that describe the runs that are copied back, and that a command with `--only` would not write again."""
 
 
 @dataclass(frozen=True)
@@ -162,6 +163,9 @@ def find_replacement(sweep: Sweep, results: Path) -> Replacement:
     kept: dict[Path, list[Path]] = {}
     if conflicts or (trial_conflicts and root == tuning_root):
         kept[root] = [path for config in whole.configs for path in _list_unaffected(config.experiment, results)]
+        directories = {root, *(results / config.experiment.name for config in whole.configs)}
+        annotations = {directory / name for directory in directories for name in KEPT_ANNOTATIONS}
+        kept[root] += sorted(filter(Path.is_file, annotations.difference(kept[root])))
     if trial_conflicts and root != tuning_root:  # its other runs belong to another engine
         kept[tuning_root] = _list_contents(tuning_root)
     if tuning_root in kept:
@@ -179,13 +183,13 @@ def _find_selected_conflicts(sweep: Sweep, results: Path) -> Changes:
     changes: Changes = {}
     for config in _get_whole(sweep, results).configs:
         if config.experiment.name in selected:
-            changes |= _compare_runs(config.experiment, results)
+            changes |= compare_runs(config.experiment, results)
     return changes
 
 
 def _list_unaffected(experiment: Experiment, results: Path) -> list[Path]:
     """Return the unaffected runs of a configuration, or all that its directory contains if none is affected."""
-    runs = _compare_runs(experiment, results)
+    runs = compare_runs(experiment, results)
     if any(runs.values()):
         return [path for path, changes in runs.items() if not changes]
     return _list_contents(results / experiment.name) if runs else []
@@ -195,26 +199,6 @@ def _list_contents(directory: Path) -> list[Path]:
     return [path for path in directory.iterdir() if path.name not in (TRIALS_DIR, LOCK_FILE)]
 
 
-def _compare_runs(experiment: Experiment, results: Path) -> Changes:
-    """Compare each finished run of a configuration, including seeds and algorithms that the file no longer lists."""
-    from testbed.record.results import find_run_keys
-
-    root = results / experiment.name
-    seeds: dict[str, list[int]] = {}
-    for label, seed in sorted(find_run_keys(root)):
-        if RunDir(root / label / f"seed={seed}").done:
-            seeds.setdefault(label, []).append(seed)
-    configs = {config.label: config for config in experiment.algorithms}
-    changes: Changes = {}
-    for label, own_seeds in seeds.items():
-        config = configs.get(label) or _read_algorithm(RunDir(root / label / f"seed={own_seeds[0]}"))
-        config = replace(config or experiment.algorithms[0], label=label, max_seeds=None)
-        for run in expand(experiment.model_copy(update={"algorithms": (config,), "seeds": tuple(own_seeds)})):
-            run_dir = RunDir.for_run(results, run)
-            changes[run_dir.path] = _find_changes(run, run_dir, experiment)
-    return changes
-
-
 def _compare_trials(sweep: Sweep, results: Path) -> Changes:
     """Compare each finished trial that the searches of a sweep could reuse."""
     changes: Changes = {}
@@ -222,18 +206,5 @@ def _compare_trials(sweep: Sweep, results: Path) -> Changes:
         run_dir = RunDir.for_run(results, run)
         if is_legacy_trial(run_dir):
             run = replace(run, workload=replace(run.workload, validation=0.0))
-        changes[run_dir.path] = _find_changes(run, run_dir, experiment)
+        changes[run_dir.path] = find_changed_settings(run, run_dir, experiment)
     return changes
-
-
-def _find_changes(run: RunSpec, run_dir: RunDir, experiment: Experiment) -> list[str]:
-    """Return the settings in which a stored run differs, other than those that tuning chooses."""
-    changes = run_dir.spec.find_conflicts(run)
-    if changes and experiment.tune and (stored := run_dir.spec.read()):
-        return run_dir.spec.find_conflicts(restore_tuned(run, stored, experiment.searches.get(run.algorithm.label)))
-    return changes
-
-
-def _read_algorithm(run_dir: RunDir) -> AlgorithmConfig | None:
-    stored = run_dir.spec.read()
-    return None if stored is None else stored.algorithm

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
+from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.cost.energy import build_energy_frame
 from testbed.analysis.measures.curves import RUN_KEY
 from testbed.analysis.measures.failures.contributions import build_contribution_frame
@@ -41,8 +42,7 @@ from testbed.terminal.listener import format_result
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
-    from testbed.analysis.comparison import Comparison
-    from testbed.runner.reporting.comparison import DirectoryComparison
+    from testbed.runner.reporting.comparison import ConfigResults, DirectoryComparison
 
 
 def _add_stalls(records: Records) -> pd.DataFrame:
@@ -72,12 +72,17 @@ class Results(Plots):
 
     Instances are returned by `testbed.run` and `testbed.load`. Tables are DataFrames whose first columns are the matrix
     axes, if any, then `algorithm` and `seed`. Jupyter renders the object as a headline, a table and a figure.
+
+    After `testbed.load`, the recorded tables and saved models also cover deselected runs, which are not compared.
     """
 
-    def __init__(self, comparison: DirectoryComparison | LoadedRuns) -> None:
+    _recorded: ConfigResults = ()  # absent from the pickles of earlier versions
+
+    def __init__(self, comparison: DirectoryComparison | LoadedRuns, recorded: ConfigResults = ()) -> None:
         self.folder = comparison.path
         """Directory that contains the results and `report.html`."""
         self._configs = comparison.configs
+        self._recorded = recorded
         self._source = comparison
 
     @cached_property
@@ -90,7 +95,16 @@ class Results(Plots):
         return self._concat(attrgetter(name))
 
     def _get_analysis(self, records: Records) -> Comparison:
-        return next(item for _, item in self._comparison.comparisons if item.results is records)
+        for _, item in self._comparison.comparisons:
+            if item.results is records:
+                return item
+        return Comparison(records)
+
+    def _get_recorded(self) -> ConfigResults:
+        return self._recorded or self._configs
+
+    def _concat_compared(self, table: Callable[[Comparison], pd.DataFrame]) -> pd.DataFrame:
+        return self._concat(lambda records: table(self._get_analysis(records)), self._configs)
 
     def _get_only_analysis(self) -> Comparison:
         if len(self._configs) > 1:
@@ -100,13 +114,14 @@ class Results(Plots):
     def _find_label(self, algorithm: str | None) -> str:
         return self.ranking[0] if algorithm is None else find_label(self._comparison.sweep, algorithm, "algorithm")
 
-    def _concat(self, table: Callable[[Records], pd.DataFrame]) -> pd.DataFrame:
+    def _concat(self, table: Callable[[Records], pd.DataFrame], configs: ConfigResults = ()) -> pd.DataFrame:
         """Concatenate a table across configurations, adding a column per matrix axis."""
         frames: list[pd.DataFrame] = []
-        for values, records in self._configs:
+        for values, records in configs or self._get_recorded():
             frame = table(records)
             axes = {get_axis_column(axis, frame.columns): value for axis, value in values.items()}
             aliases = self._comparison.sweep.axis_aliases if values else {}
+            aliases = {axis: alias for axis, alias in aliases.items() if axis in values}
             frame = frame.assign(**{get_axis_column(aliases[axis], frame.columns): values[axis] for axis in aliases})
             frames.append(pd.DataFrame(axes, index=frame.index).join(frame) if axes else frame)
         return pd.concat([frame for frame in frames if len(frame)] or frames[:1], ignore_index=True)
@@ -118,12 +133,13 @@ class Results(Plots):
         The time is in seconds. It is infinite if the run missed the target, and NaN if the run is not done.
         If hosts fail, `stalled` is a description such as "stalled at 12 s waiting for w3", or empty. `stalled_at` is
         the time in seconds at which the whole run stalled, or NaN. If any run diverged, `diverged_at` is its time.
+        If any run is deselected, `selected` marks the runs that are compared.
         """
-        any_failures = any(has_failures(records) for _, records in self._configs)
+        any_failures = any(has_failures(records) for _, records in self._get_recorded())
         runs = self._concat(_add_stalls) if any_failures else self._get_table("runs")
         times = [
             records.divergences.get(key, math.nan)
-            for _, records in self._configs
+            for _, records in self._get_recorded()
             for key in records.runs[["algorithm", "seed"]].itertuples(index=False, name=None)
         ]
         if not all(map(math.isnan, times)):
@@ -131,12 +147,16 @@ class Results(Plots):
         matched = self._concat(
             lambda records: records.runs[RUN_KEY].merge(self._get_analysis(records).milestones, how="left", on=RUN_KEY)
         )
-        return runs.assign(time_to_target=matched["time"])
+        runs = runs.assign(time_to_target=matched["time"])
+        is_selected = runs["path"].isin([path for _, records in self._configs for path in records.runs["path"]])
+        if is_selected.all():
+            return runs
+        return runs.assign(selected=is_selected)
 
     @cached_property
     def times(self) -> pd.DataFrame:
         """One row per algorithm: the median seconds to target, and a column per seed that is infinite for a miss."""
-        return self._concat(lambda records: build_time_frame(self._get_analysis(records)))
+        return self._concat_compared(build_time_frame)
 
     @cached_property
     def leads(self) -> pd.DataFrame:
@@ -144,7 +164,7 @@ class Results(Plots):
 
         The interval is NaN with one seed. `is_bound` marks a lower bound, where the baseline missed the target.
         """
-        return self._concat(lambda records: build_lead_frame(self._get_analysis(records)))
+        return self._concat_compared(build_lead_frame)
 
     @cached_property
     def privacy(self) -> pd.DataFrame:
@@ -182,12 +202,12 @@ class Results(Plots):
     @cached_property
     def curves(self) -> pd.DataFrame:
         """Learning curves as step functions: time, metric, target, and the mean, low, high and median over seeds."""
-        return self._concat(lambda records: _build_curve_frame(self._get_analysis(records)))
+        return self._concat_compared(_build_curve_frame)
 
     @cached_property
     def phases(self) -> pd.DataFrame:
         """One row per run and worker: node, and its time fractions compute, transfer and wait (all other waiting)."""
-        return self._concat(lambda records: self._get_analysis(records).worker_phases)
+        return self._concat_compared(attrgetter("worker_phases"))
 
     @cached_property
     def styles(self) -> pd.DataFrame:
@@ -302,7 +322,11 @@ class Results(Plots):
         if len(self._configs) > 1:
             example = self.folder / self._configs[0][1].experiment.rpartition("/")[2]
             raise ValueError(f"a matrix has several experiments; load a single combination, e.g. {example}")
-        return self._configs[0][1]
+        return self._find_recorded(self._configs[0][1])
+
+    def _find_recorded(self, compared: Records) -> Records:
+        """Return all runs of the configuration to which some compared runs belong."""
+        return next((item for _, item in self._recorded if item.experiment == compared.experiment), compared)
 
     @property
     def answer(self) -> str:
@@ -324,7 +348,8 @@ class Results(Plots):
     @cached_property
     def configurations(self) -> list[Results]:
         """The results of each configuration of a sweep. An experiment without a matrix has one."""
-        return [Results(part) for part in split_configurations(self._comparison)]
+        parts = split_configurations(self._comparison)
+        return [Results(part, [({}, self._find_recorded(part.results))]) for part in parts]
 
     @property
     def easier_target(self) -> str | None:

@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import dataclasses
+import logging
 from collections.abc import Mapping
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from testbed.errors import UserError
+from testbed.record.annotations.selection import describe_omitted
 from testbed.scripting.experiment import Experiment, build_document, parse_experiment
 from testbed.scripting.results import Results
 from testbed.scripting.sections import TOOL_SECTIONS
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
+
+log = logging.getLogger(__name__)
 
 
 def run(
@@ -90,26 +94,32 @@ def run(
     return Results(outcome.comparison)
 
 
-def load(folder: Path | str) -> Results:
+def load(folder: Path | str, *, all_runs: bool = False) -> Results:
     """Load finished runs without executing anything. They are compared when a result is first used.
 
     Args:
         folder: Directory of an experiment or a sweep, such as "results/quickstart".
+        all_runs: Whether to compare the runs that an edit of the experiment file has deselected too.
 
     Returns:
-        The results of all finished runs.
+        The comparison of the selected runs, and the recorded tables of all finished runs.
 
     Raises:
         UserError: If the directory does not exist, contains no finished run, or its runs are not comparable.
     """
-    from testbed.runner.reporting.stored_runs import load_directory
+    from testbed.runner.reporting.stored_runs import load_directory, load_recorded
 
     path = Path(folder).resolve()
     if not path.is_dir():
         raise UserError(f"no such directory: {path}; pass an experiment directory, e.g. results/quickstart")
-    if (runs := load_directory(path)) is None:
+    runs = load_directory(path, all_runs=all_runs)
+    if runs is None and describe_omitted(path, compared=()):
+        runs = load_directory(path, all_runs=True)
+        if runs is not None:
+            log.warning("no selected run in %s has finished, so these are the results of earlier runs", folder)
+    if runs is None:
         raise UserError(f"no finished runs in {folder}; pass an experiment directory, e.g. results/quickstart")
-    return Results(runs)
+    return Results(runs, load_recorded(runs))
 
 
 def load_or_run(experiment: Path | str, *, results: Path | str | None = None) -> Results:

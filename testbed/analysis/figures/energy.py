@@ -31,8 +31,6 @@ def save_energy_figure(results: Results | Comparison, out_dir: Path) -> list[Pat
     comparison = Comparison.of(results)
     results = comparison.results
     if not results.power or results.metrics.empty:
-        for suffix in ("png", "pdf", "txt"):
-            (out_dir / f"{FILE_STEM}.{suffix}").unlink(missing_ok=True)
         return []
     notes = _list_notes(comparison.summary)
     fig = create_screen_figure(comparison, _format_title(comparison.summary), 2.7, notes)

@@ -30,15 +30,10 @@ MECHANISMS = {
 
 
 def save_mechanism_figures(comparison: Comparison, out_dir: Path) -> list[Path]:
-    """Write each figure that applies as PNG and PDF, and return their paths. Remove old files of the others."""
+    """Write each figure that applies as PNG and PDF, and return their paths."""
     paths = []
     for stem, mechanism in MECHANISMS.items():
-        saved = []
         with comparison.guard.attempt(f"{stem}.png"):
             if (figure := mechanism.plot(comparison)) is not None:
-                saved = save_figure(figure, out_dir, stem)
-        if not saved:
-            for suffix in ("png", "pdf", "txt"):
-                (out_dir / f"{stem}.{suffix}").unlink(missing_ok=True)
-        paths += saved
+                paths += save_figure(figure, out_dir, stem)
     return paths

@@ -64,7 +64,15 @@ def read_trials(results: Results) -> dict[str, list[Trial]]:
     for (label, _), run in results.specs.items():
         if _diff_settings(run, selected.get(label, {})):
             trials.pop(label, None)
+    if trials and not _read_settings(results).get("finalists"):  # only eliminated algorithms have trials but no runs
+        return {label: own for label, own in trials.items() if label in results.algorithms}
     return trials
+
+
+def _read_settings(results: Results) -> dict[str, Any]:
+    name, root = _locate_tuning(results)
+    settings = read_json(root / TUNING_FILE).get(name)
+    return settings if isinstance(settings, dict) else {}
 
 
 def _read_all_trials(results: Results) -> dict[str, list[Trial]]:

@@ -13,6 +13,7 @@ from testbed.record.annotations import (
     pricing,
     scale_error,
     seed_plan,
+    selection,
     tuned_entries,
 )
 from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
@@ -29,6 +30,7 @@ FILES = (
     pricing.FILE,
     scale_error.FILE,
     seed_plan.FILE,
+    selection.FILE,
     tuned_entries.FILE,
 )
 

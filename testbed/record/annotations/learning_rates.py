@@ -4,6 +4,8 @@ RATES_FILE = "learning_rates.json"
 """Selected learning rates, by experiment and algorithm."""
 TUNING_FILE = "tuning.json"
 """Tuning settings by experiment: candidate learning rates, seeds and validation fraction."""
+SPACES_KEY = "searched"
+"""Entry of a configuration in `TUNING_FILE`: the searched values as text, by label and hyperparameter."""
 TRIALS_FILE = "trials.csv"
 """Settings and result of every trial of a grid or a search."""
 SELECTION_KEY, SELECTION_REVISION = "selection", 2

@@ -23,12 +23,25 @@ def write_source(root: Path, source: SourceFile | None) -> None:
     if source is not None:
         root = root.resolve()
         path = os.path.relpath(source.path, root)  # so that the project can move
-        sections = dict(source.sections)
-        if "programs" in sections:  # these sections may hold credentials
-            for key in sections.keys() & {"programs", "matrix"}:
-                sections[key] = hash_value(sections[key], f"{root} {key}")
-        entry = {"path": path, "directory": root.name, "sections": sections}
+        entry = {"path": path, "directory": root.name, "sections": salt_sections(root, source)}
     update_invocation(root, "file", entry)
+
+
+def salt_sections(root: Path, source: SourceFile) -> dict[str, str]:
+    """Return the digests of a file's sections, in the form that can be stored in `root`."""
+    sections = dict(source.sections)
+    if "programs" in sections:  # these sections may hold credentials
+        for key in sections.keys() & {"programs", "matrix"}:
+            sections[key] = hash_value(sections[key], f"{root.resolve()} {key}")
+    return sections
+
+
+def read_sections(root: Path) -> dict[str, str]:
+    """Return the digests of the recorded file's sections; empty if there is none."""
+    try:
+        return {key: str(digest) for key, digest in read_json(root / FILE)["file"]["sections"].items()}
+    except (AttributeError, KeyError, TypeError):  # not recorded, or corrupt
+        return {}
 
 
 def has_source(root: Path) -> bool:
@@ -38,10 +51,7 @@ def has_source(root: Path) -> bool:
 
 def had_matrix(root: Path) -> bool:
     """Return whether the recorded file, which is the last one that ran in this directory, had a matrix."""
-    try:
-        return "matrix" in read_json(root / FILE)["file"]["sections"]
-    except (KeyError, TypeError):  # not recorded, or corrupt
-        return False
+    return "matrix" in read_sections(root)
 
 
 @lru_cache(maxsize=256)

@@ -6,18 +6,23 @@ import re
 from collections.abc import Collection
 from pathlib import Path
 
+from testbed.record.annotations.selection import read_selection
+
 
 def find_axis_values(root: Path, names: Collection[str]) -> dict[str, dict[str, str]]:
     """Return the axis values of the configurations with these directory names, in matrix order if it is recorded."""
     configs = {name: values for name, values in _read_axis_values(root).items() if name in names}
     unrecorded = set(names) - configs.keys()
     for name in sorted(unrecorded, key=_pad_numbers):
-        configs[name] = {}
-        for setting in name.split(","):
-            axis, _, value = setting.partition("=")
-            configs[name][axis] = value
+        configs[name] = read_selection(root / name).axis_values or _split_name(name)
     _mask_credentials(root, configs)
     return configs
+
+
+def _split_name(name: str) -> dict[str, str]:
+    """Return the abbreviated axis values in the name of a directory, for which earlier versions stored no others."""
+    settings = (setting.partition("=") for setting in name.split(","))
+    return {axis: value for axis, _, value in settings}
 
 
 def _mask_credentials(root: Path, configs: dict[str, dict[str, str]]) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.errors import READ_ONLY, UserError, convert_write_errors
 from testbed.record.caveat import Caveat
+from testbed.runner.reporting.generated_files import PAPER_DIR, finish_report, hash_runs, record_generated
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -70,6 +71,9 @@ class _Base:
         """Warnings about runs that used different code than the latest run."""
         return tuple(caveat.text for caveat in self.sweep.caveats if caveat.kind == "version")
 
+    def _record_paper(self, out_dir: Path, paths: Sequence[Path]) -> None:
+        record_generated(out_dir, paths, hash_runs(self.path, has_own_target=bool(self.subdir)))
+
 
 class ExperimentComparison(_Base):
     """Comparison of the algorithms in one experiment."""
@@ -115,9 +119,10 @@ class ExperimentComparison(_Base):
         """Write the publication tables and figures, and return their directory and the file count."""
         from testbed.runner.reporting.report_files import write_experiment_paper
 
-        out_dir = self.path / self.subdir / "paper"
+        out_dir = self.path / self.subdir / PAPER_DIR
         with convert_write_errors(WRITE_HINT), throttle_gc():
             paths = write_experiment_paper(self.analysis, out_dir, main_only=main_only)
+            self._record_paper(out_dir, paths)
         return out_dir, len(paths)
 
 
@@ -140,11 +145,12 @@ class SweepComparison(_Base):
         """Write the publication tables and figures, and return their directory and the file count."""
         from testbed.runner.reporting.report_files import write_sweep_paper
 
-        out_dir = self.path / self.subdir / "paper"
+        out_dir = self.path / self.subdir / PAPER_DIR
         with convert_write_errors(WRITE_HINT), throttle_gc():
             paths = write_sweep_paper(
                 self.sweep, [results for _, results in self.configs], out_dir, main_only=main_only
             )
+            self._record_paper(out_dir, paths)
         return out_dir, len(paths)
 
 
@@ -217,7 +223,9 @@ def split_configurations(comparison: DirectoryComparison) -> list[ExperimentComp
         return [comparison]
     parts = []
     for _, analysis in comparison.comparisons:
-        path = comparison.path / analysis.results.experiment.rpartition("/")[2]
+        path = comparison.path
+        if analysis.results.experiment != path.name:  # otherwise, these runs preceded the matrix
+            path /= analysis.results.experiment.rpartition("/")[2]
         sweep = summarise_sweep(path.name, [({}, analysis)])
         parts.append(ExperimentComparison(path, sweep, [({}, analysis)], comparison.subdir, comparison.baseline))
     return parts
@@ -279,9 +287,12 @@ def write_report(comparison: DirectoryComparison, sections: Sequence[SectionBuil
         comparison = replace(comparison, sections=sections)
     with convert_write_errors(WRITE_HINT), throttle_gc():
         try:
+            paths = []
             for path in comparison.write_files():
+                paths.append(path)
                 log.debug("wrote %s", path)
                 yield path
+            finish_report(comparison.path, comparison.subdir, paths)
         except OSError as error:
             if error.errno not in READ_ONLY:
                 raise

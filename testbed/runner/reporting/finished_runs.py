@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -29,8 +29,18 @@ def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
     return [(config.label, seed) for config, seed in experiment.list_runs()]
 
 
-def update_targets(sweep: Sweep, results: Path) -> None:
-    """Store the current target and import caveats in finished runs. They affect only the analysis."""
+def update_targets(
+    sweep: Sweep, results: Path, others: Mapping[Path, Collection[tuple[str, int]]] | None = None
+) -> None:
+    """Store the current target and import caveats in finished runs. They affect only the analysis.
+
+    `others` has the labels and seeds of further runs that are compared with them, by directory.
+    """
+    horizons = {results / run.experiment: run.horizon for run in sweep.runs}
+    for directory, horizon in horizons.items():
+        for label, seed in (others or {}).get(directory, ()):
+            with skip_if_read_only(), suppress(FileNotFoundError, UnicodeDecodeError):
+                RunDir(directory / label / f"seed={seed}").spec.update_target(horizon)
     for run in sweep.runs:
         run_dir = RunDir.for_run(results, run)
         # Damaged runs are reported when they are read.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from testbed.atomic_write import write_atomically
 from testbed.runner.events import Batch, Listener, ProgressCallback
+from testbed.runner.reporting.generated_files import record_generated, remove_generated
 
 if TYPE_CHECKING:
     from testbed.analysis.comparison import Comparison
@@ -53,6 +54,7 @@ def draw_preview(runs: Sequence[RunSpec], results: Path, path: Path) -> Comparis
     if comparison.steps.empty:
         return None
     write_atomically(path, render_png(plot_time_to_accuracy(comparison, preview=True), dpi=200))
+    record_generated(path.parent, [path], state="")
     return comparison
 
 
@@ -113,8 +115,7 @@ class Previewer(Listener):
             if keys := scheduled.intersection(map(_get_key, select_first_seed(runs))):
                 self._pending[config] = keys
         if self._pending and not self._has_tried:
-            with suppress(OSError):
-                self._path.unlink()  # it may show runs that are about to be replaced
+            remove_preview(self._path.parent)  # it may show runs that are about to be replaced
 
     def _note_end(self, progress: Progress) -> None:
         key = progress.label, progress.seed
@@ -140,6 +141,12 @@ class Previewer(Listener):
             return
         if is_drawn:
             self._listener.previewed(self._path, self._results)
+
+
+def remove_preview(root: Path) -> None:
+    """Remove the preview of an experiment, unless that file is the user's."""
+    with suppress(OSError):
+        remove_generated(root, [FILE])
 
 
 def _get_key(run: RunSpec) -> tuple[str, int]:

@@ -113,10 +113,7 @@ def plot_cost(sweep: SweepSummary, results: Sequence[Results]) -> Figure | None:
 
 
 def _write_cost(sweep: SweepSummary, results: Sequence[Results], out_dir: Path) -> Iterator[Path]:
-    """Write the table and the figure of costs and step times, or remove those of prices that no longer apply."""
-    if not list_plotted_jobs(sweep) and (out_dir / "cost.csv").is_file():
-        for suffix in ("csv", "png", "pdf", "txt"):
-            (out_dir / f"cost.{suffix}").unlink(missing_ok=True)
+    """Write the table and the figure of costs and step times."""
     frame = sweep.to_cost_frame()
     if not frame.empty:
         yield write_atomically(out_dir / "cost.csv", escape_formulas(frame).to_csv(index=False))

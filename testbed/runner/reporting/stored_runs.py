@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
+from testbed.record.annotations.selection import describe_omitted, list_config_dirs
 from testbed.record.caveat import Caveat
+from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import check_symlinks
 from testbed.runner.reporting.axis_values import find_axis_values
 from testbed.runner.reporting.comparison import (
@@ -34,6 +36,7 @@ if TYPE_CHECKING:
     from testbed.record.results import Results
     from testbed.runner.reporting.comparison import ConfigResults
     from testbed.spec.horizon import Horizon
+    from testbed.spec.loader.experiment import Experiment
     from testbed.spec.loader.sweep import Sweep
     from testbed.spec.pricing import Pricing
     from testbed.spec.run import RunSpec
@@ -88,26 +91,38 @@ class LoadedRuns:
 def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     """Compare the finished runs of an experiment file, or return None if there are none."""
     from testbed.record.provenance.experiment_file import has_source
+    from testbed.runner.selection import find_accumulated, find_edits, record_selection
     from testbed.runner.validation.scale_check import update_scale_errors
 
     update_scale_errors(sweep, results)
-    update_targets(sweep, results)
+    update_targets(sweep, results, find_accumulated(sweep, results))
     update_annotations(sweep, results)
+    is_complete = all(RunDir.for_run(results, run).is_intact for run in sweep.runs)
+    if sweep.source and is_complete and has_source(results / sweep.name):
+        record_selection(sweep, results, is_edited=bool(find_edits(sweep, results)))
+        update_source(sweep, results)  # any edits, such as a new target, have now been applied
     comparison = load_comparison(sweep, results)
     if comparison is None:
         return None
-    num_done = sum(len(records.done) for _, records in comparison.configs)
-    if sweep.source and num_done == len(sweep.runs) and has_source(results / sweep.name):
-        update_source(sweep, results)  # any edits, such as a new target, have now been applied
     return replace(comparison, advice=format_settle_advice(comparison.sweep, sweep.arguments, results))
 
 
 def load_comparison(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     """Like `compare`, but without updating the stored results."""
+    from testbed.runner.selection import find_accumulated
+
     if sweep.has_matrix:
         return compare_sweep(sweep, results)
-    first = sweep.first
-    return compare_experiment(results / sweep.name, sweep.runs, first.power, first.stopping_rule, first.pricing)
+    root = results / sweep.name
+    others = find_accumulated(sweep, results).get(root, ())
+    return _compare_records(root, _load_config(sweep.first, sweep.runs, others, results))
+
+
+def _load_config(
+    experiment: Experiment, runs: Sequence[RunSpec], others: Collection[tuple[str, int]], results: Path
+) -> Results:
+    records = load_runs(results, experiment.name, runs, experiment.power, experiment.stopping_rule, others=others)
+    return replace(records, pricing=experiment.pricing)
 
 
 def compare_experiment(
@@ -122,35 +137,39 @@ def compare_experiment(
     Raises:
         UserError: If the runs are not comparable.
     """
-    _warn_about_sweep(root)
     records = load_runs(root.parent, root.name, expected, power, rule)
     if pricing is not None:
         records = replace(records, pricing=pricing)
+    return _compare_records(root, records)
+
+
+def _compare_records(root: Path, records: Results) -> ExperimentComparison | None:
+    from testbed.record.results import note_omitted_runs
+
     log_incomplete_runs(records)
     if records.done.empty:
         return None
-    return analyse_configs(ExperimentComparison, root, [({}, records)])
-
-
-def _warn_about_sweep(root: Path) -> None:
-    if (root / "sweep.csv").is_file():
-        log.warning("%s also contains a sweep, which is ignored; rename one of the experiments", root)
+    return analyse_configs(ExperimentComparison, root, [({}, note_omitted_runs(records, root))])
 
 
 def load_runs(
     results: Path, name: str, expected: Sequence[RunSpec] = (), power: Mapping[str, Power] | None = None,
     rule: StoppingRule | None = None, tables: Collection[str] | None = None,
+    *, others: Collection[tuple[str, int]] = (), all_runs: bool = False,
 ) -> Results:  # fmt: skip
     """Load an experiment's results, adding a warning if user code was modified after the runs finished.
 
     The target of `expected`, their `rule` and `power` apply even if they could not be stored, as in read-only results.
-    `tables` limits the tables that are read.
+    `tables` limits the tables that are read. `others` are the labels and seeds of runs to load besides `expected`.
+    By default, the selected runs are loaded, or else `all_runs`.
     """
     from testbed.record import load_results
     from testbed.record.tables import TABLES
 
     keys = [(run.algorithm.label, run.seed) for run in expected]
-    records = load_results(results, name, keys, tables or tuple(TABLES))
+    records = load_results(results, name, [*keys, *sorted(others)], tables or tuple(TABLES), all_runs=all_runs)
+    if others:  # `seeds: auto` may have chosen them
+        rule = rule or records.stopping_rule
     if expected:
         records = replace(records, stopping_rule=rule)
         records = _apply_target(records, expected[0].horizon)
@@ -170,24 +189,59 @@ def _apply_target(records: Results, goal: Horizon) -> Results:
     return replace(records, specs=specs)
 
 
-def load_directory(root: Path) -> LoadedRuns | None:
-    """Load the finished runs in an experiment or sweep directory, or return None if there are none.
+def load_directory(root: Path, *, all_runs: bool = False) -> LoadedRuns | None:
+    """Load the selected runs, or `all_runs`, in an experiment or sweep directory; None if none has finished."""
+    from testbed.record.results import note_omitted_runs
 
-    If a matrix was added to an experiment that had results, the directory has both, and the sweep is the current one.
-    """
-    from testbed.record.provenance.experiment_file import had_matrix
-
-    names = {run.parents[1].name for run in root.glob("*/*/seed=*") if "=" in run.parents[1].name}
-    if any(root.glob("*/seed=*")) and not (names and had_matrix(root)):
-        _warn_about_sweep(root)
-        records = load_runs(root.parent, root.name)
+    configs = _load_stored(root, all_runs)
+    if any(values for values, _ in configs):
+        return _select_finished(root, configs)
+    for _, records in configs:
         log_incomplete_runs(records)
-        return None if records.done.empty else LoadedRuns(root, [({}, records)])
-    if not names:
-        return None
-    check_symlinks(root)
-    configs = [(axes, load_runs(root, name)) for name, axes in find_axis_values(root, names).items()]
-    return _select_finished(root, configs)
+        if not records.done.empty:
+            return LoadedRuns(root, [({}, note_omitted_runs(records, root))])
+    return None
+
+
+def load_recorded(selected: LoadedRuns) -> ConfigResults:
+    """Return the selected runs of a directory together with the deselected ones, which need not be comparable."""
+    root = selected.path
+    if not describe_omitted(root, [path for _, records in selected.configs for path in records.runs["path"]]):
+        return selected.configs
+    axis_values, _ = selected.configs[0]
+    if not axis_values:
+        return [({}, load_runs(root.parent, root.name, all_runs=True))]
+    configs = _load_configs(root, list_config_dirs(root), all_runs=True)
+    return [(values, records) for values, records in configs if not records.done.empty]
+
+
+def _load_stored(root: Path, all_runs: bool) -> ConfigResults:
+    """Load the runs in a directory itself, or those of its configurations. Only `all_runs` may need both."""
+    from testbed.record.provenance.experiment_file import had_matrix
+    from testbed.record.results import find_selected_keys
+
+    directories = list_config_dirs(root)
+    has_own_runs = any(root.glob("*/seed=*"))
+    if directories:
+        check_symlinks(root)
+    if directories and not all_runs:
+        directories = list(filter(find_selected_keys, directories))
+        has_own_runs = bool(find_selected_keys(root)) and not (directories and had_matrix(root))
+        if has_own_runs:  # directories of earlier versions have both selected
+            directories = []
+
+    configs = list(_load_configs(root, directories, all_runs))
+    if has_own_runs:
+        configs.append(({}, load_runs(root.parent, root.name, all_runs=all_runs)))
+    unset = {axis: "unset" for values, _ in configs for axis in values}
+    return [({**unset, **values}, records) for values, records in configs]
+
+
+def _load_configs(root: Path, directories: Sequence[Path], all_runs: bool) -> ConfigResults:
+    if not directories:
+        return []
+    configs = find_axis_values(root, {path.name for path in directories})
+    return [(values, load_runs(root, name, all_runs=all_runs)) for name, values in configs.items()]
 
 
 def compare_directory(root: Path) -> DirectoryComparison | None:
@@ -198,6 +252,9 @@ def compare_directory(root: Path) -> DirectoryComparison | None:
 
 def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
     """Compare the finished runs of all configurations; None if there are none."""
+    from testbed.runner.selection import find_accumulated
+
+    others = find_accumulated(sweep, results)
     runs: dict[str, list[RunSpec]] = {}
     for run in sweep.runs:
         runs.setdefault(run.experiment, []).append(run)
@@ -207,10 +264,13 @@ def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
     for config in log_progress(sweep.configs, "read"):
         name = config.experiment.name
         if (results / name).is_dir():
-            records = load_runs(results, name, runs[name], config.experiment.power, config.experiment.stopping_rule)
-            configs.append((config.values, replace(records, pricing=config.experiment.pricing)))
+            records = _load_config(config.experiment, runs[name], others.pop(results / name, ()), results)
+            configs.append((config.values, records))
         else:
             missing.append(name)
+    if others:
+        for name, values in find_axis_values(results / sweep.name, [path.name for path in others]).items():
+            configs.append((values, load_runs(results, f"{sweep.name}/{name}")))
     if missing:
         log.warning("%d of %d combinations have no results, e.g. %s", len(missing), len(sweep.configs), missing[0])
     loaded = _select_finished(results / sweep.name, configs, missing)
@@ -234,7 +294,7 @@ def _select_finished(root: Path, configs: ConfigResults, missing: Sequence[str] 
             done.append((values, records))
             inherited.update(records.warnings)
 
-    caveats = []
+    caveats = list(describe_omitted(root, [path for records in all_records for path in records.runs["path"]]))
     for line in list_provenance_warnings(all_records):
         log.warning(line)
         if line not in inherited:

@@ -7,8 +7,6 @@ algorithms advance to the main runs.
 
 from __future__ import annotations
 
-import csv
-import io
 import json
 import logging
 import math
@@ -17,16 +15,17 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, skip_if_read_only
-from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
+from testbed.record.annotations.learning_rates import SPACES_KEY
 from testbed.record.annotations.search_edges import EDGES_KEY, describe_edges
+from testbed.record.annotations.selection import list_config_dirs
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.run_dir import RunDir
 from testbed.runner.staleness import check_conflicts, is_legacy_trial, warn_once
 from testbed.runner.tuner.edges import find_edges
 from testbed.runner.tuner.search import SearchState, read_searches
+from testbed.runner.tuner.tuning_files import TuningRecords
 from testbed.runner.tuner.tuning_trials import DIVERGED_RESULT, TrialResult
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
@@ -39,11 +38,6 @@ if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep
 
 log = logging.getLogger(__name__)
-COLUMNS = (
-    "experiment", "algorithm", "settings", "time", "time_limit", "score", "diverged", "selected", "directory",
-    "tail_score", "repeat_seed", "repeat_time", "repeat_tail_score", "repeat_directory",
-)  # fmt: skip
-"""Columns of the table of trials."""
 
 
 class IncompleteTuningError(UserError):
@@ -147,27 +141,50 @@ def record_tuning(sweep: Sweep, searches: Mapping[str, SearchState], results: Pa
     """Write the rates of a tuned sweep, its tuning settings and all trials. Unless `quiet`, log what was selected."""
     from testbed.workload.datasets.registry import get_dataset_info
 
-    if not searches:
-        return
     tuned = {config.experiment.name: config.experiment for config in sweep.configs if config.experiment.tune}
+    if tuned and not searches:
+        return
     rates = {name: {config.label: config.lr for config in item.algorithms if config.lr} for name, item in tuned.items()}
     settings = {name: serialise(dict(item.tune or {})) for name, item in tuned.items()}
     for name, state in searches.items():
         digest = get_dataset_info(state.experiment.workload.data).validation_digest
         stored = (read_json(run_dir.path / "env.json").get("validation_data") for run_dir in _iter_run_dirs(state))
         settings[name]["loader_split"] = bool(digest) and digest in stored
+        settings[name][SPACES_KEY] = {label: _describe_space(state, label) for label in state.outcomes}
         if edges := find_edges(state):
             settings[name][EDGES_KEY] = [asdict(edge) for edge in edges]
-    table, root = io.StringIO(), results / sweep.name
-    writer = csv.DictWriter(table, COLUMNS, lineterminator="\n")
-    writer.writeheader()
-    writer.writerows(row for state in searches.values() for row in _iter_rows(state))
+    records = TuningRecords(rates, settings, [row for state in searches.values() for row in _iter_rows(state)])
+    _keep_other_records(records, sweep, results)
     with skip_if_read_only():
-        write_atomically(root / RATES_FILE, json.dumps(rates, indent=1) + "\n")
-        write_atomically(root / TUNING_FILE, json.dumps(settings, indent=1) + "\n")
-        write_atomically(root / TRIALS_FILE, table.getvalue())
+        records.write(results / sweep.name)
     if not quiet:
         _log_winners(sweep, searches)
+
+
+def _keep_other_records(records: TuningRecords, sweep: Sweep, results: Path) -> None:
+    """Add the stored records of the entries that a command omits. A whole file keeps only those with selected runs."""
+    from testbed.record.results import find_selected_keys
+
+    root = results / sweep.name
+    own = {(run.experiment, run.algorithm.label) for run in sweep.runs}
+    own |= {(row["experiment"], row["algorithm"]) for row in records.trials}
+    selected = set()
+    for directory in (root, *list_config_dirs(root)):
+        name = directory.relative_to(results).as_posix()
+        selected |= {(name, label) for label, _ in find_selected_keys(directory)}
+
+    def is_kept(name: str, label: str) -> bool:
+        if (name, label) in own:
+            return False
+        return (name, label) in selected or not sweep.is_whole_file
+
+    records.add_stored(root, is_kept)
+
+
+def _describe_space(state: SearchState, label: str) -> dict[str, str]:
+    if label in state.searches:
+        return {key: format_values(values) for key, values in state.searches[label].space.items()}
+    return {LR: format_values(state.tune.lr)}
 
 
 def _iter_rows(state: SearchState) -> Iterator[dict[str, object]]:

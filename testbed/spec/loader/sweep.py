@@ -72,6 +72,11 @@ class Sweep:
         return bool(self.configs[0].values)
 
     @property
+    def is_whole_file(self) -> bool:
+        """Whether this is a file as it was written, without `--only` or `--set`."""
+        return self.source is not None and not self.only and "--set" not in self.arguments
+
+    @property
     def has_auto_seeds(self) -> bool:
         """Whether any configuration has `seeds: auto`."""
         return any(config.experiment.stopping_rule for config in self.configs)

@@ -18,6 +18,7 @@ from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.link_speed import TABLE_FILE
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.analysis.text.workload import describe_model_size
+from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.network.scaling import scale_network
 from testbed.record.caveat import Caveat, select_caveats
@@ -228,7 +229,7 @@ def build_sweep(root: Path, experiments: Iterable[Experiment]) -> SweepSummary |
         return None
     try:
         values = find_axis_values(root, finished)
-    except (OSError, ValueError, KeyError):  # sweep.csv is corrupt
+    except (OSError, ValueError, KeyError, UserError):  # a file with the axis values is corrupt
         return None
     if len({tuple(axes) for axes in values.values()}) > 1:  # the matrix has changed
         return None

@@ -12,6 +12,8 @@ from pathlib import Path
 
 from testbed.analysis.measures.run_status import get_display_status
 from testbed.analysis.quantities import format_duration
+from testbed.errors import UserError
+from testbed.record.annotations.selection import read_selection
 from testbed.record.progress_file import FILE, BatchProcess, Report, read_report
 from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.record.superseded import get_rerun_path
@@ -154,6 +156,16 @@ def _find_refusal(experiment: Path) -> str:
     return ""
 
 
+def _select_runs(experiment: Path, runs: list[Run]) -> list[Run]:
+    if not runs or runs[0].refusal:
+        return runs
+    try:
+        omitted = read_selection(experiment).omitted_runs
+    except UserError:  # reported when the results are loaded
+        return runs
+    return [run for run in runs if (run.label, run.seed) not in omitted]
+
+
 class RunScanner:
     """Run scanner that caches each progress report until its directory changes."""
 
@@ -161,7 +173,7 @@ class RunScanner:
         self._cache: dict[Path, Run] = {}
 
     def scan(self, root: Path) -> dict[Path, ExperimentRuns]:
-        """Find the runs and trials under `root`, grouped by experiment directory."""
+        """Find the selected runs and the trials under `root`, grouped by experiment directory."""
         experiments: dict[Path, ExperimentRuns] = defaultdict(ExperimentRuns)
         find_refusal = cache(_find_refusal)  # once per experiment and scan
         for path in find_run_dirs(root):
@@ -174,7 +186,12 @@ class RunScanner:
                 experiments[experiment.parents[1]].trials.append(run)
             else:
                 experiments[experiment].runs.append(run)
-        return dict(experiments)
+        selected = {}
+        for experiment, group in experiments.items():
+            runs = _select_runs(experiment, group.runs)
+            if runs or not group.runs:
+                selected[experiment] = ExperimentRuns(runs, group.trials)
+        return selected or dict(experiments)  # a deselected configuration can still be opened by itself
 
     def read_run(self, path: Path) -> Run | None:
         """Return a snapshot of a run or of its active rerun, or None if it no longer exists."""

@@ -27,6 +27,7 @@ from testbed.analysis.report.build import read_asset
 from testbed.analysis.report.curves import AXES
 from testbed.analysis.report.job_cost import build_job_table
 from testbed.analysis.sweep import SweepSummary
+from testbed.record.annotations.selection import describe_omitted
 from testbed.record.masked_files import mask_file
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import is_inside
@@ -250,6 +251,7 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
     return {
         "headline": format_directory_headline(directory, sweep),
         "problems": list_problems(experiments, sweep),
+        "omitted": describe_omitted(directory, [run.path for entry in experiments for run in entry.runs]),
         "report": (directory / "report.html").is_file(),
         "figure": (directory / "sweep.png").is_file() and not is_active,
         "charts": charts,

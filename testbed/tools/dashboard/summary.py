@@ -27,7 +27,7 @@ from testbed.errors import UserError
 from testbed.paths import get_cache_dir
 from testbed.record.annotations.files import hash_annotations
 from testbed.record.caveat import select_caveats
-from testbed.record.results import load_results
+from testbed.record.results import load_results, note_omitted_runs
 from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 from testbed.spec.shown_settings import get_shown_lr
@@ -119,12 +119,14 @@ def load_summary(
         state: Cache key.
         version: Cache key.
         detailed: Whether to add bottlenecks, trials and the other plots, which take longer.
-        only: The label and seed of the runs to load; all by default.
+        only: The label and seed of the runs to load; the selected ones by default.
 
     Raises:
         ValueError: If the runs cannot be compared.
     """
-    results = load_results(path.parent, path.name, only)
+    results = load_results(path.parent, path.name, only, all_runs=bool(only))
+    if not only:
+        results = note_omitted_runs(results, path)
     results = replace(results, unlike=(*results.warnings, *list_outdated_settings(results)))
     specs: dict[str, RunSpec] = {}
     for (label, _), spec in results.specs.items():

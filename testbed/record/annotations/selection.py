@@ -1,0 +1,66 @@
+"""The stored runs that outputs leave out, in the `selection.json` of an experiment or a configuration.
+
+A run is selected unless this file lists it, so a directory without the file has all its runs selected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+
+from testbed.listing import format_count
+from testbed.record.json_file import read_optional, write_optional
+from testbed.spec.caveat import Caveat
+from testbed.spec.serialisation import deserialise
+
+FILE = "selection.json"
+
+
+@dataclass(frozen=True)
+class Selection:
+    """The selection of the runs in one directory."""
+
+    omitted: dict[str, tuple[int, ...]] = field(default_factory=dict)
+    """Seeds by label that are neither compared nor reported as missing."""
+    has_fixed_seeds: bool = False
+    """Whether the selected seeds were fixed in advance, although `seeds: auto` may have chosen others."""
+    axis_values: dict[str, str] = field(default_factory=dict)
+    """The axis values of a configuration, which the name of its directory abbreviates."""
+    sections: dict[str, str] | None = None
+    """In the top directory, the digests of the file that made the selection; empty if there was no file."""
+
+    @property
+    def omitted_runs(self) -> set[tuple[str, int]]:
+        """The label and seed of each omitted run."""
+        return {(label, seed) for label, seeds in self.omitted.items() for seed in seeds}
+
+
+def write_selection(directory: Path, selection: Selection) -> None:
+    """Store the selection of a directory."""
+    write_optional(directory / FILE, selection, default=Selection())
+
+
+def read_selection(directory: Path) -> Selection:
+    """Read the selection of a directory.
+
+    Raises:
+        UserError: If the file is corrupt or incompatible.
+    """
+    return read_optional(directory / FILE, partial(deserialise, Selection), default=Selection())
+
+
+def list_config_dirs(root: Path) -> list[Path]:
+    """Return the directories of the stored configurations of a sweep."""
+    return [path for path in sorted(root.glob("*=*")) if any(path.glob("*/seed=*"))]
+
+
+def describe_omitted(root: Path, compared: Iterable[Path | str]) -> tuple[Caveat, ...]:
+    """Return a note that counts the finished runs of an experiment or sweep that are not among `compared`, if any."""
+    markers = [*root.glob("*/seed=*/DONE"), *root.glob("*=*/*/seed=*/DONE")]
+    omitted = {marker.parent for marker in markers} - set(map(Path, compared))
+    if not omitted:
+        return ()
+    text = f"This comparison omits {format_count(len(omitted), 'stored run')}"
+    return (Caveat("selection", "note", text, action="testbed.load(..., all_runs=True) compares all"),)
