@@ -23,6 +23,6 @@ algorithms:
   - nbsync
   - netmax: {period: 5}
   - fedavg: {local_steps: 10}
-  - adpsgd
+  - adpsgd: {graph: bipartite}
   - ssgd
 horizon: {time: 60 s, evaluate_every: 2 s, target: 90%, until_target: true}

@@ -6,7 +6,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from testbed.node.algorithm_loader import make_algorithm
+from testbed.node.algorithm_loader import find_algorithm, make_algorithm
+from testbed.record.annotations.descriptions import AlgorithmDescription
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.run import AlgorithmConfig
 
@@ -63,6 +64,13 @@ def format_algorithm(configs: Sequence[AlgorithmConfig]) -> str:
         extensions = f"{len(descriptions)} extensions"
     variant = f"{PUBLISHED_NAMES[name]} + {extensions}"
     return variant if label == name else f"{label} ({variant})"
+
+
+def describe_builtin(config: AlgorithmConfig) -> AlgorithmDescription | None:
+    """Return the reference and the defaults of a built-in algorithm, or None for any other entry."""
+    if config.file or config.programs or config.name not in PUBLISHED_NAMES:
+        return None
+    return AlgorithmDescription.of(find_algorithm(config))
 
 
 def _list_extensions(config: AlgorithmConfig) -> list[str]:

@@ -84,6 +84,8 @@ class ResultLayout:
     """Text that tells the columns of several targets apart."""
     is_narrow: bool = False
     """Whether `View.PAPER` must fit one column of a page."""
+    num_omitted: int = 0
+    """Number of `MINOR_COLUMNS` that are left out."""
 
     @property
     def separator(self) -> str:
@@ -345,6 +347,8 @@ RESULT_COLUMNS = [
     ResultColumn(_format_held_score, brief="Held", full="Held model", paper="held model", narrow="Held\nmodel"),
     ResultColumn(_format_incidents, full="Incidents"),
 ]
+MINOR_COLUMNS = (_format_traffic, _format_range, _format_speedup)
+"""The `read` functions of the columns that a terminal omits if it lacks room, in that order."""
 
 
 def tabulate_results(
@@ -354,7 +358,7 @@ def tabulate_results(
     """Build the result table of a view. `before` and `after` are further columns, such as the axes of a sweep."""
     if not layout.rows:
         return Table(title, [_NAME.full], [])
-    definitions = list(RESULT_COLUMNS)
+    definitions = [item for item in RESULT_COLUMNS if item.read not in MINOR_COLUMNS[: layout.num_omitted]]
     timings = [row.result.timing for row in layout.rows if row.result.timing]
     if timings:
         if layout.view is View.BRIEF:  # these runs have no target
@@ -401,4 +405,6 @@ def _describe_columns(layout: ResultLayout) -> str:
         sentences.append("A range spans all seeds; CI is a confidence interval.")
     if any(row.is_leader for row in rows):
         sentences.append("Bold: the fastest, and any that the runs do not separate from it.")
+    for row in rows:
+        sentences += [f"{note.text}." for note in row.summary.caveats if note.kind in ("reconstruction", "selection")]
     return " ".join(filter(None, dict.fromkeys(sentences)))

@@ -23,6 +23,7 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.outcomes import format_outcome
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming
+from testbed.record.pickling import RestoresDefaults
 from testbed.record.results import Results
 from testbed.spec.parsing.key_aliases import canonicalise
 
@@ -73,7 +74,7 @@ MAX_ALGORITHMS_SHOWN = 10
 
 
 @dataclass(frozen=True)
-class SweepSummary:
+class SweepSummary(RestoresDefaults):
     """Summaries of all configurations of a sweep, in matrix order."""
 
     name: str

@@ -91,7 +91,8 @@ KINDS = {
     "tuning": CaveatKind(Consequence.VERDICT),
     "pacing": CaveatKind(Consequence.VERDICT),
     "contention": CaveatKind(Consequence.VERDICT),
-    "traits": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, asks_for_action=True, is_captioned=False),
+    "traits": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, is_captioned=False),
+    "reconstruction": CaveatKind(Consequence.MINOR),
     "order": CaveatKind(Consequence.MINOR),
     "knowledge": CaveatKind(Consequence.MINOR),
     # Learning

@@ -28,6 +28,7 @@ from testbed.record.annotations.selection import Selection, describe_omitted, re
 from testbed.record.annotations.tuned_entries import mark_tuned_entries
 from testbed.record.caveat import Caveat, read_caveats
 from testbed.record.discovery import StoredRun, apply_observations, read_table, relabel_unpoolable
+from testbed.record.pickling import RestoresDefaults
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import check_symlinks
 from testbed.record.tables import TABLES, get_schema
@@ -48,7 +49,7 @@ RunTable: TypeAlias = tuple[str, int, pa.Table]
 
 
 @dataclass(frozen=True)
-class Results:
+class Results(RestoresDefaults):
     """All runs of one experiment."""
 
     experiment: str

@@ -33,7 +33,7 @@ from testbed.runner.output import format_debug_hint, show_output
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from testbed.runner.reporting.comparison import DirectoryComparison, retarget_comparison, write_report
-from testbed.runner.reporting.finished_runs import update_source
+from testbed.runner.reporting.finished_runs import update_descriptions, update_source
 from testbed.runner.reporting.generated_files import warn_about_outdated_papers
 from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer, remove_preview
 from testbed.runner.reporting.report_cache import record_report, restore_report
@@ -41,6 +41,7 @@ from testbed.runner.reporting.settle import is_seeds_setting
 from testbed.runner.reporting.stored_runs import compare
 from testbed.runner.seeds import log_added_seeds, record_seeds, restore_rule, restore_seeds
 from testbed.runner.staleness import ConflictError, find_current_kernel
+from testbed.runner.stored_settings import explain_graph_change
 from testbed.runner.tuner.tuning import (
     IncompleteTuningError,
     apply_tuning,
@@ -125,9 +126,13 @@ def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> E
     require_workload(sweep.runs, check_device=not options.cluster)  # a cluster's workers check their own
     require_programs(sweep.runs)
     plan = build_plan(sweep, results, options.rerun_stale, options.replace)
-    event_log.info(
-        "plan for %s: %d trials, %d of %d runs", sweep.name, len(plan.trials), len(plan.runs), len(plan.sweep.runs)
-    )
+    try:
+        counts = len(plan.trials), len(plan.runs), len(plan.sweep.runs)
+    except ConflictError as error:
+        if reason := explain_graph_change(sweep, results):
+            raise ConflictError(f"{reason}. {error}") from None
+        raise
+    event_log.info("plan for %s: %d trials, %d of %d runs", sweep.name, *counts)
     _check_cluster(options.cluster, plan.specs)
     validate_jobs(plan.specs, options.jobs)
     if not options.cluster:
@@ -291,6 +296,7 @@ def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOpt
 
     record_tuning(plan.sweep, plan.searches, plan.results, quiet=result_follows or not options.previews_comparison)
     record_seeds(plan.sweep, plan.results)
+    update_descriptions(plan.sweep, plan.results)
     store_caveats(findings, plan.results)
     update_source(plan.untuned, plan.results)
     # A command that runs nothing must not replace the one that produced the results.

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from testbed.engines.host.signals import defer_signals
 from testbed.errors import convert_write_errors
-from testbed.record.annotations import display_names, selection, tuned_entries
+from testbed.record.annotations import descriptions, display_names, selection, tuned_entries
 from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.run_dir import LOCK_FILE, RunDir, lock_experiment
 from testbed.record.spec_diff import summarise_changes
@@ -25,7 +25,7 @@ from testbed.record.superseded import replace_experiment
 from testbed.runner.loading import match_stored_axes
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.staleness import ConflictError, find_missing_or_stale, has_result, is_legacy_trial
-from testbed.runner.stored_settings import Changes, compare_runs, find_changed_settings
+from testbed.runner.stored_settings import Changes, compare_runs, explain_graph_change, find_changed_settings
 from testbed.runner.tuner.search import SearchState, list_stored_trials, read_searches
 from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists
 from testbed.runner.tuner.tuning_trials import TRIALS_DIR
@@ -37,7 +37,15 @@ if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep
 
 log = logging.getLogger(__name__)
-KEPT_ANNOTATIONS = (selection.FILE, display_names.FILE, tuned_entries.FILE, RATES_FILE, TRIALS_FILE, TUNING_FILE)
+KEPT_ANNOTATIONS = (
+    selection.FILE,
+    descriptions.FILE,
+    display_names.FILE,
+    tuned_entries.FILE,
+    RATES_FILE,
+    TRIALS_FILE,
+    TUNING_FILE,
+)
 """The files that describe the runs that are copied back, and that a command with `--only` would not write again."""
 
 
@@ -68,11 +76,14 @@ class ReplacementPlan(ExperimentPlan):
     is_upgrade: bool = False
     """Whether an upgrade of the testbed changed the settings."""
 
-    @property
+    @cached_property
     def cause(self) -> str:
         """The reason for the replacement, with the first few changes."""
         subject = "the built-in experiment has changed" if self.is_upgrade else "the settings have changed"
-        return f"{subject} ({summarise_changes(next(iter(self.replacement.conflicts.values())))})"
+        changes = summarise_changes(next(iter(self.replacement.conflicts.values())))
+        if reason := explain_graph_change(self.untuned, self.results):
+            changes += f"; {reason}"
+        return f"{subject} ({changes})"
 
     def describe(self) -> str:
         """Say which results the run would move, and why."""
@@ -138,6 +149,7 @@ def replace_results(plan: ReplacementPlan) -> None:
         UserError: If another command is using one of them, or they cannot be written.
     """
     sweep, results = plan.untuned, plan.results
+    cause = plan.cause  # it reads the results that are about to move
     with ExitStack() as locks:
         for root in plan.replacement.kept:
             locks.enter_context(lock_experiment(root))
@@ -147,7 +159,7 @@ def replace_results(plan: ReplacementPlan) -> None:
                 archive = replace_experiment(root, [root / LOCK_FILE, *replacement.kept[root]])
                 (archive / LOCK_FILE).unlink()
             hint = f"to read those results: testbed report {shlex.quote(str(archive))}"
-            log.warning("moved %s to %s, because %s; %s", root, archive, plan.cause, hint)
+            log.warning("moved %s to %s, because %s; %s", root, archive, cause, hint)
 
 
 def find_replacement(sweep: Sweep, results: Path) -> Replacement:

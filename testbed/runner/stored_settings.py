@@ -6,12 +6,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.listing import join_names
 from testbed.record.run_dir import RunDir
 from testbed.runner.tuner.tuning import restore_tuned
 from testbed.spec.loader.expand import expand
 
 if TYPE_CHECKING:
     from testbed.spec.loader.experiment import Experiment
+    from testbed.spec.loader.sweep import Sweep
     from testbed.spec.run import AlgorithmConfig, RunSpec
 
 Changes = dict[Path, list[str]]
@@ -49,3 +51,27 @@ def find_changed_settings(run: RunSpec, run_dir: RunDir, experiment: Experiment)
 def _read_algorithm(run_dir: RunDir) -> AlgorithmConfig | None:
     stored = run_dir.spec.read()
     return None if stored is None else stored.algorithm
+
+
+def explain_graph_change(sweep: Sweep, results: Path) -> str:
+    """Return a sentence on how `fair` changes the graph of stored runs without an edit of their entry, or ""."""
+    from testbed.analysis.algorithm_names import format_algorithm
+
+    for config in (sweep.whole or sweep).configs:
+        experiment = config.experiment
+        if not experiment.fair:
+            continue
+        gossiping = [entry for entry in experiment.algorithms if entry.traits.graph]
+        for entry in gossiping:
+            marker = min((results / experiment.name / entry.label).glob("seed=*/DONE"), default=None)
+            stored = _read_algorithm(RunDir(marker.parent)) if marker else None
+            if stored is None or stored.hyper.get("graph") == entry.hyper.get("graph"):
+                continue
+            name = format_algorithm([entry])
+            remedy = f'to keep the earlier one, set "graph" for {entry.label}'
+            if entry.label in experiment.aligned:
+                others = join_names([format_algorithm([other]) for other in gossiping if other is not entry])
+                return f'"fair: true" gives {name} the same graph as {others}; {remedy}'
+            if "graph" not in entry.hyper:
+                return f'"fair: true" leaves {name} its default graph, as no other algorithm needs another; {remedy}'
+    return ""

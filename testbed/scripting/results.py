@@ -6,6 +6,7 @@ import html
 import math
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import cached_property
 from io import BytesIO
 from operator import attrgetter
@@ -22,7 +23,7 @@ from testbed.analysis.measures.failures.outages import has_failures
 from testbed.analysis.measures.failures.recovery import build_outage_frame
 from testbed.analysis.measures.failures.stalls import find_stalls
 from testbed.analysis.measures.privacy import build_privacy_frame
-from testbed.analysis.measures.retarget import suggest_easier_target
+from testbed.analysis.measures.retarget import retarget, suggest_easier_target
 from testbed.analysis.sweep import get_axis_column
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.failures import format_stall
@@ -373,7 +374,12 @@ class Results(Plots):
             option = format_target_option(target)
         except ValueError as error:
             raise UserError(f"target: {error}") from None
-        return Results(retarget_comparison(self._comparison, option, "target"))
+        comparison = retarget_comparison(self._comparison, option, "target")
+        goal = comparison.configs[0][1].horizon
+        recorded = []
+        with suppress(ValueError):  # deselected runs may have stopped before this target
+            recorded = [(values, retarget(item, goal.metric, goal.target)) for values, item in self._recorded]
+        return Results(comparison, recorded)
 
     def what_if(self, file: Path | str, algorithm: str | None = None, **options: Any) -> WhatIf:
         """Call `testbed.what_if` for one algorithm of one configuration. This starts new runs, to the file's target.

@@ -135,6 +135,8 @@ def create_experiment(file: Path, template: str) -> Path:
     text = re.sub(r"^name: .*\n+", "", text, flags=re.MULTILINE)  # the copy has its own results
     if not re.search(r"^fair:", text, flags=re.MULTILINE):  # built-in experiments must still match their stored runs
         text = re.sub(r"^(#.*\n)*algorithms:", rf"{_FAIR_LINE}\n\g<0>", text, flags=re.MULTILINE)
+        # Otherwise, `fair` may choose a graph that AD-PSGD's paper does not cover.
+        text = re.sub(r"^  - adpsgd$", r"\g<0>: {graph: bipartite}", text, flags=re.MULTILINE)
     error = get_dataset_info("fashion-mnist").check() if "fashion-mnist" in text else ""
     if error:
         text = text.replace("fashion-mnist #", "digits        #").replace("fashion-mnist", "digits")

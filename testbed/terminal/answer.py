@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import product
 
 from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.fair_advice import find_unaligned, suggest_fair
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING
-from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
+from testbed.analysis.result_table import MINOR_COLUMNS, ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.formatting import capitalise
@@ -24,6 +26,7 @@ from testbed.listing import format_count
 from testbed.record.caveat import Caveat, limit_problems, select_caveats
 from testbed.record.caveat_kinds import get_kind
 from testbed.spec.horizon import AVERAGE
+from testbed.spec.run import RunSpec
 from testbed.terminal.comparison_table import build_comparison_table, build_outage_table, build_score_table
 from testbed.terminal.console import Block, create_table, get_result_width, measure_width
 from testbed.terminal.cost_table import format_costs
@@ -52,13 +55,19 @@ def format_answer(
         yield from _format_caveats(relevant, verbose, max_caveats, num_hidden)
         return
     yield from format_costs([({}, summary)])
-    lines = [describe_scores(summary), describe_selection([comparison.results], summary.display_names)]
+    legend = [describe_scores(summary), describe_selection([comparison.results], summary.display_names)]
+    lines = [" ".join(filter(None, legend))]
     if verbose:
         lines += [describe_bottleneck(comparison, label) for label in comparison.bottlenecks]
     lines += [f"{line}." for line in summary.program_usage]
+    if not verbose:
+        caveats = suggest_fair(caveats, find_unaligned(comparison.results.specs.values()), min_kinds=2)
+        lines += _format_caveats(caveats, verbose, max_caveats)
     if any(lines):
         yield "\n".join(filter(None, lines))
-    if verbose and not comparison.results.lacks_dataset:  # these tables are about scores
+    if not verbose:
+        return
+    if not comparison.results.lacks_dataset:  # these tables are about scores
         named = replace(summary.with_display_names(), caveats=(), program_usage=())
         yield from filter(None, (build_comparison_table(named), build_score_table(named), build_outage_table(named)))
         fastest = [row.algorithm for row in summary.ranked[:2]]
@@ -67,11 +76,16 @@ def format_answer(
 
 
 def format_sweep_answer(
-    sweep: SweepSummary, verbose: bool = False, max_caveats: int = MAX_CAVEATS, width: int = 0, selection: str = ""
+    sweep: SweepSummary,
+    verbose: bool = False,
+    max_caveats: int = MAX_CAVEATS,
+    width: int = 0,
+    selection: str = "",
+    runs: Collection[RunSpec] = (),
 ) -> Iterator[Block]:
     """Yield the paragraphs and tables of a sweep's result. `selection` states the settings that tuning selected.
 
-    `verbose` adds the times per epoch and all notes.
+    `verbose` adds the times per epoch and all notes. `runs` tell which warnings `fair: true` would settle.
     """
     headline = format_sweep_headline(sweep, brief=True)
     yield headline
@@ -88,6 +102,8 @@ def format_sweep_answer(
     caveats = [item for item in sweep.caveats if item.text not in headline]
     if not any(_has_close_control(summary) for _, summary in sweep.configs):  # the headline counts the control's wins
         caveats = [item for item in caveats if item.kind != "control" or item.severity == "note"]
+    if not verbose:
+        caveats = suggest_fair(caveats, find_unaligned(runs), min_kinds=2)
     yield from _format_caveats(caveats, verbose, max_caveats)
 
 
@@ -96,13 +112,13 @@ def _has_close_control(summary: Summary) -> bool:
     return not summary.winning_control and any(item.kind == "control" for item in select_caveats(summary.caveats))
 
 
-def build_answer_table(summary: Summary, causes: Mapping[str, str] | None = None) -> Table:
+def build_answer_table(summary: Summary, causes: Mapping[str, str] | None = None, num_omitted: int = 0) -> Table:
     """Build a table with one line per algorithm and one value per cell. Columns without information are omitted.
 
-    `causes` has the phrases of a last column, by label.
+    `causes` has the phrases of a last column, by label. `num_omitted` is that of `ResultLayout`.
     """
     rows = [ResultRow(summary, result) for result in summary.algorithms]
-    content = tabulate_results(ResultLayout(rows, View.BRIEF, summary.goal))
+    content = tabulate_results(ResultLayout(rows, View.BRIEF, summary.goal, num_omitted=num_omitted))
     table = create_table(content.headings[:1], content.headings[1:])
     if causes:
         table.add_column(Text(CAUSE_HEADING))
@@ -115,13 +131,17 @@ def build_answer_table(summary: Summary, causes: Mapping[str, str] | None = None
 
 
 def _fit_answer_tables(comparison: Comparison, width: int) -> list[Table]:
-    """Return the result table with a column of causes. If that is too wide, the causes get a table of their own."""
+    """Return the result table with a column of causes.
+
+    If it is too wide even without its minor columns, the causes get a table of their own.
+    """
     summary = comparison.summary
     causes = _name_causes(comparison, amounts=True)
     if not causes:
         return [build_answer_table(summary)]
-    for phrases in (causes, _name_causes(comparison, amounts=False)):
-        table = build_answer_table(summary, phrases)
+    short_causes = _name_causes(comparison, amounts=False)
+    for num_omitted, phrases in product(range(len(MINOR_COLUMNS) + 1), (causes, short_causes)):
+        table = build_answer_table(summary, phrases, num_omitted)
         if measure_width(table) <= width:
             return [table]
     separate = create_table(["Algorithm", CAUSE_HEADING], [])

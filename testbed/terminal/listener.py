@@ -54,7 +54,8 @@ def format_result(comparison: DirectoryComparison, verbose: bool = False, **opti
 
     if isinstance(comparison, SweepComparison):
         selection = describe_selection([results for _, results in comparison.configs], comparison.sweep.display_names)
-        return format_sweep_answer(comparison.sweep, verbose, selection=selection, **options)
+        runs = [run for _, results in comparison.configs for run in results.specs_by_label.values()]
+        return format_sweep_answer(comparison.sweep, verbose, selection=selection, runs=runs, **options)
     return format_answer(comparison.analysis, verbose, **options)
 
 
@@ -116,7 +117,8 @@ class TerminalListener(ProgressListener):
     def reported(self, comparison: DirectoryComparison, files: Sequence[Path]) -> None:
         by_name = {file.name: file for file in files}
         main = {by_name[name]: title for name, title in MAIN_FILES.items() if name in by_name}
-        echo("")
+        if not comparison.advice:  # that line starts this paragraph
+            echo("")
         for file, title in main.items():
             echo_unwrapped(f"{title}: {file}")
         for file in files if self._verbose else ():

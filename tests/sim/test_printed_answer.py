@@ -81,7 +81,8 @@ def test_sites_are_compared_at_the_stated_time(tmp_path: Path) -> None:
     oslo = metrics.query("algorithm == 'local' and node == 'w1' and time == 10")["accuracy"].item()
     together = metrics.query("algorithm == 'ssgd' and time <= 10")["accuracy"].iloc[-1]
     text = find_sites_note(results).text
-    assert text.startswith("After 10 s") and f"oslo {oslo:.1%}" in text and text.endswith(f"SSGD: {together:.1%}")
+    assert text.startswith("After 10 s") and f"{oslo:.1%} at oslo" in text
+    assert text.endswith(f"{together:.1%} together with SSGD")
 
 
 @pytest.mark.parametrize(("key", "value"), [("until_target", True), ("rounds", 10)])

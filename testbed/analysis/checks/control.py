@@ -14,7 +14,7 @@ from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.measures.inference.significance import is_ahead
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.outcomes import describe_winning_control
-from testbed.listing import join_names, join_truncated
+from testbed.listing import join_names, list_names
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 from testbed.spec.horizon import TIME_RTOL, WORKERS
@@ -102,9 +102,10 @@ def check_sites(comparison: Ranked) -> Iterator[Caveat]:
     if alone.empty or steps.empty:
         return
     together = metric.format_value(steps.groupby("seed")["score"].last().mean(), 1)
-    items = [f"{site} {metric.format_value(score, 1)}" for site, score in alone.items()]
+    items = [f"{metric.format_value(score, 1)} at {site}" for site, score in alone.items()]
     text = f"After {format_time(time)}, the {metric.label} of each site training alone"
-    yield Caveat("sites", "note", f"{text}: {join_truncated(items, MAX_SITES)}; together, with {name}: {together}")
+    text += f" is {list_names(items, MAX_SITES)}"
+    yield Caveat("sites", "note", f"{text}, against {together} together with {name}")
 
 
 def _find_common_time(results: Results, alone: pd.DataFrame, label: str) -> float | None:

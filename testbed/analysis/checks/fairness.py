@@ -16,6 +16,7 @@ from testbed.analysis.checks.lineup import (
     compare_weightings,
 )
 from testbed.analysis.checks.network import find_hashed_routes, find_tied_routes
+from testbed.analysis.entries import find_descriptions
 from testbed.analysis.measures.validity.graphs import find_contended
 from testbed.analysis.measures.validity.observed_traits import has_ring_messages, observe_traits
 from testbed.analysis.measures.validity.ordering import are_interchangeable, name_ranked_structure
@@ -24,7 +25,7 @@ from testbed.analysis.measures.validity.weighting import (
 )
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.tuning import count_configurations, list_edges, list_searched
-from testbed.listing import format_count, join_truncated
+from testbed.listing import format_count, join_names, join_truncated
 from testbed.record.annotations.search_edges import describe_edges
 from testbed.record.caveat import Caveat
 from testbed.spec.engines import ENGINES
@@ -112,7 +113,7 @@ def check_handicap(comparison: Scored) -> Iterator[Caveat]:
         if scores[CONSENSUS].time > tolerated_time:
             subject = f"The server's model of {comparison.display_names.get(label, label)}"
             text = f"{subject} reaches the target in {format_time(own_time)}, before the average that is ranked"
-            yield Caveat("handicap", "warning", text, (label,), '"score: consensus" ranks the server\'s model')
+            yield Caveat("handicap", "warning", text, (label,), '"score: workers" ranks the models that are held')
 
 
 def find_ranked_structures(runs: Mapping[str, RunSpec], names: Mapping[str, str]) -> Iterator[Caveat]:
@@ -147,6 +148,18 @@ def check_order(comparison: Checked) -> Iterator[Caveat]:
         yield from find_tied_routes(next(iter(runs.values())).network)
         yield from find_hashed_routes(comparison.results.specs.values())
         yield from find_ranked_structures(runs, comparison.display_names)
+
+
+def check_reconstructions(comparison: Checked) -> Iterator[Caveat]:
+    """Report the algorithms whose details were inferred, so that their times are not taken for those of the papers."""
+    labels = tuple(label for label, item in find_descriptions(comparison.results).items() if item.is_reconstructed)
+    if not labels:
+        return
+    names = join_names(sorted(comparison.display_names[label] for label in labels))
+    text = f"{names} are reconstructions, whose details may differ from their papers"
+    if len(labels) == 1:
+        text = f"{names} is a reconstruction, whose details may differ from its paper"
+    yield Caveat("reconstruction", "note", text, labels)
 
 
 def check_knowledge(comparison: Checked) -> Iterator[Caveat]:

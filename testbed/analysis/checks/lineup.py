@@ -182,6 +182,8 @@ def _describe_graphs(lineup: Lineup, groups: Sequence[dict[str, str]]) -> Caveat
         if any(label not in adjustable and name == COMPLETE for label, name in group.items()):
             incomplete = [label for label in adjustable if label not in group]
     adjustable_groups = [group for group in groups if group.keys() & adjustable]
+    if incomplete and all(graphs[label] == "bipartite" for label in incomplete):
+        return note  # an algorithm that needs two sides has no denser graph
     if incomplete:
         action = f'set "graph: complete" for {", ".join(lineup.names[label] for label in incomplete)}'
     elif len(adjustable_groups) < 2:  # the remaining differences are part of the algorithms

@@ -16,6 +16,7 @@ from testbed.analysis.checks.fairness import (
     check_limits,
     check_optimiser_states,
     check_order,
+    check_reconstructions,
     check_score_kinds,
     check_tuning,
     check_weighting,
@@ -73,6 +74,7 @@ CHECKS = (
     check_tuning,
     check_order,
     check_knowledge,
+    check_reconstructions,
     # Settings
     check_stored,
     check_settings,

@@ -24,10 +24,7 @@ FILE_STEM = "energy_to_accuracy"
 
 
 def save_energy_figure(results: Results | Comparison, out_dir: Path) -> list[Path]:
-    """Write the screen figure to `out_dir` as PNG and PDF and return their paths.
-
-    Without a power model, remove any stale files instead.
-    """
+    """Write the screen figure to `out_dir` as PNG and PDF and return their paths; none without a power model."""
     comparison = Comparison.of(results)
     results = comparison.results
     if not results.power or results.metrics.empty:

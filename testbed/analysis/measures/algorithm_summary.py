@@ -18,6 +18,7 @@ from testbed.analysis.measures.inference.sequential import SequentialTest
 from testbed.analysis.measures.inference.speedup import Speedup, round_time_bound
 from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome
 from testbed.record.host_usage import StepTiming
+from testbed.record.pickling import RestoresDefaults
 
 
 @dataclass(frozen=True)
@@ -44,7 +45,7 @@ class EnergyUsage:
 
 
 @dataclass(frozen=True)
-class AlgorithmSummary:
+class AlgorithmSummary(RestoresDefaults):
     """Statistics of an algorithm's finished runs. Optional fields are None if not recorded or not applicable."""
 
     algorithm: str

@@ -25,6 +25,7 @@ from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.analysis.measures.inference.ties import are_close, are_equal, is_coarse, needs_evaluations
 from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
+from testbed.record.pickling import RestoresDefaults
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 from testbed.spec.metric import STEP_TIME, Metric
 
@@ -45,7 +46,7 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True)
-class Summary:
+class Summary(RestoresDefaults):
     """The part of a `Comparison` that needs no tables. This is a stored format: fields can only be added."""
 
     experiment: str

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.comparison import Comparison
+from testbed.analysis.entries import describe_entries
 from testbed.analysis.measures.program_usage import describe_usage
 from testbed.analysis.quantities import format_time
 from testbed.analysis.tables import Cell, Column, Table, build_table, format_score_cell, format_time_cell
@@ -18,6 +19,7 @@ from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.tuning import Trial, describe_tuning, read_trials
 from testbed.analysis.text.workload import describe_training
 from testbed.network.scaling import scale_event, scale_network
+from testbed.record.results import Results
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.search_space import format_values
@@ -35,6 +37,7 @@ def list_settings(comparison: Comparison) -> dict[str, list[str]]:
     rows["Evaluation"].append(describe_replica_scores(results))
     rows["Engine"].append("workers run in containers" if run.container and not results.done["degraded"].any() else "")
     rows["Compute"] += describe_zero_costs(results)
+    rows |= list_entry_rows([results])
     rows |= {
         "Failures": [describe_failures(results)],
         "Tuning": [describe_tuning(results)],
@@ -42,6 +45,19 @@ def list_settings(comparison: Comparison) -> dict[str, list[str]]:
         "Seeds": [describe_seeds(comparison)],
     }
     return {heading: list(filter(None, lines)) for heading, lines in rows.items()}
+
+
+def list_entry_rows(configs: Sequence[Results]) -> dict[str, list[str]]:
+    """Return the rows of the Setup table with each algorithm's settings, searched values and reference."""
+    entries = describe_entries(configs)
+    rows: dict[str, list[str]] = {"Hyperparameters": [], "Searched": [], "References": []}
+    for entry in entries:
+        prefix = f"{entry.name}: " if len(entries) > 1 else ""
+        texts = (entry.settings or "defaults", entry.searched, entry.source)
+        for lines, text in zip(rows.values(), texts, strict=True):
+            if text:
+                lines.append(prefix + text)
+    return rows
 
 
 def describe_run(

@@ -12,6 +12,8 @@ COLUMN_GAP = 0.8
 """Distance between a table's columns in ems."""
 MIN_NAME_WIDTH = 6.0
 """Width in ems below which names are not wrapped."""
+PLAIN_RULES = r"\providecommand{\toprule}{\hline}\providecommand{\midrule}{\hline}\providecommand{\bottomrule}{\hline}"
+"""The rules of booktabs, for a document that does not load it."""
 
 _TEXT_SYMBOLS = {
     "\\": "textbackslash", "~": "textasciitilde", "^": "textasciicircum", "|": "textbar",
@@ -108,14 +110,14 @@ def format_latex_table(
     for index, row in enumerate(rows, start=-1):
         cells = [_format_cell(text, index in bold) for text in row]
         if is_wrapped:
-            cells[0] = r"\raggedright " + _emphasise(_break_long_words(row[0], room), index in bold)
+            cells[0] = r"\raggedright " + _emphasise(break_long_words(row[0], room), index in bold)
         line = " & ".join(cells) + r" \\"
         if line.lstrip().startswith(("[", "*")):  # would be read as an argument of the preceding line break
             line = "{}" + line
         lines.append(line)
     source = [
         r"\noindent\begin{minipage}{\linewidth}\centering\footnotesize",
-        r"\providecommand{\toprule}{\hline}\providecommand{\midrule}{\hline}\providecommand{\bottomrule}{\hline}",
+        PLAIN_RULES,
         r"\def\twolines#1#2{\begin{tabular}[t]{@{}r@{}}#1\\[-1pt]\scriptsize#2\\[1pt]\end{tabular}}",
         rf"\setlength{{\tabcolsep}}{{{COLUMN_GAP / 2}em}}",
         rf"\sbox0{{\begin{{tabular}}{{@{{}}{''.join(alignments)}@{{}}}}",
@@ -127,7 +129,7 @@ def format_latex_table(
         r"\end{tabular}}",
         r"\ifdefined\resizebox\ifdim\wd0>\linewidth\sbox0{\resizebox{\linewidth}{!}{\usebox0}}\fi\fi",
         r"\smallskip\usebox0\par\smallskip",
-        rf"\raggedright\scriptsize {_break_long_words(note, COLUMN_WIDTH)}\par",
+        rf"\raggedright\scriptsize {break_long_words(note, COLUMN_WIDTH)}\par",
         r"\end{minipage}",
     ]
     return "\n".join(source) + "\n"
@@ -145,7 +147,7 @@ def _emphasise(source: str, is_bold: bool) -> str:
     return rf"\textbf{{{source}}}" if is_bold else source
 
 
-def _break_long_words(text: str, width: float) -> str:
+def break_long_words(text: str, width: float) -> str:
     """Escape text, and allow a line break anywhere in the words that are wider than `width` ems."""
     words = []
     for word in unicodedata.normalize("NFC", text).split():

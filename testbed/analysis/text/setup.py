@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Sequence
 
 from testbed.analysis.comparison import Comparison
@@ -41,11 +42,25 @@ CLOCKS = {
     "hosts": "on real hosts with Linux TCP",
 }
 REWORDINGS = {
+    "Simulated times. Not calibrated; usually": "The simulated times are not calibrated, but are usually",
     "Simulated times. Not calibrated": "The simulated times are not calibrated",
     "The server is not included": "The server's energy is not included",
     "Your prices": "The assumed prices",
 }
 """Phrases that suit a terminal, and their form in a paper."""
+PHRASES = {
+    r"\S+( \w?bit/s\S+)? \w?bit/s": r"a bandwidth of \g<0>",
+    r"RTT( to the server)? (\d.*)": r"a round-trip time\1 of \2",
+    r"loss (\d\S*%)": r"a packet loss of \1",
+    r"(batch size|learning rate|momentum|weight decay) (\d.*)": r"a \1 of \2",
+    r"modelled compute (\S+ ms)/step(.*)": r"a modelled time of \1 per step\2",
+    r"slowdown (\S+)x": r"a slowdown factor of \1",
+    r"stragglers (\S+)x": r"stragglers that are \1 times slower",
+    r"cubic": "Cubic congestion control",
+    r"bbr": "BBR congestion control",
+    r"reno": "Reno congestion control",
+}
+"""Patterns of the short descriptions of settings, and their form in a sentence."""
 
 
 def format_paragraph(results: Results | Comparison) -> str:
@@ -89,7 +104,7 @@ def _describe_settings(comparison: Comparison) -> list[str]:
     settings = ", ".join(list_network_settings(configs, ignored))
     sentences += [
         _describe_training(configs),
-        f"The network has {layout}, with {settings}".removesuffix(", with "),
+        f"The network has {layout}, with {_spell_out(settings)}".removesuffix(", with "),
         _describe_clock(runs, ignored),
         _describe_runs(comparisons),
         capitalise("; ".join(list_rules(configs))),
@@ -121,16 +136,38 @@ def _describe_training(configs: Sequence[Results]) -> str:
     if all(workload.parameters for workload in workloads):
         return f"The model has {merge_descriptions(map(describe_model_size, workloads))}, and is timed but not trained"
     models = " or ".join(dict.fromkeys(name_model(workload.model) for workload in workloads))
+    if all(":" not in workload.model for workload in workloads):  # built-in names are not nouns
+        models = f"the {models} model"
     datasets = " or ".join(dict.fromkeys(name_dataset(workload.data) for workload in workloads))
     splits = " or ".join(dict.fromkeys(describe_partition(item.partition, item.partition_by) for item in workloads))
-    return f"The workers train {models} on {datasets} ({splits}), with {describe_optimisers(configs)}"
+    return f"The workers train {models} on {datasets} ({splits}), with {_spell_out(describe_optimisers(configs))}"
 
 
 def _describe_clock(runs: Sequence[RunSpec], ignored: Collection[str]) -> str:
     clock = CLOCKS.get(runs[0].engine, f"on {runs[0].engine}")
     tcp = merge_descriptions(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
     compute = merge_descriptions(describe_compute(run.compute) for run in runs)
-    return f"Times are measured {clock} ({tcp}), with {compute}"
+    return f"Times are measured {clock}. Connections use {_spell_out(tcp)}. The workers have {_spell_out(compute)}"
+
+
+def _spell_out(settings: str) -> str:
+    """Turn "batch size 32, momentum 0.9" into "a batch size of 32 and a momentum of 0.9"."""
+    phrases: list[str] = []
+    for part in re.split(r", (?![^(]*\))", settings):  # not within parentheses
+        if phrases and re.fullmatch(r"[\d.e-]+ \(.*\)", part):  # the value of another algorithm
+            phrases[-1] += f" or {part}"
+        elif phrases and part.startswith("so "):
+            phrases[-1] += f" ({part})"
+        else:
+            phrases.append(_reword(part))
+    return join_names(phrases)
+
+
+def _reword(setting: str) -> str:
+    for pattern, phrase in PHRASES.items():
+        if match := re.fullmatch(pattern, setting):
+            return match.expand(phrase)
+    return setting
 
 
 def _describe_runs(comparisons: Sequence[Comparison]) -> str:

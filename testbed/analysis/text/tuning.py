@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.listing import join_names
-from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
+from testbed.record.annotations.learning_rates import RATES_FILE, SPACES_KEY, TRIALS_FILE, TUNING_FILE
 from testbed.record.annotations.search_edges import Edge, read_edges
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
@@ -73,6 +73,17 @@ def _read_settings(results: Results) -> dict[str, Any]:
     name, root = _locate_tuning(results)
     settings = read_json(root / TUNING_FILE).get(name)
     return settings if isinstance(settings, dict) else {}
+
+
+def read_searched_values(results: Results) -> dict[str, dict[str, str]]:
+    """Describe the searched values by label and setting. Earlier versions stored only the values that were tried."""
+    searched = {}
+    for label, trials in read_trials(results).items():
+        space = _read_settings(results).get(SPACES_KEY, {}).get(label)
+        if space is None:
+            space = {key: format_choices([trial.settings.get(key) for trial in trials]) for key in trials[0].settings}
+        searched[label] = space
+    return searched
 
 
 def _read_all_trials(results: Results) -> dict[str, list[Trial]]:
@@ -168,15 +179,17 @@ def describe_selection(configs: Sequence[Results], names: Mapping[str, str]) -> 
 
     groups: dict[str, list[str]] = {}
     for label, by_key in values.items():
-        text = ", ".join(f"{key}: {_format_choices(choices)}" for key, choices in by_key.items())
+        text = ", ".join(f"{key}: {format_choices(choices)}" for key, choices in by_key.items())
         groups.setdefault(text, []).append(names.get(label, label))
     if not groups:
         return ""
+    if len(groups) == 1 and len(values) > 2 and values.keys() >= names.keys():
+        return f"Tuning selected {{{next(iter(groups))}}} for all."
     parts = [f"{{{text}}} for {join_names(labels)}" for text, labels in groups.items()]
     return f"Tuning selected {'; '.join(parts)}."
 
 
-def _format_choices(values: Sequence[Any]) -> str:
+def format_choices(values: Sequence[Any]) -> str:
     """Format the values of a setting in the configurations of a sweep: "0.1", "0.1 or 0.3", "0.1 to 1"."""
     texts = list(dict.fromkeys(map(_format_setting, values)))
     if len(texts) > 2 and all(isinstance(value, int | float) for value in values):

@@ -8,6 +8,7 @@ from pathlib import Path
 from testbed.record import caveat
 from testbed.record.annotations import (
     calibration,
+    descriptions,
     display_names,
     energy,
     pricing,
@@ -25,6 +26,7 @@ FILES = (
     *SHARED_FILES,
     calibration.FILE,
     caveat.FILE,
+    descriptions.FILE,
     display_names.FILE,
     energy.FILE,
     pricing.FILE,

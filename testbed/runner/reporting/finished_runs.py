@@ -9,7 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.confinement.execution import confine_user_code
 from testbed.errors import UserError, skip_if_read_only
+from testbed.record.annotations.descriptions import AlgorithmDescription, write_descriptions
 from testbed.record.annotations.display_names import write_display_names
 from testbed.record.annotations.tuned_entries import write_tuned_entries
 from testbed.record.json_file import read_json
@@ -63,6 +65,24 @@ def update_annotations(sweep: Sweep, results: Path) -> None:
                 write_pricing(root, config.experiment.pricing)
                 write_display_names(root, config.experiment.algorithms)
                 write_tuned_entries(root, config.experiment.algorithms)
+
+
+def update_descriptions(sweep: Sweep, results: Path) -> None:
+    """Store the references and default settings of the custom algorithms."""
+    runs = {(run.experiment, run.algorithm.label): run for run in sweep.runs if run.algorithm.file}
+    if not runs:
+        return
+    for (name, label), description in zip(runs, _describe_classes(list(runs.values())), strict=True):
+        with skip_if_read_only():
+            write_descriptions(results / name, {label: description})
+
+
+@confine_user_code
+def _describe_classes(runs: Sequence[RunSpec]) -> list[AlgorithmDescription]:
+    from testbed.node.algorithm_loader import find_algorithm
+
+    # A default string could be a credential from the environment.
+    return [AlgorithmDescription.of(find_algorithm(run.algorithm), kinds=(int, float)) for run in runs]
 
 
 def update_source(sweep: Sweep, results: Path) -> None:

@@ -28,7 +28,7 @@ GENERATED = {
     "energy_to_accuracy": _FIGURE,
     "overlap": _FIGURE,
     "slow_link": _FIGURE,
-    "partition": _FIGURE,
+    "partition": ("png", "pdf"),
     "learning_curves": _FIGURE,
     "sweep": (*_FIGURE, "csv"),
     "cost": (*_FIGURE, "csv"),
@@ -65,7 +65,8 @@ def remove_generated(out_dir: Path, names: Iterable[str]) -> None:
     """Remove the files with these names that are still as they were generated."""
     record = _read_record(out_dir)
     for name in record.keys() & names:
-        if record.pop(name).get("digest") == _hash_file(out_dir / name):
+        if _hash_file(out_dir / name) in ("", record[name].get("digest")):
+            del record[name]
             (out_dir / name).unlink(missing_ok=True)
     write_optional(out_dir / RECORD_FILE, record, default={})
 
@@ -129,7 +130,7 @@ def _read_record(out_dir: Path) -> dict[str, dict[str, str]]:
     """Return the digest and state of each generated file. Those of earlier versions are known by their names."""
     if (out_dir / RECORD_FILE).exists():
         return {name: entry for name, entry in read_json(out_dir / RECORD_FILE).items() if isinstance(entry, dict)}
-    record = {}
+    record: dict[str, dict[str, str]] = {}
     for stem, suffixes in {**GENERATED, "results": ("tex",), "preview": ("png",)}.items():
         paths = [out_dir / f"{stem}.{suffix}" for suffix in suffixes]
         if all(map(Path.is_file, paths)):  # a user's file is unlikely to come with all the others
@@ -149,7 +150,7 @@ def _list_finished_runs(root: Path) -> list[Path]:
 def _add_captions(paths: Iterable[Path]) -> Iterator[Path]:
     for path in paths:
         yield path
-        if path.suffix == ".pdf" and path.with_suffix(".txt").is_file():
+        if path.suffix == ".pdf" and f"{path.stem}.txt" in NAMES and path.with_suffix(".txt").is_file():
             yield path.with_suffix(".txt")
 
 

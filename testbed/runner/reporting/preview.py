@@ -54,7 +54,6 @@ def draw_preview(runs: Sequence[RunSpec], results: Path, path: Path) -> Comparis
     if comparison.steps.empty:
         return None
     write_atomically(path, render_png(plot_time_to_accuracy(comparison, preview=True), dpi=200))
-    record_generated(path.parent, [path], state="")
     return comparison
 
 
@@ -135,6 +134,8 @@ class Previewer(Listener):
         self._has_tried = True
         try:
             is_drawn = draw_preview(runs, self._results, self._path) is not None
+            if is_drawn:
+                record_generated(self._path.parent, [self._path], state="")
         except Exception as error:  # the remaining runs matter more
             log.debug("cannot draw %s", self._path, exc_info=True)
             log.warning("cannot draw %s (%s: %s); the runs continue", self._path, type(error).__name__, error)

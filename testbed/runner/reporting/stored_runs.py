@@ -204,10 +204,13 @@ def load_directory(root: Path, *, all_runs: bool = False) -> LoadedRuns | None:
 
 
 def load_recorded(selected: LoadedRuns) -> ConfigResults:
-    """Return the selected runs of a directory together with the deselected ones, which need not be comparable."""
+    """Return the selected runs of a directory together with the deselected ones, which need not be comparable.
+
+    The result is empty if all runs are selected.
+    """
     root = selected.path
     if not describe_omitted(root, [path for _, records in selected.configs for path in records.runs["path"]]):
-        return selected.configs
+        return []
     axis_values, _ = selected.configs[0]
     if not axis_values:
         return [({}, load_runs(root.parent, root.name, all_runs=True))]

@@ -1,7 +1,8 @@
 """Selected values at the edge of a search, and the wider search that would show whether they are the best.
 
 A value is at the edge if it is the smallest or the largest of three or more numbers, or in the outer tenth of a range.
-A setting's own bound, such as momentum 0, is not an edge.
+A setting's own bound, such as momentum 0, is not an edge. Nor is the end of the default momenta, which are the
+customary values.
 """
 
 from __future__ import annotations
@@ -62,6 +63,8 @@ def _find_own_edges(state: SearchState, label: str) -> Iterator[_Finding]:
 
     for key, searched in space.items():
         if key not in values or (key == MOMENTUM and key not in point) or _has_equal_trial(state, label, key):
+            continue
+        if key == MOMENTUM and not state.tune.momentum and key not in state.tune.space.get(label, {}):
             continue
         if isinstance(searched, Range):
             ends = [searched.low, searched.high]

@@ -184,7 +184,7 @@ def _keep_other_records(records: TuningRecords, sweep: Sweep, results: Path) -> 
 def _describe_space(state: SearchState, label: str) -> dict[str, str]:
     if label in state.searches:
         return {key: format_values(values) for key, values in state.searches[label].space.items()}
-    return {LR: format_values(state.tune.lr)}
+    return {LR: ", ".join(f"{rate:g}" for rate in state.tune.lr)}
 
 
 def _iter_rows(state: SearchState) -> Iterator[dict[str, object]]:

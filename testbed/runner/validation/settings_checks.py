@@ -10,22 +10,22 @@ from pathlib import Path
 from typing import TypeAlias
 
 from testbed.analysis.checks.summaries import merge_similar
+from testbed.analysis.fair_advice import find_unaligned, suggest_fair
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.preview import PlannedComparison
 from testbed.confinement.execution import confine_user_code
 from testbed.errors import skip_if_read_only
-from testbed.listing import join_names
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.node.lifecycle import check_restarts
 from testbed.record.caveat import Caveat, is_urgent, select_caveats, sort_caveats, write_caveats
 from testbed.runner.validation.workload_preview import inspect_workloads
 from testbed.spec.loader import ineffective_settings
+from testbed.spec.loader.expand import expand
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.network_checks import check_networks
 from testbed.spec.loader.sweep import Sweep, SweepConfig
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithm_options import find_option_caveats
-from testbed.spec.sections.fair import has_default_graph
 from testbed.workload.checks import find_workload_caveats
 
 log = logging.getLogger(__name__)
@@ -173,22 +173,12 @@ def preview_caveats(sweep: Sweep, *, compares: bool = True, may_use_torch: bool 
 
 def _suggest_fair(experiment: Experiment, caveats: list[Caveat]) -> list[Caveat]:
     """Replace the warnings about defaults that `fair: true` would change with one that names this key."""
-    if experiment.fair:
+    if experiment.fair or not caveats:
         return caveats
-    aspects = {}
-    if experiment.workload.weighting is None:
-        aspects["weighting"] = "the weighting of workers"
-    can_average = any(entry.traits.supplies_average for entry in experiment.algorithms)
-    if can_average and "score" not in experiment.horizon.model_fields_set:
-        aspects["score"] = "the model that is scored"
-    if any(map(has_default_graph, experiment.algorithms)):
-        aspects["graph"] = "the gossip graph"
-    replaced = [caveat for caveat in select_caveats(caveats) if caveat.kind in aspects]
-    if not replaced:
-        return caveats
-    text = f"The algorithms' defaults differ in {join_names([aspects[caveat.kind] for caveat in replaced])}"
-    merged = Caveat("fair", "warning", text, action='add "fair: true" to compare them on equal terms')
-    return [merged, *(caveat for caveat in caveats if caveat not in replaced)]
+    kinds = find_unaligned(expand(experiment))
+    if "score" in experiment.horizon.model_fields_set:
+        kinds.discard("score")
+    return suggest_fair(caveats, kinds)
 
 
 def _list_searched(experiment: Experiment) -> list[str]:

@@ -142,6 +142,7 @@ class Experiment(Section):
     fidelity: Annotated[FidelitySection, Field(examples=["{goodput: 2%}"])] = FidelitySection()
     torch: Annotated[TorchSection, Field(examples=["{device: cuda}"])] = TorchSection()
     workers: Annotated[WorkersSection | None, Field(examples=["{container: {image: wan-testbed, cpus: 0.5}}"])] = None
+    _aligned: tuple[str, ...] = PrivateAttr(default=())
     _searches: dict[str, Search] = PrivateAttr(default_factory=dict)
 
     @field_validator("tune")
@@ -336,6 +337,7 @@ class Experiment(Section):
         searched = [label for label, space in spaces.items() if "graph" in space]
         catalogue = Context.get(info).catalogue
         entries = align_graphs(self.algorithms, catalogue, self.network.network, self.workload.to_workload(), searched)
+        self._aligned = tuple(entry.label for entry in entries if entry not in self.algorithms)
         changes: dict[str, Any] = {"algorithms": entries}
         if not self.workload.parameters:  # timed runs have no objective or score
             if self.workload.weighting is None:
@@ -395,6 +397,11 @@ class Experiment(Section):
     def searches(self) -> dict[str, Search]:
         """Hyperparameter search of each algorithm by label; empty unless `tune.trials` is set."""
         return self._searches
+
+    @property
+    def aligned(self) -> tuple[str, ...]:
+        """Labels of the entries whose graph `fair` chose."""
+        return self._aligned
 
     @property
     def controls(self) -> list[str]:

@@ -263,7 +263,9 @@ def _build_card(entry: Path, groups: _RunsByDir, experiments: Mapping[Path, Expe
     specs = [spec for item in items for spec in (item.spec, *item.data.specs.values()) if spec]
     labels, outcomes, stage = {run.label for run in runs}, [run.outcome for run in runs], Stage.parse(entry.name)
     is_final = loaded and not status_lines
-    sweep = build_sweep(entry, items) if is_final and entry not in experiments else None
+    sweep = None
+    if is_final and not (entry in groups and groups[entry].runs):  # a sweep's own directory has only trials
+        sweep = build_sweep(entry, [item for item in items if item.runs])
     headline = experiments[entry].data.headline if entry in experiments else ""
     if sweep:
         charts = plot_sweep_panels(sweep)

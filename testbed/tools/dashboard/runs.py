@@ -6,7 +6,7 @@ import re
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
@@ -43,6 +43,8 @@ class Run:
     """Latest progress report. Runs from early versions have none."""
     refusal: str = ""
     """Reason why the files of its experiment must not be read; empty if they may."""
+    is_batch_over: bool = False
+    """Whether a later command deselected other runs of its batch, which would otherwise seem to be pending."""
 
     @property
     def label(self) -> str:
@@ -156,14 +158,31 @@ def _find_refusal(experiment: Path) -> str:
     return ""
 
 
-def _select_runs(experiment: Path, runs: list[Run]) -> list[Run]:
+def _find_omitted(experiment: Path, runs: list[Run]) -> list[Run]:
     if not runs or runs[0].refusal:
-        return runs
+        return []
     try:
         omitted = read_selection(experiment).omitted_runs
     except UserError:  # reported when the results are loaded
-        return runs
-    return [run for run in runs if (run.label, run.seed) not in omitted]
+        return []
+    return [run for run in runs if (run.label, run.seed) in omitted]
+
+
+def _select_runs(experiments: dict[Path, ExperimentRuns]) -> dict[Path, ExperimentRuns]:
+    """Drop the deselected runs, and the directories that have nothing else."""
+    omitted = {run.path: run for path, group in experiments.items() for run in _find_omitted(path, group.runs)}
+    past_batches = {run.report.owner for run in omitted.values() if run.report}
+    selected = {}
+    for path, group in experiments.items():
+        runs = []
+        for run in group.runs:
+            if run.ended and run.report and run.report.owner in past_batches:
+                run = replace(run, is_batch_over=True)
+            if run.path not in omitted:
+                runs.append(run)
+        if runs or group.trials:
+            selected[path] = ExperimentRuns(runs, group.trials)
+    return selected
 
 
 class RunScanner:
@@ -186,12 +205,7 @@ class RunScanner:
                 experiments[experiment.parents[1]].trials.append(run)
             else:
                 experiments[experiment].runs.append(run)
-        selected = {}
-        for experiment, group in experiments.items():
-            runs = _select_runs(experiment, group.runs)
-            if runs or not group.runs:
-                selected[experiment] = ExperimentRuns(runs, group.trials)
-        return selected or dict(experiments)  # a deselected configuration can still be opened by itself
+        return _select_runs(experiments) or dict(experiments)  # a deselected configuration can be opened by itself
 
     def read_run(self, path: Path) -> Run | None:
         """Return a snapshot of a run or of its active rerun, or None if it no longer exists."""
@@ -224,9 +238,12 @@ def describe_active_commands(runs: Collection[Run]) -> Iterator[str]:
     """Yield a status line per active command, such as "3 of 6 runs ended after 41 s, about 40 s left"."""
     reports: dict[BatchProcess, list[Report]] = defaultdict(list)
     for run in runs:
-        if run.report is not None:
+        if run.report is not None and not run.is_batch_over:
             reports[run.report.owner].append(run.report)
     for command, group in reports.items():
+        is_followed = any(other.started_at > command.started_at for other in reports)
+        if is_followed and all(report.progress.state in FINAL_STATES for report in group):
+            continue  # its other runs have been replaced
         report_age = time.time() - max(report.updated_at for report in group)
         alive = command.is_alive or report_age < DEAD_AFTER
         status = CommandStatus("", command, tuple(group), alive, time.time() - command.started_at)

@@ -150,7 +150,8 @@ def test_caveats_follow_the_setup_in_order_of_consequence(tmp_path: Path) -> Non
     comparison = Comparison(load_results(tmp_path, "demo"), caveats=caveats)
     paragraph = format_paragraph(comparison)
     assert paragraph.startswith("FedAvg reaches 80% first, in 22 s.")
-    assert "mlp on mnist (iid), with batch size 32, learning rate 0.1. The network has 2 workers at 2" in paragraph
+    assert "the mlp model on mnist (iid), with a batch size of 32 and a learning rate of 0.1." in paragraph
+    assert "The network has 2 workers at 2" in paragraph
     ending = "3. Nothing arrived. The labels of oslo leak. Times may be wrong. A setting is unused. A remark."
     assert paragraph.endswith(ending)
     assert "the runs have 1 error" in EXPERIMENT_PLOTS["time_to_target"](comparison).caption.lower()
@@ -164,10 +165,10 @@ def test_main_only_writes_the_latex_file_and_its_figures(tmp_path: Path) -> None
     images = re.findall(r"\\includegraphics\{(.+)\}", source)
     assert images == ["column/over_time", "column/time_to_target", "column/speedups"]
     expected = {f"{image}.{suffix}" for image in images for suffix in ("pdf", "png", "txt")}
-    written = {str(path.relative_to(out_dir)) for path in out_dir.rglob("*.*")}
+    written = {str(path.relative_to(out_dir)) for path in out_dir.rglob("[!.]*.*")}
     assert written == {"results.tex", "setup.txt", *expected} and count == len(written)
     assert source.count(escape_latex((out_dir / "setup.txt").read_text().strip())) == 1
-    assert source.count(r"\caption{") == 4 and r"\textbf{FedAvg} & " in source
+    assert source.count(r"\caption{") == 5 and r"\textbf{FedAvg} & " in source
 
 
 @needs_latex

@@ -138,8 +138,8 @@ def test_normalising_makes_raw_units_learnable(tmp_path, monkeypatch):
     assert results.summary["reached"].all()
     final = results.metrics.groupby(["algorithm", "node"])["accuracy"].last()
     (note,) = (caveat for caveat in Comparison(results.records).caveats if caveat.kind == "sites")
-    assert f"alone: lima {final['local', 'w2']:.1%}, oslo" in note.text
-    assert f"together, with FedAvg: {final['fedavg', 'server']:.1%}" in note.text
+    assert f"alone is {final['local', 'w2']:.1%} at lima and" in note.text
+    assert f"{final['fedavg', 'server']:.1%} together with FedAvg" in note.text
 
 
 def test_advice_on_graphs_names_only_algorithms_that_accept_one(tmp_path):

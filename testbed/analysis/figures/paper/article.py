@@ -1,4 +1,4 @@
-"""One LaTeX file with the main figures, the table, and the paragraph on the result, the setup and the caveats."""
+"""One LaTeX file with the main figures, the tables, and the paragraph on the result, the setup and the caveats."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.exports import format_comparison_table, format_sweep_table
 from testbed.analysis.figures.drawing.paper_layout import COLUMN_WIDTH, PAGE_WIDTH
 from testbed.analysis.figures.paper.render import EXPERIMENT_PLOTS, PlotFunction, save_plots
+from testbed.analysis.figures.paper.settings_table import format_settings_tables
 from testbed.analysis.figures.sweeps.sweep import plot_sweep
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import describe_setup
@@ -28,7 +29,7 @@ _PREAMBLE = r"""% Compile this file with pdflatex, or \input it with this direct
   \usepackage{graphicx}
   \IfFileExists{booktabs.sty}{\usepackage{booktabs}}{}
   \setlength{\columnsep}{0.25in}
-  \makeatletter \def\fps@figure{!ht} \def\fps@table{!ht} \makeatother
+  \makeatletter \def\fps@figure{!ht} \def\fps@table{!ht} \setlength{\@fptop}{0pt} \makeatother
   \begin{document}
   \def\finishresults{\end{document}}
 \fi
@@ -41,6 +42,7 @@ def write_article(comparison: Comparison, out_dir: Path) -> list[Path]:
     paths, floats = _save_figures(plots, out_dir, is_wide=False)
     if comparison.costs:
         floats.append(format_comparison_table(comparison))
+    floats += format_settings_tables([comparison.results])
     return paths + _write_text(format_paragraph(comparison), floats, out_dir, "twocolumn")
 
 
@@ -50,6 +52,7 @@ def write_sweep_article(sweep: SweepSummary, configs: Sequence[Results], out_dir
     plots = {"sweep": partial(plot_sweep, sweep, configs)}
     paths, floats = _save_figures(plots, out_dir, is_wide=has_panels or sweep.winners_only)
     floats.append(format_sweep_table(sweep))
+    floats += format_settings_tables(configs)
     paragraph = format_paragraph(describe_setup(sweep, configs))
     return paths + _write_text(paragraph, floats, out_dir, "onecolumn")  # two would defer the table to another page
 

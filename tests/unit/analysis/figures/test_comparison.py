@@ -165,11 +165,13 @@ def test_caption_describes_setup(tmp_path: Path) -> None:
     RunDir.for_run(tmp_path, make_run_spec("ssgd", 9)).fail("out of memory")
     (tmp_path / "demo/ssgd/seed=2/fidelity.json").write_text('{"degraded": true}')
     results = load_results(tmp_path, "demo")
-    assert format_setup(results).replace("\N{EN DASH}", "-").split(". ")[:4] == [
-        "The workers train mlp on mnist (iid), with batch size 32, learning rate 0.1",
-        "The network has 2 workers at 2 sites (star), with 10-100 Mbit/s, RTT to the server 20-40 ms",
-        "Times are measured in virtual time on an emulated network with Linux TCP "
-        "(cubic, slow start after idle, buffers sized for the path), with modelled compute 40 ms/step, slowdown 1-3x",
+    assert format_setup(results).replace("\N{EN DASH}", "-").split(". ")[:6] == [
+        "The workers train the mlp model on mnist (iid), with a batch size of 32 and a learning rate of 0.1",
+        "The network has 2 workers at 2 sites (star), "
+        "with a bandwidth of 10-100 Mbit/s and a round-trip time to the server of 20-40 ms",
+        "Times are measured in virtual time on an emulated network with Linux TCP",
+        "Connections use Cubic congestion control, slow start after idle and buffers sized for the path",
+        "The workers have a modelled time of 40 ms per step and a slowdown factor of 1-3",
         "The runs use seeds 1-3",
     ]
     assert list_warnings(results) == [

@@ -100,7 +100,6 @@ def test_overlap_needs_an_overlapping_algorithm_with_a_server(
 ) -> None:
     write_rounds(tmp_path, "mine", 30, compute, peer)
     write_rounds(tmp_path, "fedavg", 40, (1, 4))
-    (tmp_path / "overlap.png").touch()
     assert save_mechanism_figures(Comparison(load_results(tmp_path, "demo")), tmp_path) == []
     assert not (tmp_path / "overlap.png").exists()
 

@@ -45,7 +45,11 @@ def test_sweep_caption_gives_ranges_and_no_advice(tmp_path: Path) -> None:
         configs.append(({"rate": f"{rate} Mbit/s"}, replace(results, specs=specs)))
     figure = plot_sweep(summarise_sweep("x", configs), [results for _, results in configs])
     caption = f"{figure.caption} {figure.setup}".replace("\N{EN DASH}", "-")
-    ranges = ("(star), with 2-200 Mbit/s", "batch size 16-64, learning rate 1e-05-0.1", "a 2-200 MB model")
+    ranges = (
+        "(star), with a bandwidth of 2-200 Mbit/s",
+        "batch size of 16-64 and a learning rate of 1e-05-0.1",
+        "a 2-200 MB model",
+    )
     for part in ("bandwidth (2 to 200 Mbit/s)", *ranges):
         assert part in caption
     assert "not calibrated" in caption

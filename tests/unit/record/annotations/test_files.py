@@ -7,9 +7,11 @@ import pytest
 
 import testbed as tb
 from testbed.record.annotations.calibration import Calibration, write_calibration
+from testbed.record.annotations.descriptions import AlgorithmDescription, write_descriptions
 from testbed.record.annotations.files import FILES, SHARED_FILES, hash_annotations
 from testbed.record.annotations.scale_error import ScaleEstimate, write_scale_errors
 from testbed.record.annotations.seed_plan import SeedPlan, write_seed_plan
+from testbed.record.annotations.selection import Selection, write_selection
 from testbed.record.caveat import Caveat, write_caveats
 from testbed.runner.reporting.comparison import write_report
 from testbed.runner.reporting.report_cache import record_report, restore_report
@@ -54,6 +56,8 @@ CHANGES = {
     "tuning.json": lambda root: edit(root / "tuning.json", '"validation": 0.', '"validation": 0.3'),
     "trials.csv": lambda root: (root / "trials.csv").unlink(),
     "learning_rates.json": remove_tuning,
+    "descriptions.json": lambda root: write_descriptions(root, {"mine": AlgorithmDescription("Doe, 2030")}),
+    "selection.json": lambda root: write_selection(root, Selection({"fedavg": (2,)})),
     "tuned.json": lambda root: (root / "tuned.json").unlink(),
 }
 
@@ -98,7 +102,7 @@ def test_outputs_agree_after_each_change(matrix, tmp_path, monkeypatch):
     root = tmp_path / "results/pair"
     configurations = sorted(root.glob("*=*")) or [root]
     assert update_report(root)
-    beside_runs = {file.name for directory in (root, *configurations) for file in directory.glob("*.json")}
+    beside_runs = {file.name for directory in (root, *configurations) for file in directory.glob("[!.]*.json")}
     assert beside_runs <= set(FILES) == CHANGES.keys()
 
     page = f"{configurations[0].relative_to(root.parent)}/"

@@ -1,0 +1,51 @@
+"""The references and default settings of custom algorithms, stored so that showing results runs no user code."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from testbed.api import Algorithm
+from testbed.record.json_file import read_optional, write_optional
+from testbed.spec.serialisation import deserialise
+
+FILE = "descriptions.json"
+
+
+@dataclass(frozen=True)
+class AlgorithmDescription:
+    """What an algorithm's class declares."""
+
+    reference: str = ""
+    is_reconstructed: bool = False
+    defaults: dict[str, Any] = field(default_factory=dict)
+    """Default values of the hyperparameters of its paper, except those that are unset or switched off."""
+
+    @classmethod
+    def of(cls, algorithm: type[Algorithm[Any]], kinds: tuple[type, ...] = (int, float, str)) -> AlgorithmDescription:
+        """Describe a class, with its defaults of these types."""
+        defaults = {}
+        for item in fields(algorithm.Hyper):
+            is_set = type(item.default) in kinds or item.default is True
+            if item.init and is_set and not algorithm.is_extension(item.name):
+                defaults[item.name] = item.default
+        return cls(str(algorithm.reference), algorithm.status == "reconstructed", defaults)
+
+
+def write_descriptions(root: Path, descriptions: Mapping[str, AlgorithmDescription]) -> None:
+    """Update the descriptions of some labels in an experiment directory, and keep those of the others."""
+    merged = {**read_descriptions(root), **descriptions}
+    write_optional(root / FILE, {key: item for key, item in merged.items() if item != AlgorithmDescription()}, {})
+
+
+def read_descriptions(root: Path) -> dict[str, AlgorithmDescription]:
+    """Read the descriptions by label.
+
+    Raises:
+        UserError: If the file is corrupt or incompatible.
+    """
+    parse = partial(deserialise, dict[str, AlgorithmDescription])
+    return read_optional(root / FILE, parse, default={}, fix="run the experiment again")
