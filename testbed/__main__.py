@@ -1,5 +1,25 @@
-"""Entry point for `python -m testbed`."""
+"""Entry point of the `testbed` command and of `python -m testbed`."""
 
-from testbed.cli import main
+import os
+import sys
 
-main()
+
+def _is_command() -> bool:
+    """Return whether the interpreter was started for the command, rather than for a program that calls it."""
+    num_leading = len(sys.orig_argv) - len(sys.argv) + 1
+    programs = [argument for argument in sys.orig_argv[1:num_leading] if not argument.startswith("-")]
+    return list(map(os.path.basename, programs)) == ["testbed"]
+
+
+def main() -> None:
+    """Run the command with the hash seed of the runs, which may be forked from it."""
+    if os.environ.get("PYTHONHASHSEED") != "0" and "run" in sys.argv and _is_command():
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], {**os.environ, "PYTHONHASHSEED": "0"})
+
+    from testbed import cli  # after the restart, which would repeat the imports
+
+    cli.main()
+
+
+if __name__ == "__main__":
+    main()

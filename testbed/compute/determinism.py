@@ -55,8 +55,9 @@ def describe_arithmetic(arithmetic: str) -> str:
 
 
 def get_deterministic_env(arithmetic: str = NATIVE) -> dict[str, str]:
-    """Return environment variables that fix the instruction set, summation order and thread count."""
+    """Return environment variables that fix the instruction set, summation order, thread count and hash seed."""
     env = dict.fromkeys(("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS", "VECLIB_MAXIMUM_THREADS"), "1")
+    env["PYTHONHASHSEED"] = "0"
     env["MKL_CBWR"] = "AUTO" if arithmetic == NATIVE else "COMPATIBLE"
     if (name := get_instruction_set(arithmetic)).startswith("avx"):  # the libraries obey these without checking the CPU
         env |= {"ATEN_CPU_CAPABILITY": name, "ONEDNN_MAX_CPU_ISA": "ALL" if arithmetic == NATIVE else "AVX2"}

@@ -91,7 +91,7 @@ class ComputeService:
         self._leader = subprocess.Popen(
             [*(IDLE_PREFIX if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, fds)],
             pass_fds=[*fds, *recorder_fds],
-            env={**build_child_env(), **get_deterministic_env(arithmetic), "PYTHONHASHSEED": "0", **extra_env},
+            env={**build_child_env(), **get_deterministic_env(arithmetic), **extra_env},
             stdin=subprocess.DEVNULL,
             process_group=0,  # only the main process handles SIGINT; it then closes the sockets
         )

@@ -8,6 +8,8 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, chdir, contextmanager
 from functools import cache
+from importlib.abc import Loader, MetaPathFinder
+from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -19,6 +21,8 @@ from testbed.usercode.observation import forget_loaded_code, is_loaded_code_curr
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import find_spec, locate_package
 
+MODULE_PREFIX = "user:"
+"""Start of the name of a module that is imported by its path."""
 MAX_CHOICES = 40
 """Maximum number of a module's functions that an error message lists."""
 _function_scopes: list[Scope] = []
@@ -49,7 +53,7 @@ def import_file(path: Path) -> ModuleType:
     """
     code = _compile_file(path)
     scope = _get_scope(path, "")
-    module = ModuleType(f"user:{path}")
+    module = ModuleType(_name_module(path))
     module.__file__ = str(path)
     module.__package__, _ = locate_package(path)  # for relative imports
     vars(module)["__builtins__"] = make_builtins(scope)
@@ -62,6 +66,25 @@ def import_file(path: Path) -> ModuleType:
         del sys.modules[module.__name__]
         raise UserCodeError(format_import_error(path, error)) from error
     return module
+
+
+def _name_module(path: Path) -> str:
+    """Return a name without dots, since pickle would look for a parent package."""
+    return MODULE_PREFIX + str(path).replace("%", "%25").replace(".", "%2E")
+
+
+class _FileFinder(MetaPathFinder, Loader):
+    """Import hook for the names of `_name_module`, with which a spawned process unpickles the user's functions."""
+
+    def find_spec(self, fullname: str, path: object, target: object = None) -> ModuleSpec | None:
+        return ModuleSpec(fullname, self) if fullname.startswith(MODULE_PREFIX) else None
+
+    def exec_module(self, module: ModuleType) -> None:
+        path = module.__name__.removeprefix(MODULE_PREFIX).replace("%2E", ".").replace("%25", "%")
+        sys.modules[module.__name__] = import_file(Path(path))
+
+
+sys.meta_path.append(_FileFinder())
 
 
 def _compile_file(path: Path) -> Any:
@@ -126,6 +149,20 @@ def call_user_function(name: str, action: str, *args: Any) -> Any:
             return function(*args)
     except (Exception, SystemExit) as error:
         raise UserCodeError(format_call_error(name, action, error)) from error
+
+
+@contextmanager
+def keep_torch_settings() -> Iterator[None]:
+    """Restore PyTorch's gradient mode and default dtype after a block, which may be the first to import it."""
+    torch = sys.modules.get("torch")
+    settings = torch and (torch.is_grad_enabled(), torch.get_default_dtype())
+    try:
+        yield
+    finally:
+        if torch := sys.modules.get("torch"):
+            has_gradients, dtype = settings or (True, torch.float32)
+            torch.set_grad_enabled(has_gradients)
+            torch.set_default_dtype(dtype)
 
 
 def unload() -> None:

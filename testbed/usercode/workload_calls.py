@@ -1,7 +1,8 @@
 """Calls of a workload's loader, model, loss and metrics outside a run.
 
-They are not confined, because a loader owns its files. The exception is a module whose mere import would change an
-existing file, such as a training script without a main guard. A confined trial import finds those.
+They are made in a child process, so that they cannot disturb the caller. They are not confined, because a loader owns
+its files. The exception is a module whose mere import would change an existing file, such as a training script without
+a main guard. A confined trial import finds those.
 """
 
 from __future__ import annotations
@@ -16,16 +17,9 @@ from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from testbed.breakpoints import skip_breakpoints
-from testbed.confinement.context import PROCESS, announce_user_code, is_confined, note_unconfined
-from testbed.confinement.execution import (
-    ModuleResult,
-    call_confined,
-    call_outside,
-    call_unconfined,
-    find_refusal,
-    run_confined,
-    run_unconfined,
-)
+from testbed.confinement.context import PROCESS, announce_user_code, note_unconfined
+from testbed.confinement.execution import CALL_TIMEOUT, call_confined, call_outside, call_unconfined, find_refusal
+from testbed.confinement.messages import pack_outcome, unpack_outcome
 from testbed.confinement.ownership import list_nearby_paths
 from testbed.errors import UserError
 from testbed.usercode.errors import UserCodeError
@@ -33,9 +27,8 @@ from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.loader import load_function, observe
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.observation import ignore_data_files
-from testbed.usercode.output_settings import keep_output_settings
 from testbed.usercode.reference import Reference
-from testbed.usercode.search import build_child_env
+from testbed.usercode.workload_process import STATE, call_in_child
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -62,24 +55,55 @@ def guards_imports() -> bool:
 
 def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
-    if is_confined():
-        result: T = call_outside(partial(call_workload_code, names, function, *args, **kwargs))
-        return result
-    if _needs_confinement(names):
-        return call_confined(function, *args, **kwargs)
-    with keep_output_settings():
-        return call_unconfined(function, *args, **kwargs)
+    call = partial(function, *args, **kwargs)
+    if any(map(_is_code, names)):
+        return call_outside(_delegate, names, call, CALL_TIMEOUT)
+    return call_outside(call_unconfined, call)
 
 
-def run_workload_module(names: Sequence[str], module: str, arguments: Sequence[str], timeout: float) -> ModuleResult:
-    """Do the same as `call_workload_code` for `python -m module`, and capture its output."""
-    if is_confined():
-        return call_outside(run_workload_module, names, module, arguments, timeout)
-    run = run_confined if _needs_confinement(names) else run_unconfined
-    return run(module, arguments, env=build_child_env(), timeout=timeout)
+def call_model_code(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
+    """Like `call_workload_code`, for a function that imports PyTorch, which would make later forks expensive."""
+    if "torch" in sys.modules and not any(map(_is_code, names)):
+        return call()
+    return call_outside(_delegate, names, call, timeout)
 
 
-def _needs_confinement(names: Iterable[str]) -> bool:
+def _is_code(name: str) -> bool:
+    reference = Reference.parse(name)
+    return bool(reference.module) or reference.source.endswith(".py")
+
+
+def _delegate(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
+    if STATE.ask_parent is not None:  # this is the child
+        return _confine_if_needed(names, call)
+    served = partial(_serve, names, call, guards_imports(), PROCESS.unconfined_files)
+    description = " or ".join(filter(_is_code, names)) or "the model"
+    outcome, files, refusal = call_in_child(description, served, timeout)
+    PROCESS.refusal = PROCESS.refusal or refusal
+    for file in files or ():
+        note_unconfined(file)
+    result: T = unpack_outcome(outcome)
+    return result
+
+
+def _serve(
+    names: Sequence[str], call: Callable[[], object], is_guarded: bool, unconfined_files: set[Path] | None
+) -> tuple[bytes, set[Path] | None, str]:
+    """Return the outcome of a call, the files that should have been confined, and why they were not."""
+    _GUARDS_IMPORTS.set(is_guarded)
+    PROCESS.unconfined_files = unconfined_files
+    outcome = pack_outcome(partial(_confine_if_needed, names, call))
+    return outcome, unconfined_files, PROCESS.refusal
+
+
+def _confine_if_needed(names: Iterable[str], call: Callable[[], T]) -> T:
+    if needs_confinement(names):
+        return call_confined(call)
+    return call()
+
+
+def needs_confinement(names: Iterable[str]) -> bool:
+    """Return whether the import of some references would change a file that the current command must leave alone."""
     return guards_imports() and any(map(_import_changes_files, names))
 
 
@@ -143,7 +167,7 @@ def _watch_import(name: str, file: Path) -> None:
     paths = [path for path in list_nearby_paths([file, Path.cwd()]) if path.is_file() and path.suffix != ".pyc"]
     stamps = list(map(get_file_stamp, paths))
     # The call that follows reports any error.
-    with suppress(UserCodeError), keep_output_settings(), redirect_stdout(io.StringIO()):
+    with suppress(UserCodeError), redirect_stdout(io.StringIO()):
         _import(name)
     if stamps != list(map(get_file_stamp, paths)):
         note_unconfined(file)

@@ -24,6 +24,7 @@ from testbed.workload.label_flip import can_flip
 from testbed.workload.layout import check_built_in_model
 from testbed.workload.partition.class_counts import check_metric
 from testbed.workload.partition.placement import GroupPlacement, Locations
+from testbed.workload.partition.sample_order import CHANGED_SAMPLES, REMEDY, check_partition_holds, divides_by_label
 from testbed.workload.partition.shards import find_placement, partition_dataset
 from testbed.workload.task import (
     TaskError,
@@ -98,7 +99,8 @@ def check_workload(workload: Workload) -> tuple[str, str] | None:
     if workload.normalise and (info.lazy or info.kind not in (Modality.IMAGE, Modality.TABLE)):
         return "normalise", "applies only to arrays of images or features; use a transform in the dataset."
     try:
-        report = _get_report(workload)
+        if report := _get_report(workload):
+            check_partition_holds(workload, report.changed_part)
     except DatasetError as error:
         return "data", str(error)
     if not is_user_code(workload.loss) and (labels := _list_void_labels(workload, report)):
@@ -202,10 +204,6 @@ def _format_placement(run: RunSpec, placement: GroupPlacement, groups: Sequence[
     return format_list([f"{names[group]} on {owners[group]}" for group in groups])
 
 
-def _divides_by_label(workload: Workload) -> bool:
-    return not isinstance(workload.partition, str) and "quantity" not in workload.partition
-
-
 def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
     """Find every way in which a run's data or model is not used exactly as given."""
     workload = run.workload
@@ -228,9 +226,12 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
         assignment = _format_placement(run, placement, placement.unmatched)
         text = f"workload.data: data that is not named after a site or worker is placed in order: {assignment}"
         yield Caveat("input", "note", text)
-    if _divides_by_label(workload) and info.lazy and not scores_labels(workload):
+    if divides_by_label(workload) and info.lazy and not scores_labels(workload):
         text = "workload.partition: the samples are divided by labels that differ from the targets of training_step"
         yield Caveat("data", "warning", text, action='check that each sample has its class last, or under "label"')
+    if report and report.changed_part:
+        text = f"workload.data: {CHANGED_SAMPLES}, so runs do not repeat, and test samples may be trained on"
+        yield Caveat("data", "warning", text, action=REMEDY)
     if report:
         for warning in report.warnings:
             yield Caveat("model", "warning", f"workload.model: {warning}")

@@ -9,10 +9,10 @@ import hashlib
 import io
 import json
 import math
-import os
 import sys
 from contextlib import redirect_stderr, redirect_stdout, suppress
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +21,7 @@ import numpy as np
 from testbed.atomic_write import write_atomically
 from testbed.breakpoints import skip_breakpoints
 from testbed.confinement.execution import call_outside
+from testbed.errors import UserError
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.serialisation import deserialise, serialise
@@ -29,7 +30,8 @@ from testbed.usercode.file_references import get_file_stamp
 from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.tracebacks import DEBUG_CHECKS, debug_checks, debug_failed_check
-from testbed.usercode.workload_calls import call_workload_code, run_workload_module
+from testbed.usercode.workload_calls import call_model_code, call_workload_code
+from testbed.usercode.workload_process import stop_child
 from testbed.workload.batch_reader import SAMPLE_SIZE, SECOND_SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import Dataset, DatasetError
 from testbed.workload.datasets.cache import ensure_writable
@@ -48,8 +50,6 @@ NUM_TEST_SAMPLES = 4
 EVAL_BATCH_SIZE = 32
 SUGGESTION_BATCH_SIZE = SECOND_SAMPLE_SIZE
 """A step that passes the checks at this size is accepted, as they refuse only what both sizes confirm."""
-_REPORT_MARKER = "\0report\0"
-"""Separates the report from what the user's code prints."""
 
 
 @dataclass(frozen=True)
@@ -81,6 +81,8 @@ class DryRunReport:
     ignored_labels: tuple[int, ...] = ()
     """Labels that the loss and the scores skip, besides `ignore_index`."""
     notes: tuple[str, ...] = ()
+    changed_part: str = ""
+    """See `Dataset.find_changed_part`."""
 
 
 def run_dry(workload: Workload, device: str = "") -> DryRunReport:
@@ -101,14 +103,17 @@ def _load_or_execute(workload: Workload, device: str) -> DryRunReport:
     if get_layout_path(workload.model, workload.data).exists():
         with suppress(OSError, ValueError, TypeError):
             return _parse_report(_get_report_path(workload, device).read_text())
-    if "torch" in sys.modules:
-        output = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", errors="replace")  # user code may use its buffer
+    output = io.StringIO()
+    try:
         with redirect_stdout(output), redirect_stderr(output):
-            report = call_workload_code(list_workload_code(workload), _execute, workload, device)
-        output.seek(0)
-        _show_output_of_failure(report, output.read())
-    else:
-        report = _execute_in_subprocess(workload, device)
+            report = call_model_code(list_workload_code(workload), partial(_execute, workload, device), BUILD_TIMEOUT)
+    except UserError as error:  # the process ended or timed out
+        _show_output(output.getvalue())
+        return DryRunReport(str(error), "model")
+    if report.device != "cpu":
+        stop_child()  # it would keep memory of the GPU from the runs
+    if report.error and not DEBUG_CHECKS.get():
+        _show_output(output.getvalue())
     if report.error and DEBUG_CHECKS.get():
         DEBUG_CHECKS.set(False)  # validation may repeat the check
         call_workload_code(list_workload_code(workload), _execute, workload, device, debug=True)
@@ -119,9 +124,9 @@ def _load_or_execute(workload: Workload, device: str) -> DryRunReport:
     return report
 
 
-def _show_output_of_failure(report: DryRunReport, output: str) -> None:
-    """Show what the user's code printed if it failed. Otherwise, the runs show it."""
-    if report.error and output and not DEBUG_CHECKS.get():
+def _show_output(output: str) -> None:
+    """Show what the user's code printed before it failed. Otherwise, the runs show it."""
+    if output:
         print("Last output of the workload's test:", *output.splitlines()[-10:], sep="\n", file=sys.stderr)
 
 
@@ -142,20 +147,6 @@ def _get_report_path(workload: Workload, device: str) -> Path:
 def _parse_report(text: str) -> DryRunReport:
     report: DryRunReport = deserialise(DryRunReport, json.loads(text))
     return report
-
-
-def _execute_in_subprocess(workload: Workload, device: str = "") -> DryRunReport:
-    arguments = [json.dumps(serialise(workload)), device]
-    result = run_workload_module(list_workload_code(workload), "testbed.workload.dry_run", arguments, BUILD_TIMEOUT)
-    if result.timed_out:
-        return DryRunReport(f"{workload.model}: building the model timed out after {BUILD_TIMEOUT:g} s", "model")
-    output, _, rest = result.stdout.decode(errors="replace").partition(_REPORT_MARKER)
-    if rest:
-        report = _parse_report(rest.partition("\n")[0])
-        _show_output_of_failure(report, output)
-        return report
-    reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
-    return DryRunReport(f"{workload.model} cannot be built for {workload.data}: {reason}", "model")
 
 
 def _execute(workload: Workload, device: str = "", *, debug: bool = False) -> DryRunReport:
@@ -212,6 +203,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
             corrections.append("did not score predictions that have several rows per sample")
         findings = check_scores(backend, reader)
         warnings += [*findings.warnings, *iter_state_warnings(step, sample)]
+        changed_part = data.find_changed_part() if data else ""
         is_unscored = step.task is None and not step.is_explicit and device == "cpu"
         suggestion = _suggest_step(workload, data, backend.module) if is_unscored else ""
     shapes = {name: tuple(parameter.shape) for name, parameter in backend.parameters.items()}
@@ -232,6 +224,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         rescorings=tuple(findings.rescorings),
         ignored_labels=tuple(findings.ignored_labels),
         notes=tuple(findings.notes),
+        changed_part=changed_part,
     )
 
 
@@ -272,15 +265,3 @@ def _summarise_parameters(backend: TorchBackend) -> str:
     if backend.buffers.frozen_norms:
         summary += f"; batch norm layers with frozen statistics: {len(backend.buffers.frozen_norms)}"
     return summary
-
-
-def main() -> None:
-    """Print the report for the workload and the device on the command line."""
-    with os.fdopen(os.dup(1), "w") as output:  # the user's code may redirect standard output
-        report = _execute(deserialise(Workload, json.loads(sys.argv[1])), sys.argv[2])
-        sys.stdout.flush()
-        print(_REPORT_MARKER + json.dumps(serialise(report)), file=output)
-
-
-if __name__ == "__main__":
-    main()

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-import sys
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from itertools import accumulate, pairwise
 from pathlib import Path
 
@@ -21,19 +20,17 @@ from testbed.spec.serialisation import deserialise, serialise
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe
-from testbed.usercode.workload_calls import call_workload_code
+from testbed.usercode.workload_calls import call_model_code
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES
-from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.layout import (
-    EXIT_USER_ERROR,
+    BUILD_TIMEOUT,
     count_parameters,
     get_layout,
     get_layout_path,
     identify_code,
     list_shapes,
-    run_builder,
 )
 from testbed.workload.models.registry import MODELS
 
@@ -60,11 +57,7 @@ def _read_layers(workload: Workload) -> list[Layer]:
         return _list_mlp_layers(workload)
     path = _get_path(workload)
     if not path.exists():
-        if "torch" in sys.modules:
-            call_workload_code(list_workload_code(workload), _store_layers, workload, path)
-        else:
-            arguments = ["testbed.workload.layers", json.dumps(serialise(workload)), str(path)]
-            run_builder(arguments, workload.model, workload.data, workload.functions.values())
+        call_model_code(list_workload_code(workload), partial(_store_layers, workload, path), BUILD_TIMEOUT)
     return list(deserialise(list[Layer], json.loads(path.read_text())))
 
 
@@ -172,11 +165,3 @@ def _store_layers(workload: Workload, path: Path) -> None:
             layers = trace_layers(backend.module, forward, SAMPLE_SIZE)
     with ensure_writable(path.parent):
         write_atomically(path, json.dumps(serialise(layers)))
-
-
-if __name__ == "__main__":
-    try:
-        _store_layers(deserialise(Workload, json.loads(sys.argv[1])), Path(sys.argv[2]))
-    except (UserCodeError, DatasetError) as error:
-        print(error, file=sys.stderr)
-        sys.exit(EXIT_USER_ERROR)

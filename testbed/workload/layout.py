@@ -9,11 +9,12 @@ from __future__ import annotations
 import hashlib
 import json
 import math
-import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from pathlib import Path
+from typing import Any
 
 from testbed.api import Tensor
 from testbed.atomic_write import write_atomically
@@ -22,21 +23,17 @@ from testbed.confinement.execution import call_outside
 from testbed.paths import get_cache_dir
 from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
-from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import observe
 from testbed.usercode.manifest import Manifest
-from testbed.usercode.workload_calls import call_workload_code, run_workload_module
+from testbed.usercode.workload_calls import call_model_code
 from testbed.workload.backends.numpy_mlp import HIDDEN_SIZES, get_mlp_layout
-from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.models.registry import MODELS, build_model
 
 BUILD_TIMEOUT = 1800.0
 """Timeout for importing PyTorch and building a model, which may involve a download, in seconds."""
-EXIT_USER_ERROR = 3
-"""Subprocess exit code indicating that the last line of stderr is a user-facing error message."""
 _PUBLIC_NAMES = {
     "residual": "way", "lstm": "memory", "head": "scores", "norm1": "before_attention",
     "qkv": "asked", "proj": "attended", "norm2": "before_layer", "mlp": "layer", "norm": "last",
@@ -83,10 +80,8 @@ def get_layout(model: str, data: str) -> tuple[Tensor, ...]:
         return get_mlp_layout(model, get_dataset_info(data))
     path = get_layout_path(model, data)
     if not path.exists():
-        if "torch" in sys.modules:
-            call_workload_code(_list_code(model, data), _compute_layout, model, data, path)
-        else:
-            _compute_in_subprocess(model, data, path)
+        names = list_workload_code(Workload(data, model, 2, lr=0.1))
+        call_model_code(names, partial(_compute_layout, model, data, path), BUILD_TIMEOUT)
         # Building the model may have revealed more files that its layout depends on.
         final_path = get_layout_path(model, data)
         with suppress(FileNotFoundError):  # another process moved it first
@@ -114,26 +109,6 @@ def identify_code(model: str) -> bytes:
     return read_sources([Path(__file__).parent / "models" / f"{MODELS[model].factory.partition(':')[0]}.py"])
 
 
-def _list_code(model: str, data: str) -> list[str]:
-    return list_workload_code(Workload(data, model, 2, lr=0.1))
-
-
-def _compute_in_subprocess(model: str, data: str, path: Path) -> None:
-    run_builder(["testbed.workload.layout", model, data, str(path)], model, data)
-
-
-def run_builder(arguments: list[str], model: str, data: str, functions: Iterable[str] = ()) -> None:
-    """Run a module that builds a model, and may call further `functions`. Raise `UserCodeError` if it fails."""
-    result = run_workload_module([*_list_code(model, data), *functions], arguments[0], arguments[1:], BUILD_TIMEOUT)
-    if result.timed_out:
-        raise UserCodeError(f"{model}: building the model timed out after {BUILD_TIMEOUT:g} s")
-    if result.returncode == EXIT_USER_ERROR:
-        raise UserCodeError(result.stderr.splitlines()[-1])
-    if result.returncode:
-        reason = (result.stderr.strip() or f"the process exited with code {result.returncode}").splitlines()[-1]
-        raise UserCodeError(f"{model} cannot be built for {data}: {reason}")
-
-
 @skip_breakpoints()
 def _compute_layout(model: str, data: str, path: Path) -> None:
     from torch.nn.parameter import is_lazy
@@ -144,13 +119,18 @@ def _compute_layout(model: str, data: str, path: Path) -> None:
     from testbed.workload.seeding import seed_global_rngs
 
     info = get_dataset_info(data)
+
+    def read_sample() -> tuple[Any, Any]:
+        return BatchReader(Workload(data, model, 2, lr=0.1), info, load_dataset(data)).read_sample()
+
     with observe(), seed_global_rngs(0):
+        if info.lazy and is_user_code(model):
+            read_sample()  # calls the loader, which may set a global for the factory
         net = build_model(model, info)
         prepare_precision(net)
         check_parameters(model, net)
         if any(map(is_lazy, net.parameters())):
-            sample = BatchReader(Workload(data, model, 2, lr=0.1), info, load_dataset(data)).read_sample()
-            net = TorchBackend(model, info, 0, sample=sample).module
+            net = TorchBackend(model, info, 0, sample=read_sample()).module
     store_layout(model, {name: tuple(p.shape) for name, p in net.named_parameters() if p.requires_grad}, path)
 
 
@@ -164,13 +144,3 @@ def store_layout(model: str, shapes: Mapping[str, tuple[int, ...]], path: Path) 
         start += math.prod(shape)
     with ensure_writable(path.parent):
         write_atomically(path, json.dumps(layout))
-
-
-if __name__ == "__main__":
-    import torch  # noqa: F401  so that `get_layout` computes layouts in this process
-
-    try:
-        _compute_layout(sys.argv[1], sys.argv[2], Path(sys.argv[3]))
-    except (UserCodeError, DatasetError) as error:
-        print(error, file=sys.stderr)
-        sys.exit(EXIT_USER_ERROR)

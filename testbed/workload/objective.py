@@ -29,6 +29,7 @@ from testbed.workload.layout import get_layout, get_layout_path
 from testbed.workload.optimiser import Optimiser, skips_unused
 from testbed.workload.partition.iid_sampling import BatchSampler, Indices
 from testbed.workload.partition.placement import Locations
+from testbed.workload.partition.sample_order import CHANGED_SAMPLES, REMEDY, check_partition_holds
 from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.per_worker_eval import Scores, ScoreSums, Strata
 from testbed.workload.seeding import get_step_seed, seed_global_rngs
@@ -81,6 +82,7 @@ class Objective:
         self.data: Dataset = subsample_test_set(dataset)
         """Dataset. In a tuning trial, the validation split replaces the test set."""
         self._info = resolve_task(workload)
+        self._check_sample_order()
         self._accepts_single: bool | None = None
         """Whether the model can be evaluated on a batch of one sample, once that is known."""
         self.reader = BatchReader(workload, self._info, self.data)
@@ -103,6 +105,14 @@ class Objective:
         if workload.training_step and isinstance(workload.partition, str) and not self._torch_net.step.scores_labels:
             partition_info = replace(partition_info, has_labels=False)
         self.strata = Strata(workload.partition, partition_info, self.data, self.parts)
+
+    def _check_sample_order(self) -> None:
+        """Compare the loader's samples with the cached ones, since this may be another machine or a later day."""
+        if self.workload.partition == "iid" and "inputs" not in self._info.checksums:
+            return  # reading would advance the dataset's own RNG
+        if changed_part := self.data.find_changed_part():
+            check_partition_holds(self.workload, changed_part)
+            warnings.warn(f"{self.workload.data}: {CHANGED_SAMPLES}; {REMEDY}", stacklevel=1)
 
     @classmethod
     def from_run(cls, run: RunSpec) -> Self:

@@ -119,7 +119,7 @@ def start_agent(
     profile: Profile, join_timeout: float, max_silence: float, arithmetic: str = NATIVE
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Start this host's agent, and make sure that it has exited afterwards."""
-    env = {**build_child_env(), **get_deterministic_env(arithmetic), "PYTHONHASHSEED": "0"}
+    env = {**build_child_env(), **get_deterministic_env(arithmetic)}
     env["PYTORCH_NVML_BASED_CUDA_CHECK"] = "1"  # otherwise, a query of the GPUs prevents their use after a fork
     with tempfile.TemporaryDirectory(prefix="wan-testbed-host-", ignore_cleanup_errors=True) as workdir:
         config = AgentConfig(profile, workdir, os.getpid(), join_timeout, max_silence)

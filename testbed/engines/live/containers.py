@@ -39,7 +39,7 @@ WARMUP_TIMEOUT = 100.0
 """Timeout in seconds for one batch of containers to load PyTorch and the dataset."""
 ENVIRONMENT = {
     "PYTHONPATH": PROJECT_DIR, "XDG_CACHE_HOME": CACHE_DIR, "HOME": "/tmp",
-    "PYTHONDONTWRITEBYTECODE": "1", "PYTHONHASHSEED": "0",
+    "PYTHONDONTWRITEBYTECODE": "1",
     "PYTHONSAFEPATH": "1",  # keep the image's working directory from shadowing the project
 }  # fmt: skip
 VERSION_SCRIPT = """

@@ -40,7 +40,7 @@ class Session(RunProcess):
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
         command = [*build_isolated_command("testbed.engines.live.session"), self._write_config(config)]
         env = {**os.environ, **get_deterministic_env(run.torch.arithmetic)}
-        env.update(PYTHONHASHSEED="0", PYTHONUNBUFFERED="1", TMPDIR=str(self.workdir))
+        env.update(PYTHONUNBUFFERED="1", TMPDIR=str(self.workdir))
         self._spawn([*command, str(handles.request_fd)], env, (handles.request_fd,))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, TypeAlias
 
@@ -80,6 +80,8 @@ class Dataset:
     """ID of each training sample's unit, such as the patient, whose samples are held out together."""
     class_labels: Array | None = None
     """The loader's label for each class, such as a one-hot vector, if the label arrays hold its index instead."""
+    find_changed_part: Callable[[], str] = lambda: ""
+    """Function that returns "labels" or "inputs" if a lazy dataset's differ from those that were cached."""
 
     @property
     def is_text(self) -> bool:
@@ -159,6 +161,8 @@ class DatasetInfo:
     """Class that the workload's binary metrics score, if not the default."""
     objects_digest: str = ""
     """Digest of the tensors inside batches that are objects, such as graphs; empty if there are none."""
+    checksums: dict[str, tuple[float, ...]] = field(default_factory=dict, hash=False)
+    """Checksums of a lazy dataset; see `testbed.workload.datasets.user.checksums`."""
 
     @property
     def num_outputs(self) -> int:

@@ -8,6 +8,8 @@ from typing import Any
 
 import numpy as np
 
+from testbed.workload.datasets.base import Array
+
 TARGET_KEYS = ("labels", "label", "targets", "target", "y")
 """Keys of the target in a dict batch, in order of precedence."""
 MASK_KEYS = ("mask", "masks")
@@ -54,3 +56,19 @@ def map_leaves(function: Callable[[Any], Any], value: Any) -> Any:
     if type(value) in (list, tuple):
         return type(value)(map_leaves(function, item) for item in value)
     return function(value)
+
+
+def _is_dense_tensor(value: Any) -> bool:
+    import torch
+
+    return isinstance(value, torch.Tensor) and value.layout == torch.strided and not value.is_nested
+
+
+def to_array(value: Any) -> Array | None:
+    """Return a tensor as an array, or None for any other value."""
+    if isinstance(value, np.ndarray):
+        return value if value.dtype.kind in "biuf" else None
+    if not _is_dense_tensor(value):
+        return None
+    array: Array = (value.float() if value.is_floating_point() else value).detach().cpu().numpy()
+    return array

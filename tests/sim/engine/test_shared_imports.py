@@ -112,14 +112,14 @@ def read_tables(directory):
         ("", "", None, ["engine=sim"], True),
         ("digits", "./sites.csv:label", "sim", [], True),
         ("mlp", "./net.py:Net", "sim", [], True),
-        ("digits", "./load.py:load", "sim", [], False),
-        ("seeds:", "matrix: {workload.data: [digits, 'lab.sets:load']}\nseeds:", "sim", [], False),
-        ("", "", "sim", ["workload.data=./load.py:load"], False),
-        ("", "", "sim", ["workload={data: ./load.py:load}"], False),
+        ("digits", "./load.py:load", "sim", [], True),
+        ("seeds:", "matrix: {workload.data: [digits, 'lab.sets:load']}\nseeds:", "sim", [], True),
+        ("", "", "sim", ["workload.data=./load.py:load"], True),
+        ("", "", "sim", ["workload={data: ./load.py:load}"], True),
         ("seeds:", "seeds: [", "sim", [], False),
     ],
 )
-def test_only_simulations_without_a_data_loader_share_numpy(project, old, new, engine, settings, expected):
+def test_only_simulations_share_numpy(project, old, new, engine, settings, expected):
     (project / "x.yaml").write_text(EXPERIMENT.replace(old, new))
     assert can_share_numpy(project / "x.yaml", engine, settings) == expected
 

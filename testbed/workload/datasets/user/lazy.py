@@ -5,6 +5,7 @@ The cache holds only indices, labels and groups. Every process that needs sample
 
 from __future__ import annotations
 
+import multiprocessing
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import chdir
 from dataclasses import dataclass, field, replace
@@ -15,7 +16,7 @@ from typing import Any
 import numpy as np
 
 from testbed.usercode.errors import UserCodeError, describe_type, format_call_error
-from testbed.usercode.loader import call_user_function, import_file
+from testbed.usercode.loader import call_user_function, import_file, keep_torch_settings
 from testbed.usercode.observation import ignore_data_files
 from testbed.usercode.open_log import pause_recording
 from testbed.workload.datasets.base import Array, DataCaveat, DatasetError
@@ -183,10 +184,19 @@ def _open_validation(source: LazySource, key: str, value: Any) -> LazySource:
     return split
 
 
+def _allow_process_pools() -> None:
+    """Let a loader start processes as a script does, although multiprocessing has started a simulated run."""
+    process = multiprocessing.current_process()
+    if process.daemon:
+        process.daemon = False
+        multiprocessing.set_start_method(None, force=True)
+
+
 def open_source(name: str) -> LazySource:
     """Import and call a loader with fixed seeds, so that random splits are the same in every process."""
     import_file.cache_clear()
-    with seed_global_rngs(0):
+    _allow_process_pools()
+    with seed_global_rngs(0), keep_torch_settings():
         result = call_user_function(name, f"calling {name.rpartition(':')[2]}")
     if isinstance(result, (tuple, list)) and not _is_sample_list(result):
         result = dict(zip(("train", "test"), result, strict=True))

@@ -5,14 +5,16 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import numpy as np
 
 from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.workload.datasets.base import Array, DataCaveat, Encoding, Modality
-from testbed.workload.datasets.batches import map_leaves, open_objects
+from testbed.workload.datasets.batches import map_leaves, open_objects, to_array
 from testbed.workload.datasets.labels import decode_labels, fold_name, infer_labels, merge_names
+from testbed.workload.datasets.user.checksums import compute_checksums
 from testbed.workload.datasets.user.containers import (
     get_label_attribute,
     identify_samples,
@@ -93,6 +95,7 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
         )
     with seed_global_rngs(0):
         source.caveats += _find_leaks(name, source, arrays)
+    fields["checksums"] = compute_checksums(partial(read_batch, name, source), int(source.offsets[-1]))
     metadata = Metadata(
         kind, shape, num_samples=len(arrays["train_inputs"]), num_groups=len(group_names), group_names=group_names,
         per_site=bool(source.parts[0].site), lazy_size=int(source.offsets[-1]), has_labels=has_labels,
@@ -160,7 +163,7 @@ def _find_leaks(name: str, source: LazySource, arrays: dict[str, Array]) -> list
             sample = open_objects(sample)
             leaves: list[Any] = []
             map_leaves(leaves.append, sample)
-            values = [array for array in map(_to_array, leaves) if array is not None]
+            values = [array for array in map(to_array, leaves) if array is not None]
             num_bytes += sum(array.nbytes for array in values) or MAX_COMPARED_BYTES // NUM_INSPECTED
             split_digests.append(_fingerprint(sample))
             split_inputs.append(values[0] if values else np.zeros(1))
@@ -178,7 +181,7 @@ def _inspect(name: str, source: LazySource, indices: Array, digest: Any) -> tupl
     values = []
     for batch in _iter_batches(name, source, indices[rows]):
         digest.update(_fingerprint(batch))
-        values.append(_to_array(batch[1]))
+        values.append(to_array(batch[1]))
     return rows, values
 
 
@@ -295,27 +298,11 @@ def _iter_batches(name: str, source: LazySource, indices: Array) -> Iterator[tup
         yield batch
 
 
-def _is_dense_tensor(value: Any) -> bool:
-    import torch
-
-    return isinstance(value, torch.Tensor) and value.layout == torch.strided and not value.is_nested
-
-
-def _to_array(value: Any) -> Array | None:
-    """Return a tensor as an array, or None for any other value."""
-    if isinstance(value, np.ndarray):
-        return value if value.dtype.kind in "biuf" else None
-    if not _is_dense_tensor(value):
-        return None
-    array: Array = (value.float() if value.is_floating_point() else value).detach().cpu().numpy()
-    return array
-
-
 def _fingerprint(batch: Any) -> bytes:
     digest = hashlib.sha256()
 
     def update(leaf: Any) -> None:
-        if (array := _to_array(leaf)) is not None:
+        if (array := to_array(leaf)) is not None:
             digest.update(array.tobytes())
         elif isinstance(leaf, (str, int, float)):
             digest.update(repr(leaf).encode())
@@ -325,7 +312,7 @@ def _fingerprint(batch: Any) -> bytes:
 
 
 def _describe_inputs(inputs: Any, target: Any) -> tuple[Modality, tuple[int, ...]]:
-    if (array := _to_array(inputs)) is None:
+    if (array := to_array(inputs)) is None:
         return Modality.STRUCTURED, ()
     if array.dtype.kind == "f" or array.ndim >= 4:
         return Modality.IMAGE if array.ndim == 4 else Modality.TABLE, array.shape[1:]
@@ -336,6 +323,6 @@ def _has_tokens_like(inputs: Any, target: Any) -> bool:
     """Return whether the inputs include integers, other than the target itself, with the shape of the target."""
     leaves: list[Any] = []
     map_leaves(leaves.append, inputs)
-    arrays = [_to_array(leaf) for leaf in leaves if leaf is not target or leaf is inputs]
+    arrays = [to_array(leaf) for leaf in leaves if leaf is not target or leaf is inputs]
     shape = tuple(getattr(target, "shape", ()))
     return len(shape) > 1 and any(a is not None and a.dtype.kind in "iu" and a.shape == shape for a in arrays)

@@ -15,11 +15,16 @@ Tables need no loader (`testbed.workload.datasets.user.table`), and neither does
 from __future__ import annotations
 
 import hashlib
+import random
+import re
 import shlex
 from dataclasses import fields
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 from typing import Any
+
+import numpy as np
 
 from testbed.confinement.context import is_confined
 from testbed.confinement.execution import call_outside
@@ -27,12 +32,15 @@ from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
-from testbed.usercode.loader import call_user_function
+from testbed.usercode.loader import call_user_function, keep_torch_settings
+from testbed.usercode.manifest import Manifest
 from testbed.usercode.reference import Reference
-from testbed.usercode.workload_calls import call_workload_code, guards_imports
+from testbed.usercode.workload_calls import allow_import_changes, call_workload_code, guards_imports
+from testbed.usercode.workload_process import raise_if_interrupted
 from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.char_lm import read_characters
+from testbed.workload.datasets.user.checksums import find_changed_part
 from testbed.workload.datasets.user.dependencies import has_untracked_modules, is_stale, stamp_paths, track_dependencies
 from testbed.workload.datasets.user.lazy import LazyReader, is_lazy
 from testbed.workload.datasets.user.lazy_inspection import inspect_lazy
@@ -49,6 +57,7 @@ _FORMAT = 7
 """Version of the cache format. Entries in other formats are rebuilt."""
 _TABLE_FORMAT = 5
 """The same for tables, whose entries also depend on how the header is found."""
+_IMPORTS_TORCH = re.compile(rb"^\s*(from |import ([\w. ]+, *)*)torch", re.MULTILINE)
 
 
 def get_custom_info(name: str) -> DatasetInfo:
@@ -116,8 +125,8 @@ def refresh_custom(name: str) -> None:
 
 def rebuild_custom(name: str) -> None:
     """Rebuild the cached dataset unconditionally. As the user asked for this, the loader is never confined."""
-    with cache.lock_dataset(_make_cache_key(name)):
-        _load_into_cache(name)
+    with cache.lock_dataset(_make_cache_key(name)), allow_import_changes():
+        _build(name)
 
 
 def get_custom_digest(name: str) -> str:
@@ -129,7 +138,9 @@ def _read(name: str, key: str, hint: str, metadata: Metadata) -> Dataset:
     arrays: dict[str, Any] = cache.load_arrays(key, hint)
     if metadata.lazy_size:
         reader = LazyReader(name, metadata.lazy_size, metadata.label_indices)
-        return Dataset(**arrays, read=reader, read_validation=partial(reader, validation=True))
+        read_validation = partial(reader, validation=True)
+        compare = partial(find_changed_part, reader, metadata.lazy_size, metadata.checksums)
+        return Dataset(**arrays, read=reader, read_validation=read_validation, find_changed_part=compare)
     scale = 255 if metadata.kind == Modality.IMAGE and arrays["train_inputs"].dtype.kind == "u" else 1
     return Dataset(**arrays, scale=scale, mean=metadata.mean, std=metadata.std)
 
@@ -145,8 +156,12 @@ def _get_format(name: str) -> int:
 def _load_record(name: str) -> dict[str, Any] | None:
     """Return the cached metadata, or None if it is missing or the loader has changed."""
     metadata = cache.load_metadata(_make_cache_key(name))
-    is_valid = metadata and metadata.get("format") == _get_format(name) and metadata[_SOURCE_HASH] == _hash_source(name)
-    return metadata if is_valid else None
+    if not metadata or metadata.get("format") != _get_format(name) or metadata[_SOURCE_HASH] != _hash_source(name):
+        return None
+    facts = metadata[_METADATA]
+    if facts.get("lazy_size") and "checksums" not in facts:  # its labels were read under a random hash seed
+        return None
+    return metadata
 
 
 def _hash_source(name: str) -> str:
@@ -163,6 +178,17 @@ def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
         raise UserCodeError(f"{path}: {error}; use another text file") from None
 
 
+def _call_loader(name: str) -> object:
+    """Import and call a loader with seeded global RNGs. PyTorch is slow to import, so it is seeded only if used."""
+    sources = Manifest.from_references({"data": name}).sources
+    if any(_IMPORTS_TORCH.search(source.path.read_bytes()) for source in sources):
+        import_module("torch").manual_seed(0)
+    random.seed(0)
+    np.random.seed(0)
+    with keep_torch_settings():
+        return call_user_function(name, f"calling {name.rpartition(':')[2]}")
+
+
 def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
     """Return a dataset's arrays and metadata, and a digest of the content that is not in the arrays."""
     path, _, function = name.rpartition(":")
@@ -170,7 +196,7 @@ def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
         from testbed.workload.datasets.user.table import read_table  # imports pandas
 
         return *read_table(TableReference.parse(name)), ""
-    result = _read_text(path, function) if path.endswith(".txt") else call_user_function(name, f"calling {function}")
+    result = _read_text(path, function) if path.endswith(".txt") else _call_loader(name)
     try:
         if not is_lazy(result):
             return *check_arrays(result), ""
@@ -202,6 +228,7 @@ def _load_into_cache(name: str) -> dict[str, Any]:
         _METADATA: _store_metadata(metadata), _SOURCE_HASH: source_hash, _CONTENT_HASH: content_hash,
         "dependencies": dependencies, "format": _get_format(name), "confined": is_confined(),
     }  # fmt: skip
+    raise_if_interrupted()
     cache.save_arrays(_make_cache_key(name), arrays, record)
     return record
 

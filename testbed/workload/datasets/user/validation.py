@@ -55,6 +55,7 @@ class Metadata:
     label_indices: dict[str, int] = field(default_factory=dict)
     """Class index of each label of a lazy dataset whose labels are strings."""
     objects_digest: str = ""
+    checksums: dict[str, tuple[float, ...]] = field(default_factory=dict)
 
 
 def check_arrays(result: object, *, check_features: bool = True) -> tuple[dict[str, Array], Metadata]:
