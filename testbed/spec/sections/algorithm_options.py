@@ -10,6 +10,7 @@ from testbed.api import Options, RoundOptions, RunSettings
 from testbed.api.client_updates import NO_ACCOUNTANT
 from testbed.spec.catalogue import Catalogue
 from testbed.spec.caveat import Caveat
+from testbed.spec.former_methods import iter_override_warnings
 from testbed.spec.parsing.diagnostics import Issue
 from testbed.spec.run import AlgorithmConfig, RunSpec, Workload
 from testbed.spec.serialisation import deserialise
@@ -45,6 +46,8 @@ def _iter_warnings(run: RunSpec, catalogue: Catalogue) -> Iterator[str]:
     entry, num_workers = run.algorithm, len(run.network.workers)
     options = _build_options(entry, catalogue)
     yield from options.iter_warnings(_build_settings(entry, run.workload, num_workers))
+    if entry.file and (cls := catalogue.lookup(entry).cls):
+        yield from iter_override_warnings(cls)
     if entry.file and not issubclass(catalogue.lookup(entry).hparams, RoundOptions):
         return  # a custom algorithm may give these names another meaning
     quorum, timeout = entry.hyper.get("quorum") or 0, entry.hyper.get("timeout")
