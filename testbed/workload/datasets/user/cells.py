@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import re
 import unicodedata
 import zlib
 from collections.abc import Collection, Iterator, Sequence
@@ -34,6 +35,8 @@ NO_NUMBER = frozenset(
 NO_NAME = frozenset(("", "?", "n/a", "<na>", "nan", "null"))
 """Folded cells that stand for a missing name. `None` and `NA` are often names."""
 _BOOLEANS = {"false": 0.0, "true": 1.0}
+_NEGATIVE = re.compile(r"\(\s*([\d.,][^()]*?)\s*\)|([\d.,].*?)\s*-")
+"""A negative number as spreadsheets and accounting programs write it: (1.5) or 1.5-."""
 _TOTALS = ("total", "totals", "grandtotal", "sum", "summe", "gesamt")
 CHUNK_ROWS = 20_000
 """Number of rows that are held as Python strings at a time."""
@@ -92,6 +95,10 @@ class Sheet:
                 numbers[numbers == float(marker)] = np.nan
         return numbers, is_invalid
 
+    def has_marked_negatives(self, name: str) -> bool:
+        """Return whether a column has a cell such as (1) or 1-."""
+        return any(_NEGATIVE.fullmatch(cell.strip()) for cell in self.get_text(name).unique())
+
     def _parse_column(self, name: str) -> tuple[Array, Array]:
         column = self.get_text(name)
         separators = self._detect_separators(name) or self._file_separators
@@ -104,11 +111,11 @@ class Sheet:
             if self._is_missing(cell, NO_NUMBER):
                 continue
             try:
-                numbers[index] = float(parse_number(unicodedata.normalize("NFKC", cell).strip(), separators))
+                numbers[index] = float(parse_number(_normalise_number(cell), separators))
             except ValueError:
                 numbers[index] = _BOOLEANS.get(fold_name(cell), np.nan)
                 is_invalid[index] = np.isnan(numbers[index])
-                if is_invalid[index] and is_number(cell):
+                if is_invalid[index] and _is_number(cell):
                     problem = f'{self.locate(int((codes == index).argmax()))}: "{cell}" in column "{name}" is ambiguous'
                     raise DatasetError(f"{problem}; remove the thousands separator, or add a decimal place") from None
         return numbers[codes], is_invalid[codes]
@@ -123,14 +130,24 @@ class Sheet:
             return set()
         column = column.astype("str").fillna("")
         cells = (column[column.str.contains(mark, regex=False)].iloc[:SNIFF_CELLS].tolist() for mark in ".,")
-        return detect_separators(
-            cell.lstrip("\u2212") for sample in cells for cell in sample if is_number(cell.lstrip("\u2212"))
-        )
+        return detect_separators(filter(is_number, map(_normalise_number, chain.from_iterable(cells))))
 
     @cached_property
     def _file_separators(self) -> set[str]:
         """Decimal separators of the file. Between semicolons, 1.234 may be an integer, so there is no default."""
         return set().union(*map(self._detect_separators, self.numeric)) or (set() if self.separator == ";" else {"."})
+
+
+def _normalise_number(cell: str) -> str:
+    """Return a cell with ASCII digits and, if it is a negative number, a leading minus sign."""
+    text = unicodedata.normalize("NFKC", cell).strip().replace("\u2212", "-")
+    if match := _NEGATIVE.fullmatch(text):
+        return f"-{match[1] or match[2]}"
+    return text
+
+
+def _is_number(cell: str) -> bool:
+    return is_number(_normalise_number(cell))
 
 
 def fold_category(cell: str) -> object:

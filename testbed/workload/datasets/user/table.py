@@ -172,7 +172,8 @@ def _read_columns(
     def read(name: str) -> list[Array]:
         if name in numeric:
             parsed = [sheet.read_numbers(name) for sheet in sheets]
-            if not (name in table.labels and may_have_names and _are_names(parsed)):
+            may_be_names = name in table.labels and may_have_names
+            if not (may_be_names and (_are_names(parsed) or _are_grades(name, sheets, parsed))):
                 problems.check_numbers(name, sheets, parsed)
                 if not problems.is_resolved_by("one_hot", name):
                     # Invalid cells have been reported, so they must not count as missing too.
@@ -199,6 +200,14 @@ def _are_names(columns: list[tuple[Array, Array]]) -> bool:
     return bool(is_invalid.any()) and (len(values) <= MAX_CLASSES or is_invalid.mean() > 0.5) and (
         is_invalid.mean() > 0.1 or bool((values == values.round()).all())
     )  # fmt: skip
+
+
+def _are_grades(name: str, sheets: list[Sheet], columns: list[tuple[Array, Array]]) -> bool:
+    """Return whether labels such as (1) or 2- name classes, rather than being negative quantities."""
+    numbers = np.concatenate([numbers for numbers, _ in columns])
+    values = np.unique(numbers[~np.isnan(numbers)])
+    are_classes = len(values) <= MAX_CLASSES and bool((values == values.round()).all())
+    return are_classes and any(sheet.has_marked_negatives(name) for sheet in sheets)
 
 
 def _find_row_numbers(frames: list[pd.DataFrame], numeric: list[str], dropped: list[str]) -> list[DataCaveat]:

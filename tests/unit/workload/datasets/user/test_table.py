@@ -280,3 +280,15 @@ def test_columns_may_be_named_by_numbers(tmp_path, header, label):
 def test_label_column_may_be_named_after_a_class(tmp_path):
     (tmp_path / "t.csv").write_text("x,spam\n" + "".join(f"{i / 7},spam\n{i / 3},ham\n" for i in range(10)))
     assert get_dataset_info(read(tmp_path, files="t.csv", label="spam").workload.data).num_samples == 16
+
+
+@pytest.mark.parametrize("form", ["({})", "( {} )", "{}-", "{}\u2212"])
+@pytest.mark.parametrize("number", ["{:,.1f}", "{:.0f},5"])
+def test_negative_numbers_of_spreadsheets(tmp_path, form, number):
+    values = 1000.5 + 2 * np.arange(30) ** 2
+    rows = [f"{form.format(number.format(value))};({1 + row % 2})" for row, value in enumerate(values)]
+    (tmp_path / "costs.csv").write_text("\n".join(["x;outcome", *rows]), encoding="utf-8")
+    name = read(tmp_path, files="costs.csv").workload.data
+    data = load_dataset(name)
+    assert sorted([*data.train_inputs[:, 0], *data.test_inputs[:, 0]]) == sorted(-values)
+    assert get_dataset_info(name).class_names == ("(1)", "(2)")
