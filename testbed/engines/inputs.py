@@ -19,12 +19,11 @@ from testbed.workload.backends.base import needs_torch
 from testbed.workload.checks import has_baseline, list_corrections, list_rescorings
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_installed_digest
 from testbed.workload.feature_scale import find_unscaled_features, score_mean
+from testbed.workload.rescorings import SCORING_REVISION
 from testbed.workload.task import iter_data_caveats, score_majority
 
 CHECKED_OUTPUTS = "checked_outputs"
 """Key of `env.json` that holds `SCORING_REVISION`. It is missing if a version did not check a model's outputs."""
-SCORING_REVISION = 2
-"""1 (stored as true) checked the meaning of a model's outputs, and 2 also observes the arguments of its loss."""
 
 
 def get_arithmetic(run: RunSpec) -> str:
@@ -73,7 +72,7 @@ def describe_misread_outputs(run: RunSpec, environment: Mapping[str, Any]) -> st
     revision = environment.get(CHECKED_OUTPUTS, 0)
     if revision >= SCORING_REVISION or run.algorithm.programs:
         return ""
-    corrections = list_rescorings(run.workload)
+    corrections = list_rescorings(run.workload, revision)
     if not revision:
         corrections += list_corrections(run.workload)
     return f"a version that {' and '.join(corrections)}" if corrections else ""

@@ -56,19 +56,20 @@ def guards_imports() -> bool:
 def call_workload_code(names: Sequence[str], function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call one of the testbed's functions, which executes the references in `names`. Built-in names are ignored."""
     call = partial(function, *args, **kwargs)
-    if any(map(_is_code, names)):
+    if any(map(is_code, names)):
         return call_outside(_delegate, names, call, CALL_TIMEOUT)
     return call_outside(call_unconfined, call)
 
 
 def call_model_code(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
     """Like `call_workload_code`, for a function that imports PyTorch, which would make later forks expensive."""
-    if "torch" in sys.modules and not any(map(_is_code, names)):
+    if "torch" in sys.modules and not any(map(is_code, names)):
         return call()
     return call_outside(_delegate, names, call, timeout)
 
 
-def _is_code(name: str) -> bool:
+def is_code(name: str) -> bool:
+    """Return whether a name refers to Python code, rather than to a built-in, a table or a text file."""
     reference = Reference.parse(name)
     return bool(reference.module) or reference.source.endswith(".py")
 
@@ -77,7 +78,7 @@ def _delegate(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
     if STATE.ask_parent is not None:  # this is the child
         return _confine_if_needed(names, call)
     served = partial(_serve, names, call, guards_imports(), PROCESS.unconfined_files)
-    description = " or ".join(filter(_is_code, names)) or "the model"
+    description = " or ".join(filter(is_code, names)) or "the model"
     outcome, files, refusal = call_in_child(description, served, timeout)
     PROCESS.refusal = PROCESS.refusal or refusal
     for file in files or ():

@@ -26,6 +26,7 @@ from testbed.workload.partition.class_counts import check_metric
 from testbed.workload.partition.placement import GroupPlacement, Locations
 from testbed.workload.partition.sample_order import CHANGED_SAMPLES, REMEDY, check_partition_holds, divides_by_label
 from testbed.workload.partition.shards import find_placement, partition_dataset
+from testbed.workload.rescorings import Rescoring
 from testbed.workload.task import (
     TaskError,
     describe_majority,
@@ -55,10 +56,12 @@ def has_baseline(workload: Workload) -> bool:
     return report.scores_labels and set(report.ignored_labels).isdisjoint(get_dataset_info(workload.data).majority)
 
 
-def list_rescorings(workload: Workload) -> tuple[str, ...]:
-    """Return what versions that did not observe the arguments of the loss did wrong with a workload."""
+def list_rescorings(workload: Workload, revision: int = 1) -> tuple[str, ...]:
+    """Return what an earlier revision of scoring did wrong with a workload."""
     report = None if workload.parameters else _get_report(workload)
-    return report.rescorings if report else ()
+    if report is None:
+        return ()
+    return tuple(text for text in report.rescorings if Rescoring(text).affects(revision))
 
 
 def list_corrections(workload: Workload) -> tuple[str, ...]:

@@ -37,6 +37,8 @@ from testbed.workload.datasets.base import Dataset, DatasetError
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, list_workload_code, load_dataset
 from testbed.workload.layout import BUILD_TIMEOUT, get_layout_path, store_layout
+from testbed.workload.per_worker_eval import describe_no_labels
+from testbed.workload.rescorings import SCORING_REVISION
 from testbed.workload.seeding import seed_global_rngs
 from testbed.workload.task import resolve_task
 
@@ -77,7 +79,7 @@ class DryRunReport:
     corrects_auc: bool = False
     """Whether they were also wrong in its AUC, if that is among its metrics."""
     rescorings: tuple[str, ...] = ()
-    """What versions that did not observe the arguments of the loss did wrong with this workload."""
+    """What earlier revisions of scoring did wrong with this workload; see `Rescoring`."""
     ignored_labels: tuple[int, ...] = ()
     """Labels that the loss and the scores skip, besides `ignore_index`."""
     notes: tuple[str, ...] = ()
@@ -133,6 +135,7 @@ def _show_output(output: str) -> None:
 def _get_report_path(workload: Workload, device: str) -> Path:
     key = (
         [field.name for field in fields(DryRunReport)],  # an earlier version's report lacks some
+        SCORING_REVISION,
         workload,
         device,
         get_layout_path(workload.model, workload.data).name,
@@ -177,6 +180,7 @@ def _execute(workload: Workload, device: str = "", *, debug: bool = False) -> Dr
 @skip_breakpoints()
 def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
     from testbed.workload.backends.criterion import LossError
+    from testbed.workload.backends.cross_entropy import run_eagerly
     from testbed.workload.backends.inferred_step import ModelCallError
     from testbed.workload.backends.pytorch import TorchBackend, convert_batch
     from testbed.workload.backends.score_checks import check_scores
@@ -190,7 +194,8 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         try:
             backend = TorchBackend.from_workload(workload, info, reader, device=device)
             stats = backend.buffers.get_statistics()
-            warnings = backend.notes + check_step(backend.step, sample, backend.buffers)
+            with run_eagerly():
+                warnings = backend.notes + check_step(backend.step, sample, backend.buffers)
             backend.compute_gradient(backend.initial, *reader.read_sample())
         except (ModelCallError, LossError) as error:
             error.args = (f"{error}{_suggest_step(workload, data)}",)
@@ -199,17 +204,20 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         corrections = list(step.corrections)
         if _try_evaluation(workload, backend, reader, stats).reshapes_labels:
             corrections.append("broadcast the labels against the outputs in a metric")
+        if data and backend.has_accuracy and not _counts_a_label(backend, reader, stats):
+            raise DatasetError(describe_no_labels(workload.ignore_index))
         if step.num_rows not in (0, SAMPLE_SIZE) and not step.is_built_in and not workload.training_step:
             corrections.append("did not score predictions that have several rows per sample")
-        findings = check_scores(backend, reader)
-        warnings += [*findings.warnings, *iter_state_warnings(step, sample)]
+        with run_eagerly():
+            findings = check_scores(backend, reader)
+            warnings += [*findings.warnings, *iter_state_warnings(step, sample)]
         changed_part = data.find_changed_part() if data else ""
         is_unscored = step.task is None and not step.is_explicit and device == "cpu"
         suggestion = _suggest_step(workload, data, backend.module) if is_unscored else ""
     shapes = {name: tuple(parameter.shape) for name, parameter in backend.parameters.items()}
     store_layout(workload.model, shapes, get_layout_path(workload.model, workload.data))
-    if backend.buffers.stateful:
-        name = next(iter(backend.buffers.stateful))
+    if names := [name for name in backend.buffers.stateful if name not in backend.buffers.spectral_norms.buffer_names]:
+        name = names[0]
         warnings.append(f'buffers that change in training, such as "{name}", are not sent and are reset at every step')
     function = (workload.training_step or workload.loss).rpartition("/")[2]
     return DryRunReport(
@@ -221,7 +229,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         scores_labels=step.scores_labels,
         corrections=tuple(corrections),
         corrects_auc=step.corrects_auc,
-        rescorings=tuple(findings.rescorings),
+        rescorings=tuple(map(str, dict.fromkeys(findings.rescorings))),
         ignored_labels=tuple(findings.ignored_labels),
         notes=tuple(findings.notes),
         changed_part=changed_part,
@@ -243,6 +251,16 @@ def _try_evaluation(workload: Workload, backend: TorchBackend, reader: BatchRead
     with suppress(MetricError):
         return evaluate(min(NUM_TEST_SAMPLES, reader.num_test_samples))
     return evaluate(reader.num_test_samples)
+
+
+def _counts_a_label(backend: TorchBackend, reader: BatchReader, stats: list[Any]) -> bool:
+    """Return whether any label of the test set is scored."""
+    size = reader.num_test_samples
+    for part in np.array_split(np.arange(size), math.ceil(size / NUM_TEST_SAMPLES)):
+        (scores,) = backend.score(backend.initial, [(*reader.read_test_rows(part), np.zeros_like(part))], stats)
+        if scores.weights.any():
+            return True
+    return False
 
 
 def _suggest_step(workload: Workload, data: Dataset | None, module: nn.Module | None = None) -> str:

@@ -31,7 +31,7 @@ from testbed.workload.partition.iid_sampling import BatchSampler, Indices
 from testbed.workload.partition.placement import Locations
 from testbed.workload.partition.sample_order import CHANGED_SAMPLES, REMEDY, check_partition_holds
 from testbed.workload.partition.shards import partition_dataset
-from testbed.workload.per_worker_eval import Scores, ScoreSums, Strata
+from testbed.workload.per_worker_eval import Scores, ScoreSums, Strata, describe_no_labels
 from testbed.workload.seeding import get_step_seed, seed_global_rngs
 from testbed.workload.task import resolve_task
 from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set
@@ -359,8 +359,16 @@ class Objective:
         return [self.strata.accumulate(*row, start) for row in rows]
 
     def compute_scores(self, sums: ScoreSums) -> Scores:
-        """Compute the scores from the sums over the test set or a subsample."""
-        return self.strata.compute_scores(sums, self._torch_net.has_accuracy if self._is_customised else None)
+        """Compute the scores from the sums over the test set or a subsample.
+
+        Raises:
+            UserCodeError: If no label of the whole test set counts towards its accuracy.
+        """
+        scores = self.strata.compute_scores(sums, self._torch_net.has_accuracy if self._is_customised else None)
+        is_whole = sum(map(len, sums.rows)) in (0, len(self.data.test_labels))
+        if is_whole and scores.accuracy is not None and math.isnan(scores.accuracy):
+            raise UserCodeError(describe_no_labels(self.workload.ignore_index))
+        return scores
 
     def find_disagreement(self, sums: ScoreSums, accuracy: float | None) -> dict[str, float]:
         """Return the accuracy of a step's cross-entropy as a metric, if that of its predictions is far from it."""

@@ -73,6 +73,12 @@ class Scores:
         return min((accuracy for _, accuracy in self.by_worker if accuracy is not None), default=None)
 
 
+def describe_no_labels(ignore_index: int) -> str:
+    """Return the error for a test set without an accuracy."""
+    cause = f"every test label is ignore_index ({ignore_index}) or is skipped by the loss in evaluation mode"
+    return f"the accuracy is undefined, because {cause}; use a test set with labels, or correct the loss's mask"
+
+
 class Strata:
     """Test set strata and their per-worker weights."""
 
@@ -139,7 +145,7 @@ class Strata:
             weights = np.where(weights.any(axis=1, keepdims=True), weights, sizes)
             weights = weights / np.where(is_sampled & sizes.any(), weights.sum(axis=1), np.nan)[:, np.newaxis]
         loss_sizes = sizes if sums.loss_weights is None else sums.loss_weights
-        mean_loss = float(total_loss / (loss_sizes.sum() or 1))
+        mean_loss = float(total_loss / (loss_sizes.sum() or math.nan))
         losses = weights @ (sums.losses / np.where(loss_sizes > 0, loss_sizes, 1))
         accuracies = weights @ (sums.correct / np.maximum(sizes, 1))
         if not (self._num_classes if has_accuracy is None else has_accuracy):
@@ -147,4 +153,4 @@ class Strata:
         by_worker = tuple(
             zip(losses.tolist(), (None if math.isnan(x) else x for x in accuracies.tolist()), strict=True)
         )
-        return Scores(mean_loss, float(sums.correct.sum() / max(sizes.sum(), 1)), by_worker)
+        return Scores(mean_loss, float(sums.correct.sum() / (sizes.sum() or math.nan)), by_worker)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import numpy as np
@@ -31,7 +31,7 @@ def seed_global_rngs(seed: int) -> Iterator[None]:
     """Seed the global RNGs of Python, NumPy and PyTorch, and restore their CPU states afterwards."""
     import torch
 
-    states = random.getstate(), np.random.get_state(), torch.get_rng_state()
+    restore = save_global_rngs()
     random.seed(seed)
     np.random.seed(seed % 2**32)
     torch.default_generator.manual_seed(seed)  # torch.manual_seed is too slow to call at every step
@@ -40,6 +40,18 @@ def seed_global_rngs(seed: int) -> Iterator[None]:
     try:
         yield
     finally:
+        restore()
+
+
+def save_global_rngs() -> Callable[[], None]:
+    """Return a function that restores the current CPU states of the global RNGs."""
+    import torch
+
+    states = random.getstate(), np.random.get_state(), torch.get_rng_state()
+
+    def restore() -> None:
         random.setstate(states[0])
         np.random.set_state(states[1])
         torch.set_rng_state(states[2])
+
+    return restore

@@ -138,6 +138,16 @@ def spectral():
     return nn.utils.parametrizations.spectral_norm(nn.Linear(4, 2))
 
 
+class Counting(nn.Linear):
+    def __init__(self):
+        super().__init__(4, 2)
+        self.register_buffer("calls", torch.ones(()))
+
+    def forward(self, x):
+        self.calls += 1
+        return super().forward(x) / self.calls
+
+
 class Causal(nn.Module):
     def __init__(self):
         super().__init__()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import torch
@@ -38,6 +38,18 @@ RETURNS = {
     "as the loss saw them": "z, y",
     "decoded": "z.argmax(1), y",
 }
+SELECTIONS = {
+    "none": "z, y",
+    "relabelled": "z, y.masked_fill(confidence > 0.6, IGNORED)",
+    "assigned": "z, assign(y, confidence > 0.6)",
+    "replaced": "z, torch.where(confidence < 0.6, y, torch.full_like(y, IGNORED))",
+    "masked": "z[(confidence < 0.6) & (y != IGNORED)], y[(confidence < 0.6) & (y != IGNORED)]",
+    "easiest": "z[order[len(y) // 4 :]], y[order[len(y) // 4 :]]",
+    "hardest": "z.index_select(0, order[:-1]), y.gather(0, order[:-1])",
+    "dropped by index": "z, assign(y, order[-1:])",
+}
+"""Ways to train on only some tokens, given the confidence of each prediction and their order by it."""
+AUGMENTATIONS = {"none": "x", "replaced tokens": "x.masked_fill(torch.rand(x.shape) < 0.4, 1) if model.training else x"}
 CONTAINERS = {
     "arrays": "dict(train_inputs=x[:N], train_labels=y[:N], test_inputs=x[N:], test_labels=y[N:])",
     "datasets": "TensorDataset(x[:N], y[:N]), TensorDataset(x[N:], y[N:])",
@@ -59,7 +71,20 @@ def load():
 def prepare(out, y):
     z = {restore}
     z, y = {shift}
-    return {arguments}
+    return select({arguments})
+
+def assign(y, dropped):
+    y = y.clone()
+    y[dropped] = IGNORED
+    return y
+
+def select(z, y):
+    if not {selects}:
+        return z, y
+    z, y = z.movedim(1, -1).flatten(0, -2), y.flatten()
+    confidence = z.detach().softmax(1).max(1).values
+    order = confidence.argsort()
+    return {selection}
 
 def loss(out, labels):
     z, y = prepare(out, labels)
@@ -74,9 +99,12 @@ class Net(nn.Embedding):
         out = {layout}
         return {output}
 
+def compiled():
+    return torch.compile(Net(), backend="aot_eager")
+
 def step(model, batch):
     x, labels = {fields}
-    out = model(x)
+    out = model({augmentation})
     z, y = prepare(out, labels)
     return {call}, {returned}
 """
@@ -101,6 +129,9 @@ class GeneratedSequences:
     """How the loss is given: as a function, by the model or by a step."""
     returned: str
     container: str
+    selection: str = "none"
+    augmentation: str = "none"
+    is_compiled: bool = False
 
     @property
     def ignored(self) -> int:
@@ -133,13 +164,16 @@ class GeneratedSequences:
             weights=f"torch.tensor({self.class_weights.tolist()})" if self.has_class_weights else None,
             container=CONTAINERS[self.container], layout=layout, restore=restore, shift=SHIFTS[self.shift],
             arguments=ARGUMENTS[self.arguments], call=CALLS[self.call], returned=RETURNS[self.returned],
+            selects=self.selection != "none", selection=SELECTIONS[self.selection],
+            augmentation=AUGMENTATIONS[self.augmentation],
             parameters="x, labels" if has_own_loss else "x",
             output="{'logits': out, 'loss': loss(out, labels)}" if has_own_loss else "out",
             fields="batch['x'], batch['labels']" if self.container == "dicts" else "batch",
         )  # fmt: skip
         (directory / "user.py").write_text(source)
         by_route = {"function": {"loss": ":loss"}, "step": {"training_step": ":step"}, "model": {}}
-        return {"data": ":load", "model": ":Net", "batch_size": self.batch_size, **by_route[self.route]}
+        model = ":compiled" if self.is_compiled else ":Net"
+        return {"data": ":load", "model": model, "batch_size": self.batch_size, **by_route[self.route]}
 
     def list_counted(self, table: torch.Tensor, x: torch.Tensor, y: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         """Return the logits and the label of each token that counts, given the model's table of logits."""
@@ -170,3 +204,14 @@ def generate_sequences(seed: int) -> GeneratedSequences:
         call=rng.choice(list(CALLS)), route=rng.choice(["function", "model", "step", "step"]),
         returned=rng.choice(["as given", *RETURNS]), container=rng.choice(list(CONTAINERS)),
     )  # fmt: skip
+
+
+def generate_training_tricks(seed: int) -> GeneratedSequences:
+    """Draw a workload that may also select tokens, augment them and be compiled. Low seeds are quick."""
+    rng = random.Random(f"tricks {seed}")
+    return replace(
+        generate_sequences(1000 + seed),
+        selection=list(SELECTIONS)[seed % len(SELECTIONS)],
+        augmentation=rng.choice(list(AUGMENTATIONS)),
+        is_compiled=seed >= 10 and rng.random() < 0.3,
+    )

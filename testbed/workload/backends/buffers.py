@@ -9,10 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from operator import attrgetter
 
 import torch
 from torch import nn
 from torch.nn.modules.batchnorm import _BatchNorm
+
+from testbed.workload.backends.spectral_norm import SpectralNorms
 
 
 class Buffers:
@@ -31,7 +34,8 @@ class Buffers:
         self.frozen_norms = [norm for norm in norms if norm in frozen or not norm.training]
         self.norms = [norm for norm in norms if norm not in self.frozen_norms]
         """Layers whose statistics are recomputed."""
-        self.stateful: dict[str, torch.Tensor] = {}
+        self.spectral_norms = SpectralNorms(net)
+        self.stateful = {name: net.get_buffer(name).clone() for name in self.spectral_norms.buffer_names}
         """Initial values of the other buffers that change in a training step."""
         self.train()
 
@@ -62,7 +66,7 @@ class Buffers:
         }
         yield
         for name, (version, value) in before.items():
-            buffer = self._net.get_buffer(name)
+            buffer = attrgetter(name)(self._net)  # TorchScript has no get_buffer
             if buffer.shape == value.shape and (buffer._version != version or not torch.equal(buffer, value)):
                 if not any(buffer is other for other in statistics):
                     self.stateful[name] = value
@@ -71,7 +75,8 @@ class Buffers:
     def reset(self) -> None:
         """Restore the stateful buffers, so that a step does not depend on the jobs that its process ran earlier."""
         for name, value in self.stateful.items():
-            self._net.get_buffer(name).detach().copy_(value)
+            attrgetter(name)(self._net).detach().copy_(value)
+        self.spectral_norms.update()
 
     def get_statistics(self) -> list[torch.Tensor]:
         """Return a copy of the running statistics of the layers that are not frozen."""

@@ -78,10 +78,15 @@ def bind_forward(net: nn.Module, inputs: Any, target: Any) -> Call:
     return FirstSuccessful(alternatives)
 
 
+def unwrap_compiled(net: nn.Module) -> nn.Module:
+    """Return the module that `torch.compile` has wrapped, or else the module itself."""
+    return getattr(net, "_orig_mod", net)
+
+
 def find_target_parameter(net: nn.Module, inputs: Any, target: Any) -> str:
     """Return the parameter of `forward` that is named like a target and that `inputs` do not fill, if any."""
     try:
-        names = list(inspect.signature(net.forward).parameters)
+        names = list(inspect.signature(unwrap_compiled(net).forward).parameters)
     except ValueError:  # a traced module has no signature
         return ""
     if isinstance(inputs, Mapping):

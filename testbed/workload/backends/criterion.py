@@ -116,10 +116,15 @@ class Prediction:
         """Return the prediction of each next label, as in a causal language model."""
         return replace(self, logits=self.logits[:, :-1], target=self.target[:, 1:], valid=self.valid[:, 1:])
 
+    @property
+    def is_sequence(self) -> bool:
+        """Whether there are class scores and a class index for each position of each sample."""
+        has_indices = self.task is Task.MULTI_CLASS and self.probabilities is None
+        return has_indices and self.target.ndim == 2 and self.has_scores
+
     def is_shifted_in(self, loss: torch.Tensor) -> bool:
         """Return whether a loss has the value of the shifted cross-entropy. It may be written without that function."""
-        is_sequence = self.task is Task.MULTI_CLASS and self.target.ndim == 2 and self.has_scores
-        if not is_sequence or self.probabilities is not None:
+        if not self.is_sequence:
             return False
         if (self.target[self.valid] >= self.logits.shape[-1]).any() or (self.target[self.valid] < 0).any():
             return False
@@ -137,7 +142,7 @@ class Criterion:
         self.activation = ""
         """Function, if any, by which the model converts its logits to probabilities."""
         self.shifts_labels = False
-        """Whether the model's own loss compares each output with the next label, as causal language models do."""
+        """Whether the loss compares each output with the next label, as causal language models do."""
         self.uses_model_loss = False
         self.loss_path = ""
         """Path of the model's own loss among its outputs, unless it comes first or is named `loss`."""
@@ -213,9 +218,6 @@ class Criterion:
         logits, loss = self.get_logits(output), self.get_model_loss(output)
         self.activation = "" if logits is None else find_activation(logits)
         self.uses_model_loss = loss is not None and not self._loss
-        self.shifts_labels = False
-        if loss is not None and (prediction := self.align(output, target)):
-            self.shifts_labels = prediction.is_shifted_in(loss)
 
     @property
     def is_built_in(self) -> bool:

@@ -8,9 +8,11 @@ its number of labels.
 
 from __future__ import annotations
 
+import sys
+import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from dataclasses import dataclass, replace
 from typing import Any
 
 import torch
@@ -20,6 +22,7 @@ from torch.overrides import TorchFunctionMode
 from testbed.workload.backends.criterion import Prediction, Task
 from testbed.workload.backends.observation import have_equal_values, list_tensors
 
+_NATIVE_FUNCTIONS = ("cross_entropy_loss", "nll_loss_nd")
 _MEAN = 1
 """PyTorch's code for `reduction="mean"`."""
 _TRANSPOSING = {"transpose", "permute", "movedim", "moveaxis", "swapaxes", "t", "T", "mT"}
@@ -29,6 +32,7 @@ _PRESERVING = _TRANSPOSING | {
 }  # fmt: skip
 """Functions whose result holds the same predictions or labels as their first argument."""
 _SELECTING = {"getitem", "index_select", "masked_select", "gather"}
+_FILLING = {"full", "full_like", "new_full", "zeros_like"}
 
 
 @contextmanager
@@ -61,6 +65,9 @@ class CrossEntropyCall:
     class_weights: torch.Tensor | None
     reduction: int
     ignore_index: int
+    result: torch.Tensor | None = None
+    is_compiled: bool = False
+    """Whether it was made inside `torch.compile`."""
 
     @property
     def weights(self) -> torch.Tensor:
@@ -81,6 +88,12 @@ class CrossEntropyCall:
         classes_last = self.scores.movedim(1, -1) if self.scores.ndim > 2 else self.scores
         return classes_last.reshape(-1, classes_last.shape[-1])
 
+    def repeats(self, other: CrossEntropyCall) -> bool:
+        """Return whether another call has the same predictions and targets."""
+        if self.ignore_index != other.ignore_index or not have_equal_values(self.targets, other.targets):
+            return False
+        return torch.equal(self.rows.argmax(1), other.rows.argmax(1))
+
     def count_hits(self) -> tuple[int, int]:
         """Return the number of targets that have the highest score, and of all that are not ignored."""
         is_counted = self.weights.flatten() > 0
@@ -88,19 +101,40 @@ class CrossEntropyCall:
         return int((is_hit & is_counted).sum()), int(is_counted.sum())
 
 
+def run_eagerly() -> AbstractContextManager[Any]:
+    """Return a context that suspends `torch.compile`, whose code bypasses the functions that are observed."""
+    if "torch._dynamo" not in sys.modules:  # nothing is compiled, and the import takes seconds
+        return nullcontext()
+    context: AbstractContextManager[Any] = nullcontext()
+    if hasattr(torch.compiler, "set_stance"):
+        context = torch.compiler.set_stance("force_eager")
+    elif hasattr(torch._dynamo.config, "disable"):  # before PyTorch 2.6
+        context = torch._dynamo.config.patch(disable=True)
+    return context
+
+
+def _is_inside_compile() -> bool:
+    return any(frame.f_globals.get("__name__") == "torch._dynamo.eval_frame" for frame, _ in traceback.walk_stack(None))
+
+
 @contextmanager
 def record_cross_entropy() -> Iterator[list[CrossEntropyCall]]:
     """Collect the calls in a block, however the user has imported the functions.
 
-    A `TorchFunctionMode` would disable the fast path of attention layers, which changes their outputs.
+    A `TorchFunctionMode` would disable the fast path of attention layers, which changes their outputs. If PyTorch
+    lacks the private functions that are wrapped instead, no call is seen, and the shapes decide what is scored.
     """
     calls: list[CrossEntropyCall] = []
 
     def record(args: tuple[Any, ...], result: Any) -> None:
         if len(args) >= 5 and not args[1].is_floating_point():
-            calls.append(CrossEntropyCall(*args[:5]))
+            calls.append(replace(CrossEntropyCall(*args[:5]), result=result, is_compiled=_is_inside_compile()))
 
-    with intercept(torch._C._nn, "cross_entropy_loss", record), intercept(torch._C._nn, "nll_loss_nd", record):
+    native = getattr(torch._C, "_nn", None)
+    with run_eagerly(), ExitStack() as stack:
+        for name in _NATIVE_FUNCTIONS:
+            if hasattr(native, name):
+                stack.enter_context(intercept(native, name, record))
         yield calls
 
 
@@ -131,6 +165,8 @@ class Lineage(TorchFunctionMode):
         super().__init__()
         self._links: dict[int, _Link] = {}
         self._tensors: list[torch.Tensor] = []  # the references keep the IDs unique
+        self._constants: set[int] = set()
+        self.has_padding_tensor = False
 
     def __torch_function__(self, func: Any, types: Any, args: Sequence[Any] = (), kwargs: Any = None) -> Any:
         is_property = getattr(func, "__name__", "") == "__get__"
@@ -142,6 +178,13 @@ class Lineage(TorchFunctionMode):
         return result
 
     def _link(self, tensor: torch.Tensor, name: str, operands: list[torch.Tensor]) -> None:
+        if name in _FILLING:
+            self._constants.add(id(tensor))
+            self._tensors.append(tensor)
+        if name == "where" and not tensor.is_floating_point():  # the other labels may be a tensor of padding
+            varying = [item for item in operands if id(item) not in self._constants]
+            self.has_padding_tensor |= len(varying) < len(operands)
+            operands = varying
         if name in _PRESERVING or name in _SELECTING:
             sources = operands[:1]
         elif tensor.is_floating_point():
@@ -178,6 +221,11 @@ class Lineage(TorchFunctionMode):
             equivalents.append(link.source)
         origins = [argument, *(link.source for link in self._trace(argument))]
         return any(_are_same(origin, equivalent) for origin in origins for equivalent in equivalents)
+
+    def find_differentiable(self, tensor: torch.Tensor) -> list[torch.Tensor]:
+        """Return a tensor and those from which it was detached or copied, if they require gradients."""
+        copies = [tensor, *(link.source for link in self._trace(tensor) if link.function in _PRESERVING)]
+        return [item for item in copies if item.requires_grad and item.shape == tensor.shape]
 
     def mixes_rows(self, tensor: torch.Tensor) -> bool:
         """Return whether a tensor was transposed or selected by a mask, which hides the sample of each element."""

@@ -35,6 +35,7 @@ from testbed.workload.backends.criterion import Criterion, LossError, OutputErro
 from testbed.workload.backends.observation import Ancestry, LabelTracker, copy_batch, is_same_loss
 from testbed.workload.backends.step import Batch, Step, StepResult
 from testbed.workload.datasets.base import DatasetInfo, Encoding
+from testbed.workload.rescorings import Rescoring
 
 
 class ModelCallError(UserCodeError):
@@ -163,7 +164,7 @@ class InferredStep(Step):
         others = [item for item in list_outputs(first.output).values() if item.ndim and item is not first.predictions]
         if others and not self.is_built_in:
             with suppress(UserCodeError):  # training reports errors
-                self._locate_predictions(self._read_second(sample))
+                self._locate_predictions(self.read_second(sample))
             first = replace(first, predictions=criterion.get_logits(first.output))
         with torch.no_grad():
             criterion.calibrate(first.output, first.targets)
@@ -171,11 +172,16 @@ class InferredStep(Step):
         if not self.is_built_in:
             fits_labels = self.task is not None
             with buffers.evaluation_mode():
+                self.observe_selection(sample)
+            with buffers.evaluation_mode(), self.undo_selection():
                 self.observe_cross_entropy(sample)
             self.scores_labels = fits_labels or self.scored_calls is None  # the loss may have derived others
-
-    def _read_second(self, sample: Batch) -> Batch:
-        return self.read_second_sample() if self.read_second_sample else copy_batch(sample)
+        has_own_loss = criterion.get_model_loss(first.output) is not None
+        is_unobserved = not self.is_built_in and self.scored_calls is None
+        if self.task is Task.MULTI_CLASS and (has_own_loss or is_unobserved):
+            self.observe_shift(sample, was_tested=has_own_loss)  # a model may compute its loss only in training mode
+            self._train_criterion.shifts_labels = self.shifts_labels
+            self._eval_criterion.shifts_labels = self.shifts_labels
 
     def _calibrate_shapes(self, sample: Batch, first: StepResult, buffers: Buffers) -> None:
         """Find the task from the shapes of the predictions and the labels."""
@@ -188,7 +194,7 @@ class InferredStep(Step):
         self._ndims = {path: item.ndim for path, item in outputs.items() if item.shape[:1] == first.targets.shape[:1]}
 
         def run_other_size() -> tuple[Any, Any]:
-            result = self.run(*self._read_second(sample))
+            result = self.run(*self.read_second(sample))
             return result.output, result.targets
 
         if criterion.match_labels(first.output, first.targets, run_other_size):
@@ -262,7 +268,7 @@ class InferredStep(Step):
         name = next((name for name, item in outputs.items() if item is first), "the whole output")
         self.notes.append(f"{path} is scored, as the loss uses it; custom metrics receive {name}")
         if spare is not None:
-            self.rescorings.append("scored an output that the loss does not use")
+            self.rescorings.append(Rescoring.OTHER_OUTPUT)
 
     def is_default_loss(self, loss: torch.Tensor, result: StepResult) -> bool:
         """Return whether a model's loss is PyTorch's unweighted cross-entropy of the predictions."""

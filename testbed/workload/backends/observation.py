@@ -191,13 +191,13 @@ def preserve_parameters(net: nn.Module) -> Iterator[None]:
 
 
 @contextmanager
-def perturb_parameters(net: nn.Module, seed: int = 0) -> Iterator[None]:
-    """Add large noise to the trainable parameters for the duration of a block."""
+def perturb_parameters(net: nn.Module, seed: int = 0, scale: float = NOISE_SCALE) -> Iterator[None]:
+    """Add noise to the trainable parameters for the duration of a block."""
     generator = torch.Generator().manual_seed(seed)
     with preserve_parameters(net):
         for parameter in net.parameters():
             if parameter.requires_grad:
-                noise = NOISE_SCALE * torch.randn(parameter.shape, generator=generator)
+                noise = scale * torch.randn(parameter.shape, generator=generator)
                 parameter.data.add_(noise.to(parameter.device))
         yield
 

@@ -15,15 +15,16 @@ from torch.utils._pytree import tree_map_only
 
 from testbed.api import Vector
 from testbed.spec.run import IGNORE_INDEX, Workload
+from testbed.usercode.errors import UserCodeError
 from testbed.workload.backends.buffers import Buffers
-from testbed.workload.backends.calling import get_logits, to_device
+from testbed.workload.backends.calling import get_logits, to_device, unwrap_compiled
 from testbed.workload.backends.criterion import Criterion, LossError, Prediction, Task
-from testbed.workload.backends.cross_entropy import CrossEntropyCall, record_cross_entropy
+from testbed.workload.backends.cross_entropy import CrossEntropyCall, record_cross_entropy, run_eagerly
 from testbed.workload.backends.inference import make_inference_context
 from testbed.workload.backends.inferred_step import InferredStep
 from testbed.workload.backends.lightning import OPTIMISER_NOTE, LightningStep, disable_logging, is_lightning_module
 from testbed.workload.backends.malloc_tuning import tune_malloc
-from testbed.workload.backends.observation import preserve_parameters
+from testbed.workload.backends.observation import copy_batch, preserve_parameters
 from testbed.workload.backends.step import Batch, Step, StepResult
 from testbed.workload.backends.user_step import UserStep
 from testbed.workload.batch_reader import SECOND_SAMPLE_SIZE, BatchReader
@@ -162,6 +163,8 @@ class TorchBackend:
             step.notes.append(OPTIMISER_NOTE)
             if self._loss:
                 step.notes.append("workload.loss replaces the module's training_step")
+        elif not (training_step or self._loss) and is_lightning_module(unwrap_compiled(self.module)):
+            step.warnings.append("torch.compile hides the module's training_step; compile its submodules instead")
         return step
 
     @property
@@ -182,12 +185,16 @@ class TorchBackend:
     def _probe(self, model: str, sample: Batch, further: Iterable[Batch]) -> None:
         """Run forward passes that initialise lazy modules and determine how the model is called and scored."""
         sample = convert_batch(self._info, sample)
-        with self.buffers.track_changes(), self.step.attribute_errors():
+        with self.buffers.track_changes(), self.step.attribute_errors(), run_eagerly():
             first = self.step.start(sample)
             check_parameters(model, self.module, initialised=True)
-            with preserve_parameters(self.module):
+            with preserve_parameters(self.module), run_eagerly():  # the step may have compiled something
                 batches = (convert_batch(self._info, batch) for batch in further)
                 self.step.calibrate(sample, first, self.buffers, batches)
+        has_statistics = any(name.endswith("running_mean") for name in self.buffers.stateful)
+        if has_statistics and isinstance(self.module, torch.jit.ScriptModule):
+            problem = "the statistics of batch norm cannot be recomputed in a TorchScript model"
+            raise UserCodeError(f"{model}: {problem}; return the module without torch.jit, or use torch.compile")
 
     def forward(self, inputs: Any, labels: Any) -> StepResult:
         """Run the step on a batch with the current parameters."""
@@ -242,22 +249,36 @@ class TorchBackend:
         self._load(model)
         self.buffers.set_statistics(stats)
         inference = make_inference_context(self.module, self._device)
+        step = self.step
+
+        def run(batch: Batch) -> tuple[StepResult, float | None, list[CrossEntropyCall]]:
+            if step.is_built_in:
+                with inference:
+                    return self.forward(*batch), None, []
+            with record_cross_entropy() as calls:
+                with inference:
+                    result = self.forward(*batch)
+                return result, float(step.compute_loss(result)), calls
+
         with self.buffers.evaluation_mode():
             for inputs, labels, strata in batches:
-                with record_cross_entropy() as calls:
-                    with inference:
-                        result = self.forward(inputs, labels)
-                    loss = None if self.step.is_built_in else float(self.step.compute_loss(result))
-                with self.step.attribute_errors():
-                    scores = self._score_batch(result, loss, calls, strata)
+                batch = inputs, labels
+                result, loss, calls = run(copy_batch(batch) if step.selection else batch)
+                scored_calls = calls
+                if step.selection.overrides:  # the loss keeps its selection, but the metrics do not
+                    with step.undo_selection():
+                        result, _, scored_calls = run(batch)
+                with step.attribute_errors():
+                    prediction = step.align(result) if loss is None else step.read_prediction(result, scored_calls)
+                    scores = self._score_batch(result, prediction, loss, calls, strata)
                 yield scores
 
     def _score_batch(
-        self, result: StepResult, loss: float | None, calls: list[CrossEntropyCall], strata: Array
-    ) -> BatchScores:
+        self, result: StepResult, prediction: Prediction | None, loss: float | None, calls: list[CrossEntropyCall],
+        strata: Array,
+    ) -> BatchScores:  # fmt: skip
         """Score a batch. `loss` is None if it is built in, and otherwise made the given calls of cross-entropy."""
         size = len(strata)
-        prediction = self.step.align(result) if loss is None else self.step.read_prediction(result, calls)
         weights, correct = np.ones(size), np.zeros(size)
         if prediction is not None:
             weights = _sum_by_sample(prediction.valid, size)
@@ -272,9 +293,11 @@ class TorchBackend:
         else:
             # Arrays are otherwise evaluated in large batches, whose number of labels is a close enough weight.
             has_small_batches = self.step.is_explicit or self._info.lazy
-            if len(calls) == 1 and calls[0].is_mean and loss_weight and has_small_batches:
+            if len(calls) == 1 and calls[0].is_mean and loss_weight and (has_small_batches or self.step.selection):
                 loss_weight = float(calls[0].weights.sum(dtype=torch.float64))
-            if calls and self.step.is_explicit and self.step.scored_calls is None:
+            if self.step.selection and np.isnan(loss) and not all(call.weights.any() for call in calls):
+                loss_weight = 0.0
+            if calls and self.step.is_explicit and self.step.scored_calls is None and not self.step.selection:
                 loss_hits = calls[0].count_hits()
             loss = loss if loss_weight else 0.0  # the mean of no targets is NaN
             losses = self._split_loss(loss, result, prediction, strata)
@@ -326,6 +349,7 @@ class TorchBackend:
         self.buffers.reset()
         trained = {id(tensor) for tensor in self.parameters.values()}
         trained |= {id(buffer) for norm in self.buffers.norms for buffer in norm.buffers()}
+        trained |= {id(self.module.get_buffer(name)) for name in self.buffers.spectral_norms.buffer_names}
         copies: dict[int, torch.Tensor] = {}  # tied weights are stored once
         state = self.module.state_dict(keep_vars=True)
         for name, value in list(state.items()):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import numpy as np
 import torch
@@ -12,10 +13,22 @@ import torch
 from testbed.usercode.errors import UserCodeError
 from testbed.workload.backends.criterion import Prediction, Task
 from testbed.workload.backends.cross_entropy import CrossEntropyCall, record_cross_entropy
+from testbed.workload.backends.observation import (
+    NUM_TRIALS,
+    copy_batch,
+    have_equal_values,
+    list_tensors,
+    perturb_parameters,
+)
 from testbed.workload.backends.pytorch import BatchScores, TorchBackend
-from testbed.workload.backends.step import Step
+from testbed.workload.backends.step import Batch, Step
+from testbed.workload.backends.user_step import UserStep
 from testbed.workload.batch_reader import BatchReader
+from testbed.workload.rescorings import Rescoring
+from testbed.workload.seeding import seed_global_rngs
 
+NUM_MASK_TRIALS = 3
+MASK_NOISE_SCALE = 0.5
 NUM_SAMPLES = 16
 PARTS = (slice(5), slice(5, None))
 """Division of the samples into two unequal batches."""
@@ -28,7 +41,7 @@ class ScoreFindings:
     warnings: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     rescorings: list[str] = field(default_factory=list)
-    """What versions that did not observe the arguments of the loss did wrong with this workload."""
+    """What earlier revisions of scoring did wrong with this workload."""
     ignored_labels: list[int] = field(default_factory=list)
     """Labels that both the loss and the scores skip."""
 
@@ -36,12 +49,18 @@ class ScoreFindings:
 def check_scores(backend: TorchBackend, reader: BatchReader) -> ScoreFindings:
     """Compare the scores of the initial model with its loss."""
     step = backend.step
-    findings = ScoreFindings(list(step.warnings), list(step.notes), list(step.rescorings))
+    with backend.buffers.evaluation_mode():
+        findings = ScoreFindings(list(step.warnings), list(step.notes), step.list_rescorings())
+    if backend.buffers.spectral_norms.buffer_names:
+        findings.rescorings.append(Rescoring.SPECTRAL_NORM)
     if step.is_built_in:
         return findings
+    if step.disputed and not step.agrees_with_shapes(*step.disputed):
+        problem = "the loss calls cross_entropy several times, and pairs outputs and labels unlike the metrics"
+        findings.warnings.append(f"{problem}; return the predictions and their labels from workload.training_step")
     fits_by_shape = False
     with suppress(UserCodeError), backend.buffers.evaluation_mode():  # an evaluation reports its own errors
-        with record_cross_entropy() as calls:
+        with record_cross_entropy() as calls, step.undo_selection():
             result = backend.forward(*reader.read_spread(NUM_SAMPLES))
             step.compute_loss(result)
         findings.ignored_labels = _list_ignored_labels(step, calls)
@@ -50,38 +69,91 @@ def check_scores(backend: TorchBackend, reader: BatchReader) -> ScoreFindings:
         if aligned is not None and prediction is not None:
             fits_by_shape = True
             if findings.ignored_labels or (step.scored_calls is not None and not aligned.has_same_outcomes(prediction)):
-                findings.rescorings.append("scored other outputs or labels than the loss did")
+                findings.rescorings.append(Rescoring.OTHER_PAIRS)
     with suppress(UserCodeError, RuntimeError), backend.buffers.evaluation_mode():  # the model may need `no_grad`
-        if (label := _find_masked_label(backend, reader)) is not None:
-            problem = f"the loss gives no weight to the label {label}, but the metrics count it"
-            findings.warnings.append(f'{problem}; if it is padding, set "ignore_index: {label}"')
+        findings.warnings += _check_randomness(backend, reader)
+        findings.warnings += _check_masks(backend, reader)
     with suppress(UserCodeError):
         _check_test_loss(backend, reader, findings, fits_by_shape)
     return findings
 
 
 def _list_ignored_labels(step: Step, calls: list[CrossEntropyCall]) -> list[int]:
+    known = [] if step.ignored_label is None else [step.ignored_label]
     if step.scored_calls is not None:
         calls = calls[step.scored_calls][:1]
     if len(calls) != 1:
-        return []
+        return known
     (call,) = calls
     labels = [] if call.class_weights is None else (call.class_weights == 0).nonzero().flatten().tolist()
-    if 0 <= call.ignore_index < call.rows.shape[1] or call.ignore_index in step.info.void_labels:
-        labels.append(call.ignore_index)
+    for label in {call.ignore_index, *known}:
+        if 0 <= label < call.rows.shape[1] or label in step.info.void_labels:
+            labels.append(label)
     return [label for label in labels if label != step.ignore_index]
 
 
-def _find_masked_label(backend: TorchBackend, reader: BatchReader) -> int | None:
-    """Return a counted label whose predictions, and no others, have no gradient, as when padding is masked by hand."""
+def _check_randomness(backend: TorchBackend, reader: BatchReader) -> list[str]:
+    """Warn if a step gives a classifier random inputs in evaluation mode, as mixup does."""
+    step = backend.step
+    if not isinstance(step, UserStep) or not (backend.has_accuracy and step.info.has_sample_classes):
+        return []
+    batch = reader.read_spread(NUM_SAMPLES, PARTS[0])
+    inputs: list[list[torch.Tensor]] = []
+    if not step.scores_labels or isinstance(backend.module, torch.jit.ScriptModule):
+        return []
+    for seed in range(NUM_TRIALS):
+        inputs.append([])
+        with seed_global_rngs(seed), backend.module.register_forward_pre_hook(partial(_record_inputs, inputs[-1])):
+            backend.forward(*copy_batch(batch))
+    if all(map(_have_common_input, inputs, inputs[1:])):
+        return []
+    return ["the step alters the inputs at random in evaluation too; augment them only if model.training is true"]
+
+
+def _record_inputs(inputs: list[torch.Tensor], module: object, args: tuple[object, ...]) -> None:
+    inputs += [tensor.to_dense().nan_to_num() for tensor in list_tensors(args)[:1]]
+
+
+def _have_common_input(first: list[torch.Tensor], second: list[torch.Tensor]) -> bool:
+    """Return whether two steps called the model alike at least once. A consistency loss adds a call with noise."""
+    return not first or any(map(have_equal_values, first, second))
+
+
+def _check_masks(backend: TorchBackend, reader: BatchReader) -> list[str]:
+    """Warn if the metrics count labels to which the loss gives no weight, as when it multiplies by a mask."""
+    batch = reader.read_spread(NUM_SAMPLES, PARTS[0])
+    if (found := _find_unused(backend, batch)) is None:
+        return []
+    is_unused, labels = found
+    if is_unused.sum() < 2 or is_unused.all():
+        return []
+    for seed in range(NUM_MASK_TRIALS):  # a selection by the parameters does not count
+        with perturb_parameters(backend.module, seed, MASK_NOISE_SCALE):
+            other = _find_unused(backend, batch)
+        if other is None or other[0].shape != is_unused.shape or not other[0][is_unused].all():
+            return []
+    label = int(labels[is_unused][0])
+    if torch.equal(is_unused, labels == label):
+        problem = f"the loss gives no weight to the label {label}, but the metrics count it"
+        return [f'{problem}; if it is padding, set "ignore_index: {label}"']
+    if len(labels) <= NUM_SAMPLES or other is None or not torch.equal(other[0], is_unused):
+        return []
+    problem = "the loss gives no weight to some positions, but the metrics count them"
+    return [f"{problem}; to skip them, set their labels to {backend.step.ignore_index}"]
+
+
+def _find_unused(backend: TorchBackend, batch: Batch) -> tuple[torch.Tensor, torch.Tensor] | None:
+    """Return whether the prediction of each counted label has no gradient, and those labels."""
     step = backend.step
     if step.task is not Task.MULTI_CLASS:
         return None
-    with torch.enable_grad(), record_cross_entropy() as calls:
-        result = backend.forward(*reader.read_spread(NUM_SAMPLES, PARTS[0]))
+    with torch.enable_grad(), record_cross_entropy() as calls, step.undo_selection():
+        result = backend.forward(*copy_batch(batch))
         loss = step.compute_loss(result)
     gradients: Prediction | None
     if step.scored_calls is not None:
+        if not calls[step.scored_calls]:
+            return None
         call = calls[step.scored_calls][0]
         rows = replace(call, scores=torch.autograd.grad(loss, call.scores)[0]).rows
         valid = (call.weights > 0) & (call.targets != step.ignore_index)
@@ -92,11 +164,7 @@ def _find_masked_label(backend: TorchBackend, reader: BatchReader) -> int | None
     if gradients is None or not gradients.has_scores:
         return None
     is_unused = (gradients.logits.amax(-1) == gradients.logits.amin(-1))[gradients.valid]
-    labels = gradients.target[gradients.valid]
-    if is_unused.sum() < 2 or is_unused.all():
-        return None
-    label = int(labels[is_unused][0])
-    return label if torch.equal(is_unused, labels == label) else None
+    return is_unused, gradients.target[gradients.valid]
 
 
 def _check_test_loss(backend: TorchBackend, reader: BatchReader, findings: ScoreFindings, fits_by_shape: bool) -> None:
@@ -113,7 +181,7 @@ def _check_test_loss(backend: TorchBackend, reader: BatchReader, findings: Score
     # Earlier versions weighted a batch by its labels if they could score it, and otherwise by its samples.
     earlier = [batch.weights.sum() if fits_by_shape else len(batch.weights) for batch in (first, second)]
     if not math.isclose(first.loss_weight * earlier[1], second.loss_weight * earlier[0], rel_tol=1e-6):
-        findings.rescorings.append("weighted the test loss by other labels than it averages over")
+        findings.rescorings.append(Rescoring.LOSS_WEIGHTS)
     if not backend.step.is_explicit:
         return
     whole = score(slice(None))

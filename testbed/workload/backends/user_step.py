@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from itertools import chain
 from typing import Any
 
@@ -17,7 +17,7 @@ from testbed.usercode.loader import load_function
 from testbed.workload.backends.buffers import Buffers
 from testbed.workload.backends.calling import to_device
 from testbed.workload.backends.criterion import EPSILON, OutputError, Prediction, Task
-from testbed.workload.backends.observation import have_equal_values, perturb_parameters
+from testbed.workload.backends.observation import have_equal_values
 from testbed.workload.backends.step import Batch, Step, StepResult
 from testbed.workload.datasets.base import DatasetInfo
 from testbed.workload.datasets.labels import SUM_TOLERANCE
@@ -54,7 +54,6 @@ class UserStep(Step):
         """Axis of the class scores in the predictions, or 0 if there is one prediction per target."""
         self._activation = ""
         self._threshold = 0.0
-        self._shifts_labels = False
         self._is_aligned = False
         """Whether the shapes of the predictions and the targets correspond."""
 
@@ -101,6 +100,8 @@ class UserStep(Step):
 
     def calibrate(self, sample: Batch, first: StepResult, buffers: Buffers, further: Iterable[Batch]) -> None:
         with buffers.evaluation_mode():
+            self.observe_selection(sample)
+        with buffers.evaluation_mode(), self.undo_selection():
             result = self.run_traced(sample)
             remaining = iter(further)
             batch = next(remaining, sample)  # the few targets of the sample may equal its labels by chance
@@ -125,21 +126,13 @@ class UserStep(Step):
                 self._activation = self.observe_activation(sample, result, self._class_axis)
             self._is_aligned = self.task is not None
             self.observe_cross_entropy(sample)
-            if self.scored_calls is None and self._is_shifted(result):
-                # Initial logits are nearly equal, so that any loss may be close to the shifted one.
-                with perturb_parameters(self.module), suppress(UserCodeError):
-                    self._shifts_labels = self._is_shifted(self.run_copy(sample))
-        if self._shifts_labels:
-            self.rescorings.append("did not shift the labels as the loss does")
+            if self.scored_calls is None and self.task is Task.MULTI_CLASS:
+                self.observe_shift(sample, was_tested=True)
         if self.task is Task.REGRESSION:
             self.metrics = REGRESSION_METRICS
         elif self.task is not None:
             has_scores = predictions.is_floating_point()
             self.metrics = tuple(name for name in ("accuracy", *CLASSIFICATION_METRICS) if has_scores or name != "auc")
-
-    def _is_shifted(self, result: StepResult) -> bool:
-        prediction = self.try_align(result)
-        return prediction is not None and prediction.is_shifted_in(self.compute_loss(result))
 
     def _calibrate_elementwise(self, sample: Batch, result: StepResult, further: Iterable[Batch]) -> None:
         """Find the task of predictions that have the shape of their targets, from the values of the latter."""
@@ -181,7 +174,7 @@ class UserStep(Step):
         targets = targets.reshape(targets.shape or 1)
         if self._class_axis:
             prediction = self._align_scores(predictions, targets)
-            return prediction.shift() if self._shifts_labels else prediction
+            return prediction.shift() if self.shifts_labels else prediction
         predictions = predictions.reshape(targets.shape)
         if self.task is Task.REGRESSION:
             return Prediction(self.task, predictions.float(), targets, torch.ones_like(targets, dtype=torch.bool))

@@ -80,7 +80,7 @@ class Dataset:
     """ID of each training sample's unit, such as the patient, whose samples are held out together."""
     class_labels: Array | None = None
     """The loader's label for each class, such as a one-hot vector, if the label arrays hold its index instead."""
-    find_changed_part: Callable[[], str] = lambda: ""
+    find_changed_part: Callable[[], str] = str
     """Function that returns "labels" or "inputs" if a lazy dataset's differ from those that were cached."""
 
     @property
@@ -163,6 +163,8 @@ class DatasetInfo:
     """Digest of the tensors inside batches that are objects, such as graphs; empty if there are none."""
     checksums: dict[str, tuple[float, ...]] = field(default_factory=dict, hash=False)
     """Checksums of a lazy dataset; see `testbed.workload.datasets.user.checksums`."""
+    call_loader: Callable[[], bool] = bool
+    """Function that calls the loader of cached arrays unless this process already has, and returns whether it did."""
 
     @property
     def num_outputs(self) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from functools import partial
 
 import torch
 from torch import nn
@@ -10,6 +11,7 @@ from torch import nn
 from testbed.usercode.errors import UserCodeError, describe_type
 from testbed.usercode.loader import call_user_function, load_function
 from testbed.workload.datasets.base import DatasetInfo
+from testbed.workload.seeding import save_global_rngs
 
 
 def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
@@ -18,7 +20,15 @@ def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
     Raises:
         UserCodeError: If the factory fails or does not return a module.
     """
-    model = call_user_function(name, "building the model", *([data] if _takes_data(name) else []))
+    build = partial(call_user_function, name, "building the model", *([data] if _takes_data(name) else []))
+    restore_rngs = save_global_rngs()
+    try:
+        model = build()
+    except UserCodeError:
+        if not data.call_loader():  # the factory may need a global that the loader sets
+            raise
+        restore_rngs()
+        model = build()
     if not isinstance(model, nn.Module):
         raise UserCodeError(f"{name}: returns {describe_type(model)}; expected a torch.nn.Module")
     return model

@@ -70,7 +70,7 @@ def test_one_worker_matches_plain_loop(tmp_path):
     assert row.accuracy == pytest.approx((logits.argmax(1) == labels).float().mean().item())
 
 
-@pytest.mark.parametrize("model", [":dropout", ":spectral"])
+@pytest.mark.parametrize("model", [":dropout", ":spectral", ":Counting"])
 def test_step_is_independent_of_earlier_jobs(tmp_path, model):
     run = make_run(tmp_path, network=SITES, data=":randomly_split", model=model)
     fresh, used = Objective.from_run(run), Objective.from_run(run)
@@ -78,7 +78,7 @@ def test_step_is_independent_of_earlier_jobs(tmp_path, model):
     score(used)
     expected = fresh.gradient(fresh.initial, 1, 8)[0]
     assert np.array_equal(used.gradient(used.initial, 1, 8)[0], expected)
-    assert any("reset at every step" in warning for warning in list_workload_warnings(run)) == (model == ":spectral")
+    assert any("reset at every step" in warning for warning in list_workload_warnings(run)) == (model == ":Counting")
 
 
 def test_dropout_differs_by_worker_and_step():
@@ -155,7 +155,7 @@ def test_custom_metric_as_target(tmp_path):
 def test_large_dataset_is_read_lazily(tmp_path):
     objective = Objective.from_run(make_run(tmp_path, data=":large"))
     objective.train(objective.initial, 0, 0, 5)
-    assert len(import_file(tmp_path / "user.py").READS) == 2 + 5 * 8  # the probe and five batches
+    assert len(import_file(tmp_path / "user.py").READS) == 32 + 2 + 5 * 8  # checksums, the probe and five batches
     assert sum(file.stat().st_size for file in (tmp_path / "cache").rglob("*.npy")) < 6 * 100_000  # indices only
 
 

@@ -115,7 +115,9 @@ def test_training_and_evaluation_match_the_cpu(code: Path, model: str, loss: str
 
 @pytest.mark.usefixtures("gpu")
 @pytest.mark.parametrize(("model", "works", "fails"), [("GpuOnly", "cuda", "cpu"), ("CpuOnly", "cpu", "cuda")])
-def test_dry_run_uses_the_device_of_the_run(code: Path, model: str, works: str, fails: str) -> None:
+def test_dry_run_uses_the_device_of_the_run(code: Path, model: str, works: str, fails: str, monkeypatch) -> None:
+    # The stand-in exists only in this process.
+    monkeypatch.setattr("testbed.workload.dry_run.call_model_code", lambda names, call, timeout: call())
     workload = Workload("digits", f"{code}:{model}", 16, 0.1)
     assert check_workload(workload) is None
     assert check_on_device(workload, works) == ""
@@ -160,7 +162,7 @@ def test_command_uses_every_gpu(code: Path, engine: str, is_real: bool) -> None:
     )
     (folder / "sitecustomize.py").write_text(
         "import sys\n"
-        "if any(word in str(sys.orig_argv) for word in ('torch', 'dry_run', 'forkserver', 'compute.process')):\n"
+        "if any(word in str(sys.orig_argv) for word in ('torch', 'usercode', 'forkserver', 'compute.process')):\n"
         "    from tests.support.stand_in_gpu import use_stand_in_gpu\n"
         "    (context := use_stand_in_gpu()).__enter__()\n"
         "elif 'sim' in sys.orig_argv:\n"

@@ -11,6 +11,7 @@ import os
 from collections import OrderedDict
 from dataclasses import replace
 
+import numpy as np
 import pytest
 import torch
 from sklearn.metrics import f1_score
@@ -108,3 +109,23 @@ def test_sequences_are_scored_as_the_loss_sees_them(tmp_path, seed):
     assert row.accuracy == pytest.approx((predicted == labels).float().mean().item())
     average = "binary" if case.num_classes == 2 else "macro"
     assert row.metrics == pytest.approx({"f1": f1_score(labels, predicted, average=average)})
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # of the compiler's imports
+@pytest.mark.parametrize("seed", SEEDS)
+def test_tricks_of_training_do_not_change_what_is_scored(tmp_path, seed):
+    case = generated_sequences.generate_training_tricks(seed)
+    print(case)
+    run = make_run(tmp_path, "99%", **case.write(tmp_path))
+    assert not run_dry(run.workload).warnings
+
+    objective = Objective.from_run(run)
+    x, y = (tensor[generated_sequences.NUM_TRAIN :] for tensor in case.make_data())
+    for scale in (0.1, 1, 10):  # the loss selects nearly all tokens, some, or nearly none
+        model = scale * np.random.default_rng(seed).standard_normal(objective.dimension, np.float32)
+        (table,) = objective.export_state(model).values()
+        logits, labels = case.list_counted(table, x, y)
+        row = score(objective, model)
+        assert row.accuracy == pytest.approx((logits.argmax(1) == labels).float().mean().item())
+        if case.selection == "none":
+            assert row.loss == pytest.approx(case.compute_loss(table, x, y).item(), rel=1e-4)

@@ -184,7 +184,7 @@ def _open_validation(source: LazySource, key: str, value: Any) -> LazySource:
     return split
 
 
-def _allow_process_pools() -> None:
+def allow_process_pools() -> None:
     """Let a loader start processes as a script does, although multiprocessing has started a simulated run."""
     process = multiprocessing.current_process()
     if process.daemon:
@@ -195,7 +195,7 @@ def _allow_process_pools() -> None:
 def open_source(name: str) -> LazySource:
     """Import and call a loader with fixed seeds, so that random splits are the same in every process."""
     import_file.cache_clear()
-    _allow_process_pools()
+    allow_process_pools()
     with seed_global_rngs(0), keep_torch_settings():
         result = call_user_function(name, f"calling {name.rpartition(':')[2]}")
     if isinstance(result, (tuple, list)) and not _is_sample_list(result):

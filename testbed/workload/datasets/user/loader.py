@@ -32,17 +32,19 @@ from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
-from testbed.usercode.loader import call_user_function, keep_torch_settings
+from testbed.usercode.loader import call_user_function, keep_torch_settings, load_function
 from testbed.usercode.manifest import Manifest
+from testbed.usercode.observation import ignore_data_files
+from testbed.usercode.open_log import pause_recording
 from testbed.usercode.reference import Reference
-from testbed.usercode.workload_calls import allow_import_changes, call_workload_code, guards_imports
+from testbed.usercode.workload_calls import allow_import_changes, call_workload_code, guards_imports, is_code
 from testbed.usercode.workload_process import raise_if_interrupted
 from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.user.checksums import find_changed_part
 from testbed.workload.datasets.user.dependencies import has_untracked_modules, is_stale, stamp_paths, track_dependencies
-from testbed.workload.datasets.user.lazy import LazyReader, is_lazy
+from testbed.workload.datasets.user.lazy import LazyReader, allow_process_pools, is_lazy
 from testbed.workload.datasets.user.lazy_inspection import inspect_lazy
 from testbed.workload.datasets.user.validation import Metadata, check_arrays
 
@@ -58,6 +60,8 @@ _FORMAT = 7
 _TABLE_FORMAT = 5
 """The same for tables, whose entries also depend on how the header is found."""
 _IMPORTS_TORCH = re.compile(rb"^\s*(from |import ([\w. ]+, *)*)torch", re.MULTILINE)
+_called_loaders: dict[str, object] = {}
+"""The version of each loader that this process has called last."""
 
 
 def get_custom_info(name: str) -> DatasetInfo:
@@ -104,6 +108,7 @@ def _make_info(name: str, key: str, record: dict[str, Any]) -> DatasetInfo:
         **{**common, "kind": Modality(meta.kind), "encoding": Encoding(meta.encoding)},
         classes=meta.num_classes, lazy=bool(meta.lazy_size),
         load=partial(_read, name, key, hint, meta), check=partial(cache.check_cache, key, hint), description="custom",
+        call_loader=partial(_repeat_loader, name) if is_code(name) and not meta.lazy_size else bool,
     )  # fmt: skip
 
 
@@ -185,8 +190,18 @@ def _call_loader(name: str) -> object:
         import_module("torch").manual_seed(0)
     random.seed(0)
     np.random.seed(0)
+    allow_process_pools()
     with keep_torch_settings():
+        _called_loaders[name] = load_function(name)
         return call_user_function(name, f"calling {name.rpartition(':')[2]}")
+
+
+def _repeat_loader(name: str) -> bool:
+    with ignore_data_files(), pause_recording():
+        if name in _called_loaders and _called_loaders[name] is load_function(name):
+            return False
+        _call_loader(name)
+    return True
 
 
 def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:

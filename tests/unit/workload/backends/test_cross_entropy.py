@@ -53,6 +53,7 @@ def in_chunks(logits, y):
 def unshifted(logits, y): return sum(F.cross_entropy(logits[:, i], y[:, i]) for i in range(8)) / 8
 def mixed(logits, y): return 0.9 * entropy(logits, y) + 0.1 * entropy(logits, y[torch.arange(len(y)) - 1])
 def two_ahead(logits, y): return entropy(logits[:, :-1], y[:, 1:]) + 0.1 * entropy(logits[:, :-2], y[:, 2:])
+def far_ahead(logits, y): return entropy(logits[:, :-2], y[:, 2:]) + 0.1 * entropy(logits[:, :-3], y[:, 3:])
 
 def decoded(model, batch):
     logits = model(batch[0])
@@ -143,7 +144,8 @@ def test_other_predictions_take_precedence(tmp_path, user, step, inputs, labels)
 
 
 @pytest.mark.parametrize(
-    ("loss", "shift"), [(":per_sample", 1), (":per_position", 1), (":in_chunks", 1), (":unshifted", 0), (":mixed", 0)]
+    ("loss", "shift"),
+    [(":per_sample", 1), (":per_position", 1), (":in_chunks", 1), (":unshifted", 0), (":mixed", 0), (":two_ahead", 1)],
 )
 def test_loss_with_several_calls_is_scored_on_its_own_pairs(tmp_path, user, loss, shift):
     run = make_run(tmp_path, "99%", data=":tokens", model=":table", loss=loss)
@@ -158,7 +160,7 @@ def test_loss_with_several_calls_is_scored_on_its_own_pairs(tmp_path, user, loss
 
 
 def test_loss_with_several_pairings_warns(tmp_path):
-    (warning,) = list_caveats(make_run(tmp_path, data=":tokens", model=":table", loss=":two_ahead"))
+    (warning,) = list_caveats(make_run(tmp_path, data=":tokens", model=":table", loss=":far_ahead"))
     assert "several times" in warning and "training_step" in warning
 
 

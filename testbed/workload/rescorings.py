@@ -1,0 +1,33 @@
+"""The revisions of scoring, and what the earlier ones did wrong. A dry run finds what applies to a workload."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+SCORING_REVISION = 3
+"""1 (stored as true) checked the meaning of a model's outputs, 2 also observed the arguments of its loss, and 3 omits
+what only training does."""
+
+
+class Rescoring(StrEnum):
+    """A fault of earlier revisions. The values continue "a version that ..."."""
+
+    OTHER_OUTPUT = "scored an output that the loss does not use"
+    OTHER_PAIRS = "scored other outputs or labels than the loss did"
+    LOSS_WEIGHTS = "weighted the test loss by other labels than it averages over"
+    IGNORED_STEP = "ignored the module's training_step"
+    SHIFT = "did not shift the labels as the loss does"
+    COMPILED = "missed the loss of a compiled model"
+    SELECTION = "scored only the samples that the loss selects"
+    TRAINING_STEP = "evaluated the module with training_step"
+    UNSEEN_PAIRS = "did not find the labels that the loss uses"
+    RETURNED_SELECTION = "scored only the samples that the step selects"
+    SPECTRAL_NORM = "did not update the vectors of spectral_norm"
+
+    def affects(self, revision: int) -> bool:
+        """Return whether a revision had this fault."""
+        if self in (Rescoring.COMPILED, Rescoring.SELECTION, Rescoring.TRAINING_STEP):
+            return revision == 2
+        if self in (Rescoring.UNSEEN_PAIRS, Rescoring.RETURNED_SELECTION, Rescoring.SPECTRAL_NORM):
+            return revision <= 2
+        return revision <= 1
