@@ -1,1 +1,1 @@
-"""Wrappers that keep old names working with their old arguments. Only `compat.json` refers to them."""
+"""Wrappers that keep old names working with their old arguments. Start with `compat.json`, their only user."""

@@ -10,9 +10,9 @@ from testbed.api import Options, RoundOptions, RunSettings
 from testbed.api.client_updates import NO_ACCOUNTANT
 from testbed.spec.catalogue import Catalogue
 from testbed.spec.caveat import Caveat
-from testbed.spec.former_methods import iter_override_warnings
 from testbed.spec.parsing.diagnostics import Issue
 from testbed.spec.run import AlgorithmConfig, RunSpec, Workload
+from testbed.spec.sections.former_methods import iter_override_warnings
 from testbed.spec.serialisation import deserialise
 
 

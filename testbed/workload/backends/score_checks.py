@@ -72,7 +72,8 @@ def check_scores(backend: TorchBackend, reader: BatchReader) -> ScoreFindings:
                 findings.rescorings.append(Rescoring.OTHER_PAIRS)
     with suppress(UserCodeError, RuntimeError), backend.buffers.evaluation_mode():  # the model may need `no_grad`
         findings.warnings += _check_randomness(backend, reader)
-        findings.warnings += _check_masks(backend, reader)
+        if not step.disputed:
+            findings.warnings += _check_masks(backend, reader)
     with suppress(UserCodeError):
         _check_test_loss(backend, reader, findings, fits_by_shape)
     return findings

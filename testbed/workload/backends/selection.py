@@ -191,7 +191,7 @@ def find_selection(net: nn.Module, run: Run, labels: Any) -> Selection:
         dependences = map(trial.tracker.describe, trial.targets)
         locations.update(*(item.locations for item in dependences if not item.is_computed))
     is_returned = any(trial.tracker.describe(trial.returned).locations for trial in trials)
-    is_returned |= not all(_are_equal(first.returned, trial.returned) for trial in trials)
+    is_returned |= not all(_are_equal(first.returned, trial.returned) for trial in trials[1:])
 
     if overrides := _choose_overrides(run, sorted(locations), first, labels):
         trials = _run_trials(net, run, overrides)
