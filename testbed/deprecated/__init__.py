@@ -1,1 +1,4 @@
-"""Wrappers that keep old names working with their old arguments. Start with `compat.json`, their only user."""
+"""Wrappers that keep old names working with their old arguments. Only `compat.json` refers to them.
+
+Start with `traits.py` for an example.
+"""
