@@ -35,7 +35,7 @@ def execute(request: pytest.FixtureRequest, results: Path, run: RunSpec) -> RunD
     return run_dir
 
 
-@pytest.fixture(scope="module", params=["sim", "virtual"])
+@pytest.fixture(scope="module", params=["virtual", "sim"])
 def run_dir(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> RunDir:
     schedule = ({"at": 31.0, "lasts": 9.0, "slow": 2.0}, {"at": 42.0, "delay": 0.110},
                {"at": 50.5, "lasts": 2.0, "loss": 1.0})  # fmt: skip
@@ -73,6 +73,14 @@ def test_brief_slowdown_has_no_lasting_cost(request: pytest.FixtureRequest, tmp_
     assert slowed - warm == pytest.approx(0.5 * 0.99, abs=0.01)
 
 
+@pytest.mark.parametrize("run_dir", ["virtual"], indirect=True)
+def test_utilisation_refers_to_the_current_bandwidth(run_dir: RunDir) -> None:
+    """A transfer fills the halved link from 31 s to 33 s. The simulator does not record this column."""
+    links = pd.read_parquet(run_dir.table_path("links"))
+    rows = links[(links["port"] == "sitew1>hub") & (links["time"] <= 33)]
+    assert rows["utilisation"].iloc[-1] == pytest.approx(1.0, abs=0.03)
+
+
 def test_latency_increase_delays_control_messages(run_dir: RunDir) -> None:
     latencies = read_durations(run_dir, "ctrl")
     assert latencies[:3] == pytest.approx([0.011] * 3, abs=3e-4)
@@ -104,7 +112,7 @@ def test_link_changes_are_recorded(run_dir: RunDir) -> None:
     changes = pd.read_parquet(run_dir.table_path("changes"))
     assert sorted(set(changes["port"])) == ["hub>sitew1", "sitew1>hub"]
     rows = changes[changes["port"] == "sitew1>hub"]
-    # Clock reads advance virtual time in the guest, and applying a change involves a few hundred.
+    # The netlink requests that apply a change take some virtual time.
     assert rows["time"].tolist() == pytest.approx([31.0, 40.0, 42.0, 50.5, 52.5], abs=1e-3)
     assert rows[["rate", "delay", "queue", "loss"]].values.tolist() == [
         [4e6, 0.010, QUEUE, 0], [8e6, 0.010, QUEUE, 0], [8e6, 0.110, QUEUE, 0], [8e6, 0.110, QUEUE, 1],

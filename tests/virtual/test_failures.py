@@ -207,7 +207,6 @@ def test_interrupt_marks_run_as_failed(kernel: Path, tmp_path: Path, monkeypatch
     assert (directory.failure or "").startswith("interrupted: KeyboardInterrupt signal 15")
 
 
-@pytest.mark.exhaustive
 def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from testbed.network.planner import plan_changing_network
 

@@ -13,12 +13,13 @@ import pytest
 from testbed.analysis.measures.cost.energy import build_energy_frame
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
+from testbed.spec.horizon import Horizon
 from testbed.spec.sections.power import Power
 from testbed.spec.spec_yaml import read_spec_yaml
 from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
-from tests.support.small_runs import make_small_run, run_virtual
+from tests.support.small_runs import LOSSY_STAR, make_scenario_run, make_small_run, run_virtual
 
 BYTES = 4 * count_parameters("mlp", "digits")
 
@@ -151,3 +152,20 @@ def test_ports_are_sampled_every_second(finished_runs: dict[str, RunDir]) -> Non
 def test_seed_changes_results(kernel: Path, tmp_path: Path, finished_runs: dict[str, RunDir]) -> None:
     run_dirs, _ = run_virtual(kernel, tmp_path, [make_small_run("ssgd", seed=2)])
     assert not read_table(run_dirs[0], "metrics").equals(read_table(finished_runs["ssgd"], "metrics"))
+
+
+def test_seed_also_changes_the_jitter_of_links(kernel: Path, tmp_path: Path) -> None:
+    """The scenario draws no random numbers of its own."""
+    runs = [make_scenario_run("ping_pong", 2, network=LOSSY_STAR, seed=seed) for seed in (1, 2)]
+    run_dirs, _ = run_virtual(kernel, tmp_path, runs)
+    first, second = (read_table(run_dir, "messages")["arrived"] for run_dir in run_dirs)
+    assert (first - second).abs().max() > 0.001
+
+
+def test_run_stops_soon_after_its_target(kernel: Path, tmp_path: Path) -> None:
+    """The target is checked every 0.5 s, and the nodes then get one second's notice."""
+    run = make_small_run("fedavg", horizon=Horizon(12, 0.5, 0.5, until_target=True))
+    (run_dir,), _ = run_virtual(kernel, tmp_path, [run])
+    metrics = read_table(run_dir, "metrics")
+    reached = metrics["time"][metrics["accuracy"] >= 0.5].min()
+    assert reached + 1 <= read_table(run_dir, "links")["time"].max() <= reached + 1.5 < 12

@@ -14,8 +14,6 @@ from testbed.record.run_dir import RunDir
 from tests.support.small_runs import make_scenario_run, run_virtual, star
 from tests.virtual.scenarios.periodic_bulk import SIZE
 
-pytestmark = pytest.mark.exhaustive
-
 CHANNEL = Channel(8e6, 0.010)
 
 

@@ -178,3 +178,11 @@ def test_changed_target_needs_no_rerun(project: Path) -> None:
     assert result.returncode == 0 and "all runs of x are already done" in result.stdout
     for output in (result, run_cli(project, "report", "results/x")):
         assert "SSGD reaches 50% first" in output.stdout
+
+
+def test_a_new_library_version_alone_replaces_no_finished_run(project: Path) -> None:
+    fake_old_numpy(project)
+    before = get_mtime(project, "ssgd")
+    result = run_without_report(project, "x.yaml")
+    assert result.returncode == 0 and "--rerun-stale" in result.stderr
+    assert get_mtime(project, "ssgd") == before

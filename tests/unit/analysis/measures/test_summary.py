@@ -180,3 +180,9 @@ def test_control_needs_an_average_only_if_its_own_models_take_longer(tmp_path: P
     for own_time, verdict in verdicts.items():
         scores = {WORKERS: ScoreOutcome(own_time, final=0.9)}
         assert judge_control(replace(control, scores=scores)) == verdict
+
+
+def test_algorithms_that_miss_the_target_rank_by_their_final_score(tmp_path: Path) -> None:
+    for label, accuracy in (("a", 0.5), ("b", 0.7), ("c", 0.3)):
+        FakeRun(label, 1, [(20.0, accuracy)]).write(tmp_path)
+    assert [row.algorithm for row in summarise(load_results(tmp_path, "demo")).algorithms] == ["b", "a", "c"]

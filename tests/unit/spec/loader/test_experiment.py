@@ -274,3 +274,17 @@ programs: [python allreduce.py]
 horizon: {time: 10 s, target: 80%}
 """)
     assert [run.algorithm.label for run in read_experiment(tmp_path / "x.yaml").runs] == ["allreduce"]
+
+
+def test_entry_overrides_the_optimiser_of_its_own_runs(tmp_path: Path) -> None:
+    text = FILE.replace("[ssgd]", "[ssgd, {fedavg: {lr: 0.3, sgd_momentum: 0.5}}]")
+    workloads = [run.workload for run in expand(load(tmp_path, text))]
+    assert [(workload.lr, workload.momentum) for workload in workloads] == [(0.1, 0), (0.3, 0.5)]
+
+
+def test_scale_applies_to_the_bandwidths_of_events(tmp_path: Path) -> None:
+    text = FILE.replace("lr: 0.1", "lr: 0.1, payload: 10 MB, scale: 0.1")
+    text = text.replace("workers: 2", "workers: 2\n  events: [{at: 5 s, site: site1, bandwidth: 4 Mbit/s}]")
+    (run,) = expand(load(tmp_path, text))
+    (change,) = run.changes
+    assert (run.network.links[0].forward.rate, change.link.forward.rate) == pytest.approx((1e6, 0.4e6))
