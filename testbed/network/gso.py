@@ -1,7 +1,7 @@
 """The size of the GSO packets that hosts send, which is also the size of their bursts.
 
 Linux sends up to 64 kB at once. A full queue drops a GSO packet whole, where a real link would drop single frames, so
-the testbed sends about 15 kB unless the size is known to matter, or known not to.
+the testbed sends about 15 kB unless the size is known to matter, or saves much CPU time.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ MIN_BURSTS_PER_QUEUE = 16
 MIN_LARGE_PAYLOAD = 10e6
 MIN_LINK_RATE = 1e9
 MIN_LAN_RATE = 10e9
-"""Bytes of a payload, and bit/s of links and LANs, from which Linux's size saves CPU time but hardly changes results;
-see `benchmarks/packet_size.py`."""
+"""Bytes of a payload, and bit/s of links and LANs, from which Linux's size saves CPU time and changes results less than
+the seed does; see `benchmarks/packet_size.py`."""
 MIN_LINK_QUEUE = 128
-"""Packets of that size that each link's queue must hold. With shorter queues, the size changes results."""
+"""Packets of that size that each link's queue must hold. The size matters more where queues overflow."""
 
 
 def get_gso_max_segs(
