@@ -15,6 +15,7 @@ import torch
 from torch import nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
+from testbed.workload.backends.calling import unwrap_compiled
 from testbed.workload.backends.spectral_norm import SpectralNorms
 
 
@@ -41,14 +42,14 @@ class Buffers:
 
     def train(self) -> None:
         """Switch to training mode."""
-        self._net.train()
+        _set_mode(self._net, is_training=True)
         for norm in self.frozen_norms:
             norm.eval()
 
     @contextmanager
     def evaluation_mode(self) -> Iterator[None]:
         """Switch to evaluation mode and disable gradients for the duration of a block."""
-        self._net.eval()
+        _set_mode(self._net, is_training=False)
         try:
             with torch.no_grad():
                 yield
@@ -100,6 +101,15 @@ class Buffers:
 
     def _list_norm_buffers(self) -> list[torch.Tensor]:
         return [buffer for norm in self.norms for buffer in norm.buffers()]
+
+
+def _set_mode(net: nn.Module, *, is_training: bool) -> None:
+    if is_training:
+        net.train()
+    else:
+        net.eval()
+    if (original := unwrap_compiled(net)).training != net.training:  # the wrapper of PyTorch 2.4 keeps its own flag
+        vars(net)["training"] = original.training
 
 
 def _has_frozen_parameters(norm: _BatchNorm) -> bool:
