@@ -34,7 +34,7 @@ from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from testbed.runner.reporting.comparison import DirectoryComparison, retarget_comparison, write_report
 from testbed.runner.reporting.finished_runs import update_descriptions, update_source
-from testbed.runner.reporting.generated_files import warn_about_outdated_papers
+from testbed.runner.reporting.generated_files import GENERATED_NAMES, remove_generated, warn_about_outdated_papers
 from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer, remove_preview
 from testbed.runner.reporting.report_cache import record_report, restore_report
 from testbed.runner.reporting.settle import is_seeds_setting
@@ -167,7 +167,7 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
             findings = _warn_about_settings(plan, options, result_follows)
             plan = _tune(plan, locks, executor, options, listener)
             if is_edited:
-                remove_preview(results / sweep.name)
+                _remove_outdated_files(plan)
             if not options.quiet:
                 record_selection(plan.sweep, results, is_edited, plan.specs)
             _record_plan(plan, findings, options, result_follows)
@@ -288,6 +288,15 @@ def _tune(
             directory = plan.results / plan.untuned.tuning_dir
             problem = f"{directory}: the tuning trials are stale as soon as they finish"
             raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
+
+
+def _remove_outdated_files(plan: ExperimentPlan) -> None:
+    """Remove the outputs of the file before its edit, which would look current if the new runs were interrupted."""
+    root = plan.results / plan.untuned.name
+    remove_preview(root)
+    if plan.runs:
+        with suppress(OSError):  # an unwritable directory is reported when results are written
+            remove_generated(root, GENERATED_NAMES)
 
 
 def _record_plan(plan: ExperimentPlan, findings: Findings, options: ExecutionOptions, result_follows: bool) -> None:

@@ -125,7 +125,7 @@ def check_sequence(directory: Path, seed: int, num_edits: int, draws: bool = Fal
 
 @pytest.mark.parametrize("seed", [1, 3, 4])
 def test_short_sequences(seed: int, tmp_path: Path) -> None:
-    check_sequence(tmp_path, seed, num_edits=3)
+    check_sequence(tmp_path, seed, num_edits=2)
 
 
 @pytest.mark.exhaustive

@@ -25,7 +25,7 @@ from testbed.analysis.measures.validity.weighting import (
 )
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.tuning import count_configurations, list_edges, list_searched
-from testbed.listing import format_count, join_names, join_truncated
+from testbed.listing import format_count, join_names, join_truncated, list_names
 from testbed.record.annotations.search_edges import describe_edges
 from testbed.record.caveat import Caveat
 from testbed.spec.engines import ENGINES
@@ -128,7 +128,7 @@ def find_ranked_structures(runs: Mapping[str, RunSpec], names: Mapping[str, str]
         if structure := name_ranked_structure(run):
             structures[label] = f"{names.get(label, label)}'s {structure}"
     if structures and not are_interchangeable(next(iter(runs.values()))):
-        listed = join_truncated(list(structures.values()))
+        listed = list_names(list(structures.values()))
         text = f"The order of the hosts defines {listed}, so another order can give other times"
         yield Caveat("order", "note", text, tuple(structures))
 

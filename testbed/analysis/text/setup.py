@@ -81,13 +81,20 @@ def format_setup(results: Results | Comparison, headline: str = "") -> str:
         sentences += _describe_settings(comparison)
     sentences += _list_caveats(comparison.caveats, headline)
     text = join_sentences(sentences)
-    if isinstance(comparison, SweepSetup):
-        for axis, values in comparison.sweep.axes.items():
-            for value, name in zip(values, name_values(values), strict=True):
-                text = text.replace(f"{axis}={value}", f"{axis}={name}")  # the scope of a caveat
     for old, new in REWORDINGS.items():
         text = text.replace(old, new)
+    if isinstance(comparison, SweepSetup):
+        text = _spell_out_scopes(text, comparison.sweep)
     return strip_paths(text)
+
+
+def _spell_out_scopes(text: str, sweep: SweepSummary) -> str:
+    """Turn "With rtt=5 ms: The link" into "With rtt set to 5 ms, the link"."""
+    text = re.sub(r"(With \S+=.+?): (The |An? |No )?", lambda match: f"{match[1]}, {(match[2] or '').lower()}", text)
+    for axis, values in sweep.axes.items():
+        for value, name in zip(values, name_values(values), strict=True):
+            text = text.replace(f"{axis}={value}", f"{axis} set to {name}")
+    return text
 
 
 def _describe_settings(comparison: Comparison) -> list[str]:

@@ -35,7 +35,7 @@ GENERATED = {
     "link_speed": ("md", "csv"),
 }
 """The suffixes of every file that a report may consist of, by stem."""
-NAMES = tuple(f"{stem}.{suffix}" for stem, suffixes in GENERATED.items() for suffix in suffixes)
+GENERATED_NAMES = tuple(f"{stem}.{suffix}" for stem, suffixes in GENERATED.items() for suffix in suffixes)
 _SHOWN_ANNOTATIONS = (display_names.FILE, energy.FILE, pricing.FILE, tuned_entries.FILE, TRIALS_FILE)
 
 
@@ -75,12 +75,12 @@ def finish_report(root: Path, subdir: str, paths: Collection[Path]) -> None:
     """Record a report and remove what remains of the previous one. The main report also removes outdated others."""
     out_dir = root / subdir
     record_generated(out_dir, paths, hash_runs(root, has_own_target=bool(subdir)))
-    remove_generated(out_dir, set(NAMES) - {path.name for path in _add_captions(paths)})
+    remove_generated(out_dir, set(GENERATED_NAMES) - {path.name for path in _add_captions(paths)})
     if subdir:
         return
     for source, directory in _list_output_dirs(root):
         if directory != out_dir and _list_outdated(source, directory, has_own_target=directory != source):
-            remove_generated(directory, NAMES)
+            remove_generated(directory, GENERATED_NAMES)
             if not any(directory.iterdir()):
                 directory.rmdir()
 
@@ -150,7 +150,7 @@ def _list_finished_runs(root: Path) -> list[Path]:
 def _add_captions(paths: Iterable[Path]) -> Iterator[Path]:
     for path in paths:
         yield path
-        if path.suffix == ".pdf" and f"{path.stem}.txt" in NAMES and path.with_suffix(".txt").is_file():
+        if path.suffix == ".pdf" and f"{path.stem}.txt" in GENERATED_NAMES and path.with_suffix(".txt").is_file():
             yield path.with_suffix(".txt")
 
 

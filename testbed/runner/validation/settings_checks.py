@@ -220,4 +220,8 @@ def update_caveats(sweep: Sweep, results: Path) -> None:
 
 def warn_about_ignored_settings(sweep: Sweep) -> None:
     """Log the caveats of the settings, for a command that neither compares algorithms nor stores their results."""
-    log_caveats(sweep, find_settings_caveats(sweep), preview_caveats(sweep, compares=False))
+    findings = {}
+    for name, caveats in find_settings_caveats(sweep).items():
+        # A value that a sweep replaces on purpose is not an ignored setting.
+        findings[name] = [caveat for caveat in caveats if (caveat.kind, caveat.severity) != ("replaced", "note")]
+    log_caveats(sweep, findings, preview_caveats(sweep, compares=False))

@@ -14,9 +14,13 @@ from testbed.analysis.measures.validity.stock_buffers import estimate_from_messa
 from testbed.engines.programs.supervisor import ProgramResult
 from testbed.record.caveat import select_caveats
 from testbed.record.host_usage import HostUsage
+from testbed.runner.loading import read_experiment
+from testbed.runner.validation.settings_checks import preview_caveats
+from testbed.templates.generate import create_experiment
 from testbed.terminal.program_output import format_details
 from tests.support.cli import call_without_report
 from tests.support.custom_workload import SITES, make_run
+from tests.support.edited_project import Project
 
 pytestmark = pytest.mark.exhaustive
 
@@ -149,3 +153,20 @@ def test_advice_on_graphs_names_only_algorithms_that_accept_one(tmp_path):
     algorithms = [{"adpsgd": {"graph": "complete"}}, "prague", "sgp"]
     (caveat,) = find(simulate(tmp_path / "b", algorithms=algorithms, **sections), "graph")
     assert (caveat.severity, caveat.action) == ("note", "")
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("momenta", [{}, {"momentum": [0, 0.5, 0.9]}], ids=["default", "chosen"])
+def test_only_chosen_momenta_have_an_edge(tmp_path, momenta):
+    project = Project(tmp_path, algorithms=["ssgd"], tune={"trials": 3, "lr": [0.01], **momenta})
+    comparison = project.run()
+    assert comparison.results.specs["ssgd", 1].workload.momentum == 0.9  # the rate is too small
+    assert any(caveat.kind == "search edge" for caveat in comparison.summary.caveats) == bool(momenta)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("template", ["docker", "slow-wan"])
+def test_copied_experiment_has_the_published_adpsgd_without_advice_to_change_it(tmp_path, template):
+    sweep = read_experiment(create_experiment(tmp_path / "x.yaml", template))
+    assert {entry.label: entry.traits.graph for entry in sweep.first.algorithms}["adpsgd"] == "bipartite"
+    assert "graph" not in {caveat.kind for caveat in preview_caveats(sweep)["x"]}

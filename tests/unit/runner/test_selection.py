@@ -126,3 +126,13 @@ def test_fair_is_one_warning_and_names_itself_when_it_changes_a_graph(tmp_path):
     project.run()
     with pytest.raises(ConflictError, match='"fair: true" gives AD-PSGD the same graph as NetMax'):
         project.run("algorithms=[adpsgd, netmax]")
+
+
+@pytest.mark.exhaustive
+def test_edit_removes_the_report_even_if_no_new_one_follows(tmp_path):
+    project = Project(tmp_path, draws=True)
+    project.run()
+    assert (project.root / "report.html").exists()
+    project.edit(seeds=[2])
+    project.run(report=False)
+    assert {path.suffix for path in project.root.glob("[!.]*.*")} == {".json"}

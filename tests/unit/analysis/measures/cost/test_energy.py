@@ -19,6 +19,7 @@ from testbed.errors import UserError
 from testbed.record import load_results
 from testbed.record.annotations.energy import FILE, write_power
 from testbed.record.results import Results
+from testbed.runner.reporting.generated_files import finish_report
 from testbed.spec.run import Failure
 from testbed.spec.sections.power import Power
 from tests.support.frame_factory import make_run_results
@@ -82,7 +83,9 @@ def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> N
     assert not (tmp_path / "demo" / FILE).exists()
     assert len(save_energy_figure(results, tmp_path)) == 2 and len([*tmp_path.glob("energy*")]) == 3  # and a caption
     no_power = load_results(tmp_path, "demo")
-    assert save_energy_figure(no_power, tmp_path) == [*tmp_path.glob("energy*")] == []
+    assert save_energy_figure(no_power, tmp_path) == []
+    finish_report(tmp_path, "", [])
+    assert not [*tmp_path.glob("energy*")]
     assert "energy" not in format_headline(summarise(no_power)) and plot_energy_to_accuracy(no_power) is None
     assert not [name for name in format_comparison(no_power).columns if "energy" in name]
     assert "joules" not in summarise_sweep("x", [({}, no_power)]).to_frame().columns
