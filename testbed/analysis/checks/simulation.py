@@ -32,9 +32,9 @@ MAX_ERROR = 0.05
 """Measured error of the simulator above which it is a warning."""
 CONFIRM_ACTION = "confirm with --engine virtual"
 PACKET_MODEL_ERROR = 0.22
-"""Relative error against emulation that 95% of the benchmark cases stay within; see docs/fidelity.md."""
+"""Relative error against emulation that 95% of the cases of `benchmarks/sim_error.py` stay within."""
 FLOW_MODEL_ERROR = 0.48
-"""The same for the flow model."""
+"""The same for the flow model, in `benchmarks/differential.py`."""
 
 
 def read_ignored_settings(run: RunSpec, run_dir: Path) -> list[str]:
