@@ -84,6 +84,9 @@ def test_pair_is_measured_and_checked_within_the_limit(version: str, tmp_path: P
     result = measure_pair(tmp_path)
     assert result.returncode == 0, result.stdout + result.stderr
     assert " s in reality" in result.stdout
+    assert (f"iperf3 {version} on ada" in " ".join((tmp_path / "measured.yaml").read_text().split())) == (
+        version == "3.9"
+    )
     assert load_measurements(tmp_path / "measured.measurements.json").is_finished
     # Unlimited, the four tests alone would send 150 MB.
     assert MAX_TRAFFIC / 3 < sum(map(int, (tmp_path / "sent").read_text().split())) <= MAX_TRAFFIC

@@ -15,10 +15,13 @@ _MIN_ROUND_TRIPS = 25
 """RTTs that a test needs, so that most of it follows slow start."""
 _MIN_REPORTS = 3
 _MAX_LISTED = 3
+_MIN_IPERF3 = (3, 12)
+"""The oldest version that was accurate with several streams on a path with delay."""
 
 
 def iter_warnings(network: FittedNetwork) -> Iterator[str]:
     """Yield each warning, with its action."""
+    yield from check_iperf3_versions(network.measurements, network.hosts)
     yield from _check_tests(network)
     yield from _check_streams(network)
     yield from _check_tcp_settings(network)
@@ -27,6 +30,18 @@ def iter_warnings(network: FittedNetwork) -> Iterator[str]:
 def are_tests_conclusive(network: FittedNetwork) -> bool:
     """Return whether longer tests are unlikely to change the network."""
     return not any(_check_tests(network))
+
+
+def check_iperf3_versions(measurements: Measurements, hosts: Sequence[str]) -> Iterator[str]:
+    """Yield a warning if any of the hosts has an iperf3 whose receiver falls behind."""
+    outdated = []
+    for host in hosts:
+        version = measurements.hosts[host].iperf3_version
+        if version and version < _MIN_IPERF3:
+            outdated.append(f"{version[0]}.{version[1]} on {host}")
+    if outdated:
+        problem = f"iperf3 {join_truncated(outdated)} can report a third too little goodput on a path with delay"
+        yield f"{problem}; install 3.12 or later, and measure again with --replace"
 
 
 def _check_tests(network: FittedNetwork) -> Iterator[str]:

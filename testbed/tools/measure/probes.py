@@ -9,6 +9,7 @@ Each server serves one test, and stops when its ssh connection closes. If that i
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -74,7 +75,13 @@ def inspect_host(shell: RemoteShell, ports: range) -> HostRecord:
         slow_start_after_idle=slow_start_after_idle != "0",
         receive_buffer=int(receive_buffers.split()[-1]),
         send_buffer=int(send_buffers.split()[-1]),
+        iperf3_version=_read_iperf3_version(shell),
     )
+
+
+def _read_iperf3_version(shell: RemoteShell) -> tuple[int, ...]:
+    match = re.search(r"iperf (\d+)\.(\d+)", shell.execute("iperf3 --version"))
+    return tuple(map(int, match.groups())) if match else ()
 
 
 def _list_listening_ports(shell: RemoteShell) -> set[int]:

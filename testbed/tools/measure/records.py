@@ -27,6 +27,8 @@ class HostRecord(BaseModel):
     slow_start_after_idle: bool
     receive_buffer: int
     send_buffer: int
+    iperf3_version: tuple[int, ...] = ()
+    """Major and minor version; empty in older files."""
 
 
 class PingRecord(BaseModel):

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from testbed.network.model import Channel
 from testbed.spec.importers.tabular.iperf import list_reports
 from testbed.spec.importers.tabular.send_buffer import Report
+from testbed.tools.measure.caveats import check_iperf3_versions
 from testbed.tools.measure.estimates import align_flows, estimate_goodput, format_rate, scales_with_streams
 from testbed.tools.measure.probes import MAX_BLOCK_SIZE, Session, inspect_host, run_iperf, run_pings
 from testbed.tools.measure.records import (
@@ -115,11 +116,15 @@ class Survey:
         name = shell.host.name
         shell.connect()
         record = inspect_host(shell, self._request.ports)
-        if self._measurements.hosts.get(name, record) != record:
-            self._report(f"The TCP settings of {name} have changed, so its tests are repeated.")
+        previous = self._measurements.hosts.get(name, record)
+        previous.iperf3_version = previous.iperf3_version or record.iperf3_version
+        if previous != record:
+            self._report(f"The iperf3 version or the TCP settings of {name} have changed, so its tests are repeated.")
             self._measurements.forget(name)
         self._measurements.hosts[name] = record
         self._shells[name] = shell
+        for warning in check_iperf3_versions(self._measurements, [name]):  # while the user can still save the traffic
+            self._report(f"Warning: {warning}.")
 
     def _compute_exchange_traffic(self) -> float:
         send_buffer = max(self._measurements.hosts[name].send_buffer for name in self._shells)

@@ -13,7 +13,7 @@ from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_channels
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.tools.measure import check
-from testbed.tools.measure.caveats import iter_warnings
+from testbed.tools.measure.caveats import check_iperf3_versions, iter_warnings
 from testbed.tools.measure.check import ExchangeCheck
 from testbed.tools.measure.estimates import align_flows, estimate_goodput
 from testbed.tools.measure.fit import FittedNetwork
@@ -216,3 +216,10 @@ def test_experiments_repeat_the_warnings_of_the_measurement(tmp_path: Path) -> N
     result = run_cli(tmp_path, "check", "e.yaml")
     assert "network.source: the times differ; measure again" in result.stderr
     assert "It took" not in result.stderr
+
+
+def test_old_iperf3_is_named_with_its_host() -> None:
+    versions = {"ada": (3, 9), "bob": (3, 12), "eve": ()}
+    hosts = {name: STOCK.model_copy(update={"iperf3_version": version}) for name, version in versions.items()}
+    (warning,) = check_iperf3_versions(Measurements(date="", hosts=hosts), list(hosts))
+    assert warning.startswith("iperf3 3.9 on ada can")
