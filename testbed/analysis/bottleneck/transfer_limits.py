@@ -177,6 +177,8 @@ class Transfers:
     ) -> list[Attribution]:
         """Divide the seconds in which a connection delivers `size` bytes. `latency` describes its round trip."""
         duration = end - start
+        if self._spec.network.machines:  # without the real bandwidths, slow start looks like a slow link
+            return [Attribution("network", weight=duration)]
         rtt = latency.value
         loss = self._ports.get_loss(path, (start + end) / 2)
         limits = self._time_ports(path, start, end) + self._limits.time_connection(path, size, rtt)
