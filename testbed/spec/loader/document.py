@@ -16,6 +16,7 @@ from pydantic import (
 )
 
 from testbed.spec.catalogue import Catalogue, Context
+from testbed.spec.engines import ENGINES
 from testbed.spec.loader import without_dataset
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.experiment_name import derive_name
@@ -28,6 +29,7 @@ from testbed.spec.parsing.diagnostics import (
 from testbed.spec.parsing.encoding import file_error
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
 from testbed.spec.run import AlgorithmConfig
+from testbed.spec.sections.compute import MEASURED
 from testbed.spec.sections.programs import mentions_timing_only
 
 
@@ -40,8 +42,10 @@ def load_experiment(path: Path, catalogue: Catalogue, networks: Iterable[Path] =
     return parse_experiment(read_yaml(path), path, catalogue, networks)
 
 
-def parse_experiment(document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
-    """Validate the parsed content of the file at `path`; see `load_experiment`."""
+def parse_experiment(
+    document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
+) -> Experiment:
+    """Validate the parsed content of the file at `path`, for `engine` if that is given; see `load_experiment`."""
     content = _require_mapping(document)
     lacks_dataset = without_dataset.has_parameter_count(content)
     if lacks_dataset:
@@ -56,6 +60,7 @@ def parse_experiment(document: Document, path: Path, catalogue: Catalogue, netwo
     context = Context(catalogue, tuple(networks), path.parent)
     name = {} if "name" in content else {"name": derive_name(path)}
     experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
+    _report_issues(document, _iter_device_issues(experiment, engine or experiment.engine))
     _report_issues(document, without_dataset.iter_token_issues(experiment.compute, lacks_dataset))
     if not programs_only and not lacks_dataset:
         validate_document(document, lambda: _PROGRAM_SETTINGS.validate_python(experiment))
@@ -77,6 +82,14 @@ def _report_issues(document: Document, issues: Iterable[Issue]) -> None:
     """Raise `SpecError` with the lines of `issues`, if there are any."""
     if found := list(issues):
         validate_document(document, partial(raise_issues, found))
+
+
+def _iter_device_issues(experiment: Experiment, engine: str) -> Iterator[Issue]:
+    if experiment.torch.device == "cpu" or experiment.compute is None or experiment.compute.step != MEASURED:
+        return
+    if experiment.tune or not ENGINES[engine].real_network:  # real hosts wait for the GPU, but they run no trials
+        problem = "measured steps are CPU times, which omit the work of a GPU"
+        yield ("compute", "step"), f"{problem}; give a duration or a device profile."
 
 
 def _iter_pricing_issues(experiment: Experiment) -> Iterator[Issue]:

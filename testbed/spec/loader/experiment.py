@@ -44,7 +44,7 @@ from testbed.spec.pricing import Prices, Pricing
 from testbed.spec.run import FAILURE_TIMEOUT, AlgorithmConfig
 from testbed.spec.sections.algorithm_options import check_options
 from testbed.spec.sections.algorithms import parse_algorithms
-from testbed.spec.sections.compute import MEASURED, ComputeSection
+from testbed.spec.sections.compute import ComputeSection
 from testbed.spec.sections.energy import Energy, parse_energy
 from testbed.spec.sections.execution import FidelitySection, SimSection, TorchSection, WorkersSection
 from testbed.spec.sections.failures import EXAMPLE as FAILURES_EXAMPLE
@@ -307,13 +307,6 @@ class Experiment(Section):
                     roles |= set(catalogue.algorithms[name].roles)
             unused = [role for role in unused if role not in roles and find_closest(role, roles)]
         raise_issues((("network", "roles", role), format_unknown(role, "an algorithm role", roles)) for role in unused)
-        return self
-
-    @model_validator(mode="after")
-    def _check_device(self) -> Self:
-        if self.torch.device != "cpu" and self.compute is not None and self.compute.step == MEASURED:
-            problem = "measured steps are CPU times, which omit the work of a GPU"
-            raise field_error(f"{problem}; give a duration or a device profile.", "compute", "step")
         return self
 
     @model_validator(mode="after")

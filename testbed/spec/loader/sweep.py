@@ -128,7 +128,7 @@ def parse_sweep(
         for key in ("seeds", "algorithms", "programs")
     )
     for cell in cells:
-        original = parse_experiment(cell.document, path, catalogue, networks)
+        original = parse_experiment(cell.document, path, catalogue, networks, engine)
         size = sum(len(original.get_seeds(entry)) for entry in original.algorithms)
         num_runs += size
         _check_size(document, size * len(cells) if is_uniform else num_runs)  # before parsing the other cells
