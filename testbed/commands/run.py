@@ -126,10 +126,10 @@ def _run_on_hosts(read: Callable[[], Sweep], execute: Callable[[], Outcome], res
     with session.lead():
         outcome = execute()
         session.num_failed = outcome.num_failed
-    if outcome.comparison is not None:
-        from testbed.tools.prediction.show import show_predictions
+        if outcome.comparison is not None:  # before a dismissed rank can make the launcher stop this one
+            from testbed.tools.prediction.show import show_predictions
 
-        show_predictions(outcome.comparison, results, sweep.tuning_dir)
+            show_predictions(outcome.comparison, results, sweep.tuning_dir)
     return int(outcome.num_failed > 0)
 
 
@@ -156,9 +156,11 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     if ENGINES[sweep.first.engine].real_network:
         from testbed.engines.hosts.launch import describe_ranks
         from testbed.engines.hosts.refusals import require_supported
+        from testbed.engines.hosts.upload_plan import announce_uploads, list_default_grids, plan_uploads
 
         require_supported(sweep)
         echo(describe_ranks(sweep.runs[0].network))
+        announce_uploads(plan_uploads(sweep.runs, list_default_grids(sweep)))
     plan = plan_experiment(sweep, results, options)
     log_caveats(sweep, find_settings_caveats(sweep))
     runs = plan.specs

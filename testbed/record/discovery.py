@@ -94,11 +94,13 @@ def _extend_horizons(runs: Sequence[StoredRun]) -> None:
 def apply_observations(runs: Sequence[StoredRun]) -> None:
     """Give runs on real hosts the network and the outages that they observed, since the file only predicts them.
 
-    A run that has not finished gets the network of the first one that has.
+    A run that has not finished gets the network of the first one that has. If the hosts kept fewer models of any
+    run, all runs get that evaluation interval, by which leads are judged.
     """
     real = [run for run in runs if run.spec is not None and ENGINES[run.spec.engine].real_network]
     records = {run: read_json(run.run_dir.path / "fidelity.json").get("observed") for run in real}
     first = next(filter(None, records.values()), None)
+    interval = 0.0
     for run, record in records.items():
         if first is None or run.spec is None:
             continue
@@ -107,10 +109,14 @@ def apply_observations(runs: Sequence[StoredRun]) -> None:
             network = deserialise(Network, observed["network"])
             tcp = deserialise(Tcp, observed["tcp"])
             failures = deserialise(tuple[Failure, ...], observed["failures"])
+            interval = max(interval, float(observed.get("evaluate_every", 0.0)))
         except (AttributeError, KeyError, TypeError, ValueError):
             run.mark_corrupt(ValueError(f"{run.run_dir.path / 'fidelity.json'} is corrupt"))
         else:
             run.spec = replace(run.spec, network=network, tcp=tcp, failures=failures)
+    for run in real:
+        if run.spec is not None and interval > run.spec.horizon.evaluate_every:
+            run.spec = replace(run.spec, horizon=replace(run.spec.horizon, evaluate_every=interval))
 
 
 def _read_state(run_dir: RunDir) -> tuple[str, str, str]:

@@ -3,12 +3,13 @@
 import os
 import signal
 import sys
+from pathlib import Path
 
 import pytest
 import torch
 
 from tests.support.cli import run_without_report
-from tests.support.host_lab import MASTER_PORT, TOKEN, Lab, wait_until
+from tests.support.host_lab import MASTER_ADDR, MASTER_PORT, TOKEN, WITHOUT_REPORT, Lab, wait_until
 from tests.support.host_results import assert_equal_losses, count_steps, read_fidelity, read_table
 
 pytestmark = [pytest.mark.serial, pytest.mark.timeout(900)]
@@ -46,9 +47,10 @@ def test_five_algorithms_under_torchrun_ignore_strangers(tmp_path):
     with Lab(tmp_path, 3, {"five.yaml": FIVE, "stray.py": STRAY}) as lab:
         project = lab.get_project(0)
         assert run_without_report(project, "five.yaml", "--engine", "sim", "--jobs", "1").returncode == 0
+        tls = lab.create_certificates()
         stray = lab.start(2, [sys.executable, "stray.py"])
-        impostor = lab.run_testbed(2, "five.yaml", TESTBED_TOKEN="another")
-        commands = lab.torchrun("five.yaml")
+        impostor = lab.run_testbed(2, "five.yaml", TESTBED_TOKEN="another", **tls)
+        commands = lab.torchrun("five.yaml", **tls)
         assert [command.wait() for command in commands] == [0, 0, 0], commands[0].output
         assert impostor.wait() == 2
         assert "rank 0 has another TESTBED_TOKEN" in impostor.output
@@ -69,7 +71,10 @@ def test_five_algorithms_under_torchrun_ignore_strangers(tmp_path):
             assert clock["offset"] == pytest.approx(1000 * host["rank"], abs=clock["bound"] + 1e-6)
     assert "Predicted and real (simulation, 1 seed)" in commands[0].output
     assert (real / "predicted_and_real.png").exists()
-    assert not any(TOKEN.encode() in file.read_bytes() for file in real.rglob("*") if file.is_file())
+    assert "rank 2: w2 in" in commands[0].output
+    keys = [(lab.get_project(rank) / f"tls/{rank}.key").read_text().splitlines()[1] for rank in range(3)]
+    for secret in (TOKEN, *keys):
+        assert not any(secret.encode() in file.read_bytes() for file in real.rglob("*") if file.is_file())
     assert not (lab.get_project(1) / "results").exists()
 
 
@@ -211,3 +216,33 @@ def test_one_message_names_every_host_that_is_not_ready(tmp_path):
         assert "w1 (rank 1, machine1) has other code (mine.py)" in command.output
         assert "w2 (rank 2, machine2) has other data (people.csv" in command.output
         assert "w1 (rank 1, machine1) is unreachable from w3 (10.9.0.2:7001, no route to host)" in command.output
+
+
+def test_loss_of_the_worker_beside_rank_0_only_degrades_the_run(tmp_path):
+    with Lab(tmp_path, 1, {"beside.yaml": KILLED.replace(", ssgd", "")}) as lab:
+        launcher = [sys.executable, "-m", "torch.distributed.run", "--nproc-per-node", "4"]
+        launcher += ["--rdzv-endpoint", f"{MASTER_ADDR}:{MASTER_PORT}"]
+        command = lab.start(0, [*launcher, "-m", WITHOUT_REPORT, "run", "beside.yaml", "--engine", "hosts"])
+        run = lab.get_project(0) / "results/beside-hosts/adpsgd/seed=1"
+        wait_for_records(run, "w1")
+        agents = [pid for pid, line in lab.list_processes().items() if "hosts.agent" in line]
+        _, node, *_ = (pid for pid in agents if b"LOCAL_RANK=1\0" in Path(f"/proc/{pid}/environ").read_bytes())
+        os.kill(node, signal.SIGKILL)
+        command.wait()
+    assert count_steps(run, "w2", since=10) > 0, command.output
+    assert "w1 was lost at" in read_fidelity(run)["degraded"][0]
+
+
+def test_run_keeps_its_final_model_although_a_disk_fills(tmp_path):
+    text = CUSTOM.replace("./mine.py", "adpsgd").replace("measured", "200 ms").replace("lr: 0.5", "lr: 0.01")
+    text = text.partition("horizon")[0] + "horizon: {time: 10 s, rounds: 1000, target: 80%}\n"
+    with Lab(tmp_path, 3, {"full.yaml": text, "model.py": MODEL.replace("16", "4000")}) as lab:
+        lab.configure(f"mount -t tmpfs -o size=20m none {tmp_path / 'host2/tmp'}")
+        commands = lab.run_everywhere("full.yaml")
+        assert [command.wait() for command in commands] == [0, 0, 0], commands[0].output
+    run = lab.get_project(0) / "results/full-hosts/adpsgd/seed=1"
+    assert "on machine2, but its TMPDIR has" in " ".join(commands[0].output.split())
+    assert "TMPDIR was full on w2" in "; ".join(read_fidelity(run)["degraded"])
+    assert read_fidelity(run)["observed"]["evaluate_every"] == 10 / 50  # 100 models of 1.2 MB exceed 100 MB
+    assert {row["node"] for row in read_table(run, "metrics") if row["time"] == 10} >= {"w1", "w2"}
+    assert (run / "final_model.pt").exists()

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from testbed.engines.live.run_process import get_userns_options
 from testbed.paths import PROJECT
+from tests.support.certificates import create_certificates
 
 TOKEN = "a7c1e0d94b6f4328b5d0"
 MASTER_ADDR, MASTER_PORT = "10.9.0.1", 29500
@@ -122,12 +123,20 @@ class Lab:
     def run_everywhere(self, *arguments: str, module: str = WITHOUT_REPORT) -> list[Command]:
         return [self.run_testbed(rank, *arguments, module=module) for rank in range(self.size)]
 
-    def torchrun(self, *arguments: str) -> list[Command]:
+    def create_certificates(self) -> dict[str, str]:
+        """Give each host its files for TLS, and return the environment that selects them."""
+        create_certificates([self.get_project(rank) / "tls" for rank in range(self.size)])
+        return {"TESTBED_TLS": "tls"}
+
+    def torchrun(self, *arguments: str, **environment: str) -> list[Command]:
         """Start `testbed run` on every host with the real torchrun."""
         launcher = [sys.executable, "-m", "torch.distributed.run", "--nnodes", str(self.size)]
         launcher += ["--rdzv-endpoint", f"{MASTER_ADDR}:{MASTER_PORT}"]
         command = ["-m", WITHOUT_REPORT, "run", *arguments, "--engine", "hosts"]
-        return [self.start(rank, [*launcher, "--node-rank", str(rank), *command]) for rank in range(self.size)]
+        return [
+            self.start(rank, [*launcher, "--node-rank", str(rank), *command], **environment)
+            for rank in range(self.size)
+        ]
 
     def list_processes(self, rank: int | None = None) -> dict[int, str]:
         """Return the command lines of the live processes of one host or of all, oldest first."""

@@ -4,10 +4,7 @@ On a star of four workers at 10 Mbit/s and 100 ms, SSGD and FedAvg have the same
 number of steps of AD-PSGD and NetMax differs by at most 0.5%. Gossip depends on the order of events, so its curves
 differ more.
 
-With 0.5% packet loss, the two engines lose different packets. Each algorithm's steps, summed over three seeds, then
-differ by at most 8.6%, and those of a single run by up to 13.4%. AD-PSGD's steps vary by 11% between emulated seeds.
-With only AD-PSGD, on its bipartite graph, and SSGD and 12 seeds, each one's total is within 0.4%. With
-`heartbeats: true`, one SSGD run took 23% more steps, because its rounds became one round trip shorter.
+With packet loss, the two engines lose different packets. `benchmarks/real_hosts.py spread` measures the effect.
 """
 
 import re
@@ -95,18 +92,18 @@ def test_five_algorithms_agree_with_emulation(tmp_path):
     assert "Predicted and real (emulation, 1 seed). The ranking" in output
 
 
-def test_steps_agree_with_emulation_under_packet_loss(tmp_path):
-    settings = f"workload: {{{NON_IID}}}\nseeds: 1..3\nhorizon: {{time: 20 s, evaluate_every: 0.5 s, target: 80%}}\n"
+def test_packet_loss_changes_only_the_times_of_a_fixed_number_of_rounds(tmp_path):
+    horizon = "horizon: {time: 5 min, rounds: 12, evaluate_every: 0.1 s, target: 80%}\n"
+    settings = f"workload: {{{NON_IID}}}\n{horizon}"
     real, emulated, _ = run_both(tmp_path, WAN.replace("100 ms", "100 ms, loss: 0.5%"), FIVE + settings)
-    runs = [run.relative_to(emulated) for run in emulated.glob("*/seed=*")]
-    assert len(runs) == 15
-    for label in ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd"):
-        # The two lose different packets, so a single run of gossip differs as much as one with another seed.
-        steps = [sum(map(count_steps, root.glob(f"{label}/seed=*"))) for root in (real, emulated)]
-        assert steps[0] == pytest.approx(steps[1], rel=0.1), label
-    for run in runs:
-        if run.parent.name in ("ssgd", "fedavg"):
-            assert_equal_losses(real / run, emulated / run, min_rounds=10)
+    for label, local_steps in (("ssgd", 1), ("fedavg", 4)):
+        assert_equal_losses(real / label / "seed=1", emulated / label / "seed=1", min_rounds=12)
+        last = read_table(real / label / "seed=1", "metrics")[-1]
+        assert (last["version"], last["samples"]) == (12, 12 * local_steps * 4 * 32)
+    for label in ("nbsync", "netmax", "adpsgd"):
+        assert max(row["version"] for row in read_table(real / label / "seed=1", "metrics")) >= 12
+        assert read_fidelity(real / label / "seed=1")["observed"]["failures"] == []
+    assert any(row["again"] for run in real.glob("*/seed=1") for row in read_table(run, "connections"))
 
 
 def test_every_builtin_finishes_or_is_refused(tmp_path):
@@ -150,6 +147,7 @@ def test_run_ends_cleanly_with_clocks_that_are_wrong_and_the_report_uses_what_wa
     assert count_steps(run) > 10
     assert read_fidelity(run)["hosts"]["w1"]["clock"][0]["offset"] == pytest.approx(0.2, abs=0.002)
     assert "latency (420 ms round trip)" in output
+    assert "server to w1 is 420." in output
     report = (tmp_path / "results/x-hosts/report.html").read_text()
     assert "real hosts (server, w1, w2)" in report
     assert "emulated network" not in report
@@ -168,3 +166,18 @@ def test_replicas_are_uploaded_after_training_unless_the_target_needs_them(tmp_p
     replica_bits = 8 * 4 * (64 * 64 + 64 + 64 * 10 + 10)
     assert streamed["upload_share"] == pytest.approx(replica_bits / 0.5 / 1e6, rel=0.2)
     assert "of a link during training" in " ".join(output.split())
+
+
+def test_upload_outlasts_the_timeout_and_a_slow_link_is_not_called_latency(tmp_path):
+    """Each worker has about 200 models of 19 kB, which take over two minutes."""
+    network = "network: {preset: star, workers: 2, links: {bandwidth: 200 kbit/s, rtt: 100 ms}}\n"
+    (tmp_path / "x.yaml").write_text(
+        f"{network}{SMALL}horizon: {{time: 20 s, target: 50%}}\nalgorithms: [adpsgd, ssgd]\n"
+    )
+    output = run_on_hosts(tmp_path, network, "--timeout", "60", module=WITH_REPORT)
+    assert read_table(tmp_path / "results/x-hosts/adpsgd/seed=1", "metrics")[-1]["time"] == 20
+    uploaded = [float(size) for size in re.findall(r"uploaded ([\d.]+) MB of", output)]
+    assert len(uploaded) > 4
+    assert uploaded == sorted(set(uploaded))
+    assert "the network" in output
+    assert "latency" not in output

@@ -24,19 +24,22 @@ from testbed.api import Tensor
 from testbed.compute.pool import open_memory_file
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.hosts.agent_run import AgentRun, NodeKilledError
-from testbed.engines.hosts.launch import ALL_INTERFACES, TOKEN_VARIABLE, Launch, is_loopback
+from testbed.engines.hosts.launch import ALL_INTERFACES, LOOPBACK, TOKEN_VARIABLE, Launch, is_loopback
 from testbed.engines.hosts.link import (
     HANDSHAKE_TIMEOUT,
     Link,
     LinkError,
     Message,
+    TlsError,
     TokenError,
     answer_coordinator,
     derive_key,
 )
+from testbed.engines.hosts.models import set_interval
 from testbed.engines.hosts.node import HostContext, end_with_parent
 from testbed.engines.hosts.probes import open_ports, probe_hosts
 from testbed.engines.hosts.profile import Profile
+from testbed.engines.hosts.tls import Credentials, authenticate, describe_rejection, load_credentials
 from testbed.errors import UserError
 from testbed.network.model import Processing
 from testbed.node.placement import NodePlacement
@@ -46,6 +49,8 @@ from testbed.spec.user_files import replace_references
 
 RETRY_INTERVAL = 0.5
 """Seconds between attempts to reach rank 0."""
+EXIT_LEFT = 3
+"""Exit code of an agent that has left an experiment which may continue without it."""
 
 
 @dataclass(frozen=True)
@@ -58,18 +63,21 @@ class AgentConfig:
     """Process ID of the command."""
     join_timeout: float
     max_silence: float
+    has_left: bool = False
+    """Whether the host only waits for the end of the experiment."""
 
 
 class Agent:
     """A host that has reached rank 0."""
 
-    def __init__(self, launch: Launch, config: AgentConfig, link: Link) -> None:
+    def __init__(self, launch: Launch, config: AgentConfig, link: Link, credentials: Credentials | None = None) -> None:
+        self._credentials = credentials
         self._launch = launch
         self._config = config
         self._link = link
         self._address = link.local_address
         """Address on which the nodes listen."""
-        if is_loopback(link.local_address):  # this is the machine of rank 0
+        if link.is_local:
             self._address = launch.find_listen_address()
 
     def serve(self) -> Message:
@@ -79,7 +87,8 @@ class Agent:
             LinkError: If rank 0 is lost.
         """
         with ExitStack() as ports:
-            self._join(ports)
+            if not self._config.has_left:
+                self._join(ports)
             while True:
                 while not self._link.messages:
                     self._link.poll()
@@ -112,6 +121,7 @@ class Agent:
         run = self._localise(deserialise(RunSpec, order["spec"]), order["references"])
         host = order["host"]
         if self._launch.rank:
+            run = set_interval(run, order["interval"])  # for the snapshots of a server on this host
             print(f"{host}: {run.title}, seed {run.seed}\n", end="", flush=True)  # ranks may share a terminal
         placements = deserialise(list[NodePlacement], order["placements"])
         addresses = {}
@@ -131,7 +141,9 @@ class Agent:
             spool_dir = Path(workdir, "spool")
             spool_dir.mkdir()
             context = HostContext(run, placements, addresses, tensors, slots, key, records_dir, spool_dir)
-            AgentRun(self._link, order["id"], context, host, is_first=self._launch.rank == 0).execute()
+            gpus = self._config.profile.gpus
+            context = replace(context, credentials=self._credentials, gpus=gpus, local_rank=self._launch.local_rank)
+            AgentRun(self._link, order["id"], context, host, self._launch.rank == 0, order["interval"]).execute()
 
     def _localise(self, run: RunSpec, references: list[str]) -> RunSpec:
         """Return a run with this host's files and device. The cost of a message is real here, so none is added."""
@@ -144,54 +156,88 @@ class Agent:
 def _read_tcp_settings() -> dict[str, int]:
     """Return the kernel's settings that correspond to keys of `network.tcp`, as far as they are readable."""
     settings = {}
-    for key, name in (("slow_start_after_idle", "tcp_slow_start_after_idle"), ("buffer", "tcp_rmem")):
-        with suppress(OSError):
-            settings[key] = int(Path("/proc/sys/net/ipv4", name).read_text().split()[-1])
+    with suppress(OSError):
+        settings["slow_start_after_idle"] = int(Path("/proc/sys/net/ipv4/tcp_slow_start_after_idle").read_text())
     return settings
 
 
-def connect(launch: Launch, config: AgentConfig) -> Link:
+def connect(launch: Launch, config: AgentConfig, credentials: Credentials | None = None) -> Link:
     """Connect to rank 0, which may start later than this host.
 
     Raises:
-        UserError: If it cannot be reached in time, or has another token.
+        UserError: If it cannot be reached in time, or does not accept the token or a certificate.
     """
     address = launch.address
     if launch.rank == 0 and launch.find_listen_address() == ALL_INTERFACES:
-        address = "127.0.0.1"
+        address = LOOPBACK
     deadline = time.monotonic() + config.join_timeout
     while True:
-        sock = socket.socket()
-        sock.settimeout(HANDSHAKE_TIMEOUT)
         try:
-            sock.connect((address, launch.port))
-            answer_coordinator(sock, launch.token)
-            return Link(sock, config.max_silence)
+            return Link(_try_addresses(address, launch, credentials), config.max_silence)
         except TokenError:
             raise UserError(f"rank 0 has another {TOKEN_VARIABLE}; set the same one on every machine") from None
+        except TlsError as error:
+            raise UserError(f"cannot join rank 0: {error}") from None
+        except socket.gaierror:
+            problem = f"MASTER_ADDR: {address} has no IPv4 address after {config.join_timeout:g} s; use that of rank 0"
         except OSError as error:
-            sock.close()
-            if time.monotonic() >= deadline:
-                problem = f"rank 0 did not answer at {address}:{launch.port} in {config.join_timeout:g} s ({error})"
-                raise UserError(f"{problem}; start it, and open that port, which is MASTER_PORT + 1") from None
+            problem = f"rank 0 did not answer at {address}:{launch.port} in {config.join_timeout:g} s ({error})"
+            problem += "; start it, and open that port, which is MASTER_PORT + 1"
+        if time.monotonic() >= deadline:
+            raise UserError(problem)
         time.sleep(RETRY_INTERVAL)
+
+
+def _try_addresses(name: str, launch: Launch, credentials: Credentials | None) -> socket.socket:
+    """Return an authenticated connection to the first address of a name that answers."""
+    entries = socket.getaddrinfo(name, launch.port, socket.AF_INET, socket.SOCK_STREAM)
+    *others, last = (str(address[0]) for *_, address in entries)
+    for address in others:
+        with suppress(OSError):
+            return _dial(address, launch, credentials)
+    return _dial(last, launch, credentials)
+
+
+def _dial(address: str, launch: Launch, credentials: Credentials | None) -> socket.socket:
+    with ExitStack() as on_error:
+        sock = on_error.enter_context(socket.create_connection((address, launch.port), HANDSHAKE_TIMEOUT))
+        try:
+            if credentials is not None:
+                sock = on_error.enter_context(credentials.wrap_agent(sock))
+                authenticate(sock)
+            answer_coordinator(sock, launch.token)  # in TLS 1.3, a client learns of its rejection when it reads
+        except OSError as error:
+            if cause := describe_rejection(error, launch.rank):
+                raise TlsError(cause) from None
+            raise
+        on_error.pop_all()
+    return sock
 
 
 def serve(config: AgentConfig) -> tuple[int, str]:
     """Serve rank 0, and return the exit code and the message of this host's command."""
     launch = Launch.from_environment()
-    del os.environ[TOKEN_VARIABLE]  # user code could print it
+    os.environ.pop(TOKEN_VARIABLE, None)  # user code could print it
     for module in config.profile.slow_imports:
         importlib.import_module(module)
     try:
-        order = Agent(launch, config, connect(launch, config)).serve()
+        credentials = load_credentials(launch)
+        link = connect(launch, config, credentials)
+        order = Agent(launch, config, link, credentials).serve()
     except UserError as error:
         return 2, str(error)
     except LinkError as error:
-        return 1, f"rank 0 was lost: {error}; its finished runs are kept, so start all hosts again to resume"
+        return EXIT_LEFT, f"rank 0 was lost: {error}; its finished runs are kept, so start all hosts again to resume"
     except NodeKilledError as error:
-        return 1, f"{error}, so this host has left the experiment; check its memory, and start all hosts again"
+        return _leave(link, str(error), "check its memory")
+    except OSError as error:
+        return _leave(link, f"{config.profile.hostname}: {error}", f"check its TMPDIR ({tempfile.gettempdir()})")
     return order["code"], order["text"] if launch.rank else ""
+
+
+def _leave(link: Link, reason: str, action: str) -> tuple[int, str]:
+    link.send("leave", reason=reason)
+    return EXIT_LEFT, f"{reason}, so this host has left the experiment; {action}, and start all hosts again"
 
 
 def main() -> None:
@@ -208,7 +254,7 @@ def main() -> None:
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         shutil.rmtree(config.workdir, ignore_errors=True)
-    if text and not config.profile.problem:  # the command prints its own error
+    if text and not config.profile.problem and not config.has_left:  # the command prints its own error
         print(text, file=sys.stderr, flush=True)
     os._exit(code)  # PyTorch's teardown takes a second
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import math
 import os
+import shutil
 import signal
 import time
 from collections.abc import Callable
@@ -21,6 +22,7 @@ from testbed.compute.snapshot import Snapshot
 from testbed.compute.spool import Spool, claim_files
 from testbed.engines.emulated.participants import make_waiter
 from testbed.engines.hosts.link import HEARTBEAT_INTERVAL, Link, Message
+from testbed.engines.hosts.models import set_interval
 from testbed.engines.hosts.node import HostContext, end_with_parent, run_node
 from testbed.engines.hosts.uploads import FILES, RECORDS, Uploads
 from testbed.node.placement import NodePlacement
@@ -30,6 +32,8 @@ from testbed.spec.horizon import STOP_GRACE_PERIOD
 NUM_CLOCK_PROBES = 8
 CHECK_INTERVAL = 0.1
 """Seconds between checks for new snapshots or samples, if rank 0 needs them at once."""
+RESERVED_BYTES = 10_000_000
+"""Disk space that replicas leave to the records."""
 _REPLICA_PREFIX = "replica"
 
 
@@ -77,7 +81,10 @@ class _Process:
 class AgentRun:
     """The state of a run on this host."""
 
-    def __init__(self, link: Link, run_id: str, context: HostContext, host: str, is_first: bool) -> None:
+    def __init__(
+        self, link: Link, run_id: str, context: HostContext, host: str, is_first: bool, interval: float | None = None
+    ) -> None:
+        """`interval` replaces `evaluate_every` for the worker's replica."""
         self._link = link
         self._id = run_id
         self._context = context
@@ -91,9 +98,11 @@ class AgentRun:
         """Time at which training starts, on this host's clock."""
         self._stop = context.run.horizon.time
         self._is_stopping = False
-        self._capture_times = context.run.horizon.iter_eval_times()
+        self._capture_times = set_interval(context.run, interval).horizon.iter_eval_times()
         self._next_capture = next(self._capture_times, math.inf)
         self._last_capture = 0.0
+        self._final_replica: Snapshot | None = None
+        """The last replica, if it must wait in memory until the others have left the disk."""
         self._next_progress = HEARTBEAT_INTERVAL
         self._samples = 0
         """The worker's count that rank 0 knows."""
@@ -114,6 +123,9 @@ class AgentRun:
             self._clock = measure_clock(self._link)
             self._send("synchronised")
             while self._handle_orders():
+                if self._final_replica is not None and self._uploads.is_empty:
+                    self._queue_replica(self._final_replica)
+                    self._final_replica = None
                 if self._summary is not None and self._uploads.is_empty:
                     self._send("done", **self._summary)
                     return
@@ -220,6 +232,7 @@ class AgentRun:
         self._queue_snapshots()
         self._queue_files()
         self._uploads.sends_models = True
+        self._send("uploading", size=self._uploads.model_bytes)
         clocks = [self._clock, measure_clock(self._link)]
         measurements = [clock._replace(time=clock.time - self._start)._asdict() for clock in clocks]
         self._summary = {"clock": measurements, "uploaded": uploaded}
@@ -227,6 +240,7 @@ class AgentRun:
     def _abort(self, _: Message) -> None:
         self._kill_nodes()
         self._uploads.discard_models()
+        self._final_replica = None
         self._queue_files()
         self._summary = {}
 
@@ -280,12 +294,28 @@ class AgentRun:
         if self._worker is None:
             return
         slot = self._context.slots[2 * self._worker.index + 1]
-        path = None
-        if slot.header[Slot.KIND] == Job.REPLICA:
-            replica = Snapshot(self._worker.name, when, int(slot.header[Slot.VERSION]), 0, slot.read_input())
+        if slot.header[Slot.KIND] != Job.REPLICA:
+            self._uploads.add_model(None, "replica", time=when)
+            return
+        replica = Snapshot(self._worker.name, when, int(slot.header[Slot.VERSION]), 0, slot.read_input())
+        has_space = shutil.disk_usage(self._context.spool_dir).free > replica.model.nbytes + RESERVED_BYTES
+        if has_space:
+            with suppress(OSError):  # another rank may have taken the space
+                self._queue_replica(replica)
+                return
+        if math.isclose(when, self._stop):
+            self._final_replica = replica
+        else:
+            self._uploads.add_model(None, "skipped", time=when)
+
+    def _queue_replica(self, replica: Snapshot) -> None:
+        try:
             path = self._replicas.put(replica)
-            path = path.rename(path.with_suffix(".claimed"))
-        self._uploads.add_model(path, "replica", time=when)
+        except OSError:
+            for incomplete in self._context.spool_dir.glob(f"{_REPLICA_PREFIX}-*[0-9]"):
+                incomplete.unlink()
+            raise
+        self._uploads.add_model(path.rename(path.with_suffix(".claimed")), "replica", time=replica.time)
 
     def _queue_snapshots(self) -> None:
         for path in claim_files(self._context.spool_dir):

@@ -1,7 +1,8 @@
 """The connections of rank 0 to the agents.
 
 Each connection has a thread, which answers at once while the main thread plans, tunes or writes results. The main
-thread sees a single queue of messages, in which the loss of a host is a message too.
+thread sees a single queue of messages, in which the loss of a host is a message too. Files bypass the queue: the
+connection's thread writes them, so that TCP slows a sender that is faster than the disk.
 """
 
 from __future__ import annotations
@@ -12,13 +13,15 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
-from testbed.engines.hosts.launch import GUIDE, Launch
-from testbed.engines.hosts.link import Link, LinkError, Message, TokenError, challenge_agent
+from testbed.engines.hosts.launch import GUIDE, LOOPBACK, TOKEN_VARIABLE, Launch
+from testbed.engines.hosts.link import Link, LinkError, Message, TlsError, TokenError, challenge_agent
 from testbed.engines.hosts.profile import Profile
+from testbed.engines.hosts.tls import authenticate, describe_rejection, load_credentials
+from testbed.engines.hosts.uploads import UploadWriter
 from testbed.errors import UserError
 from testbed.spec.serialisation import deserialise
 
@@ -45,6 +48,11 @@ class Member:
     loss: str = ""
     """Why it was lost; empty while it is connected."""
 
+    @property
+    def address(self) -> str:
+        """Its address for other hosts. Loopback stands for the machine of rank 0, however each of them reaches it."""
+        return LOOPBACK if self.link.is_local else self.link.remote_address
+
 
 class Coordinator:
     """The listening socket of rank 0, and the agents that have proved that they know the token."""
@@ -53,13 +61,18 @@ class Coordinator:
         """Start listening.
 
         Raises:
-            UserError: If the port is not available.
+            UserError: If the port or a certificate is not available.
         """
         self.launch = launch
         self.members: list[Member] = []
         """The hosts of the experiment in rank order, once the roll call has succeeded."""
         self.strangers: dict[str, None] = {}
-        """Addresses from which a wrong token has come."""
+        """Descriptions of the connections that could not be authenticated."""
+        self.credentials = load_credentials(launch)
+        self.default_grids: set[tuple[float, float]] = set()
+        """The evaluation grids that the user has not chosen; see `upload_plan.py`."""
+        self.writer: UploadWriter | None = None
+        """Destination of the current run's files."""
         self._max_silence = max_silence
         self._inbox: queue.SimpleQueue[tuple[Member, Message]] = queue.SimpleQueue()
         self._threads: dict[Link, threading.Thread] = {}
@@ -117,22 +130,31 @@ class Coordinator:
                 threading.Thread(target=self._serve, args=(sock, address), name=address, daemon=True).start()
 
     def _serve(self, sock: socket.socket, address: str) -> None:
-        with sock:
+        with sock, ExitStack() as stack:
+            certified_rank = None
             try:
+                if self.credentials is not None:
+                    sock = stack.enter_context(self.credentials.wrap_coordinator(sock))
+                    certified_rank = authenticate(sock)
                 challenge_agent(sock, self.launch.token)
                 link = Link(sock, self._max_silence)
             except TokenError:
-                self.strangers[address] = None
+                self.strangers[f"{address} connected with another {TOKEN_VARIABLE}; use that of rank 0"] = None
                 return
-            except OSError:
+            except TlsError as error:
+                self.strangers[f"{address} could not join: {error}"] = None
+                return
+            except OSError as error:
+                if cause := describe_rejection(error, 0):
+                    self.strangers[f"{address} could not join: {cause}"] = None
                 return
             finally:
                 self._handshakes.release()
             self._threads[link] = threading.current_thread()
-            self._relay(link)
+            self._relay(link, certified_rank)
             link.close()
 
-    def _relay(self, link: Link) -> None:
+    def _relay(self, link: Link, certified_rank: int | None) -> None:
         """Pass an agent's messages to the main thread until it is lost."""
         member = None
         try:
@@ -140,9 +162,16 @@ class Coordinator:
                 link.poll()
                 while link.messages:
                     message = link.messages.popleft()
+                    if member is None and certified_rank not in (None, message.get("rank")):
+                        raise LinkError("it has the certificate of another rank")
                     member = member or _read_greeting(link, message)
                     if message["kind"] == "clock":
                         link.send("clock", time=time.monotonic())
+                    elif message["kind"] == "leave":
+                        raise LinkError(message["reason"])
+                    elif message["kind"] == "chunk":
+                        if self.writer is not None and member in self.members:
+                            self.writer.write(member.host, message)
                     else:
                         self._inbox.put((member, message))
         except LinkError as error:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 import secrets
 import select
 import shutil
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -23,13 +25,14 @@ from testbed.engines.emulated.participants import STAGE_TIMEOUT, RunError
 from testbed.engines.host.suspension import format_timeout
 from testbed.engines.hosts.coordinator import Coordinator, Member
 from testbed.engines.hosts.link import Message
-from testbed.engines.hosts.models import ModelCollector
+from testbed.engines.hosts.models import ModelCollector, set_interval
 from testbed.engines.hosts.node import TRAINED
 from testbed.engines.hosts.results import Observations, write_observations, write_tables
-from testbed.engines.hosts.uploads import FILES, MODELS, RECORDS, append_chunk
+from testbed.engines.hosts.upload_plan import UploadPlan, plan_uploads, warn_about_results_space
+from testbed.engines.hosts.uploads import FILES, MODELS, RECORDS, UploadWriter, format_size
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import ProgressCallback, RunHandle, WorkItem, schedule_runs, wait_for_runs
-from testbed.listing import join_truncated
+from testbed.listing import format_count, join_truncated
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.node.placement import NodePlacement, place_nodes
 from testbed.record.evaluations import Evaluations
@@ -42,12 +45,16 @@ from testbed.usercode.hidden_globals import mask_environment
 from testbed.workload.backends.base import list_slow_imports
 from testbed.workload.layout import get_layout
 
+log = logging.getLogger(__name__)
+
 START_DELAY = 1.0
 """Seconds between announcing the start and starting, in addition to two round trips."""
 LOAD_TIMEOUT = 60.0
 """Seconds to wait for the evaluator to load before starting anyway."""
 STALL_FACTOR = 3
 """After the loss of a host, a run is stopped if no worker computes for this multiple of its longest normal pause."""
+NOTICE_INTERVAL = 15.0
+"""Seconds between lines about an upload, if there is no terminal to show its progress."""
 _RUN_IDS = count()
 
 
@@ -62,6 +69,7 @@ class HostsEngine:
     def run(self, work: Sequence[WorkItem]) -> int:
         """Execute the runs and return the number of failures."""
         runs = [run for run, _ in work]
+        warn_about_results_space(plan_uploads(runs, self._coordinator.default_grids), work[0][1].path)
         torch = runs[0].torch
         gpus = list_gpus(torch.device)
         with ComputeService(1, list_slow_imports(runs), arithmetic=torch.arithmetic, gpus=gpus) as service:
@@ -103,7 +111,13 @@ class HostsRun(RunHandle):
         self._is_evaluated = False
         self._evaluator_fd = -1
         self._models_dir = run_dir.records_dir / MODELS
-        self._models = ModelCollector(run, self._models_dir / "spool")
+        self._plan = UploadPlan.from_run(run, coordinator.default_grids)
+        self._models = ModelCollector(set_interval(run, self._plan.interval), self._models_dir / "spool")
+        self._writer = UploadWriter(self.id, self._get_directory)
+        self._upload_size = 0
+        """Bytes of the models of all hosts that have finished training."""
+        self._last_evaluation = 0.0
+        """Monotonic time of the evaluator's last message, or of the end of training."""
         self._observed = Observations(coordinator.members, {})
         self._start = math.inf
         self._is_stopping = False
@@ -120,14 +134,17 @@ class HostsRun(RunHandle):
     # Interface of the scheduler
 
     def start(self) -> None:
+        self._coordinator.writer = self._writer
         self.poll(False)
 
     def poll(self, readable: bool) -> None:
         for member, message in self._coordinator.receive():
             if message["kind"] == "lost":
                 self._handle_loss(member)
-            elif message.get("run") == self.id:
+            elif message.get("run") == self.id and not self._writer.error:
                 self._handle_message(member.host, message)
+        if self._writer.error:
+            self.fail(self._writer.error)
         while self.evaluator_messages:
             self._handle_evaluation(self.evaluator_messages.pop(0))
         if not self.finished:
@@ -136,22 +153,31 @@ class HostsRun(RunHandle):
             except RunError as error:
                 self.fail(str(error))
         if not self.finished:
-            self._show_progress()
+            self._show_progress(self._describe_upload())
 
     def time_out(self, timeout: float) -> None:
+        """Stop the run, unless it has trained and its models are still arriving or being evaluated."""
+        reason = format_timeout(timeout)
+        if self._state == "evaluating":
+            if time.monotonic() < max(self._writer.last_write, self._last_evaluation) + timeout:
+                return
+            reason = f"timed out, as no model arrived or was evaluated for {timeout:g} s; increase --timeout"
+        self._writer.close()
         write_tables(self.run, self.run_dir, self._evaluations, self._observed)
-        self.fail(format_timeout(timeout))
+        self.fail(reason)
 
     def fail(self, reason: str) -> None:
         if self.finished:
             return
         self._coordinator.broadcast("abort")
+        self._writer.close()
         self.run_dir.fail(reason)
         self._state = "failed"
         self.finished = True
         self._show_progress(mask_environment(reason).splitlines()[0])
 
     def close(self) -> None:
+        self._writer.close()
         self._close_evaluator()
         shutil.rmtree(self._models_dir, ignore_errors=True)
 
@@ -162,6 +188,10 @@ class HostsRun(RunHandle):
         self.run_dir.begin(run, {**collect_environment(None, run.algorithm), **describe_inputs(run)})
         if lost := [member.host for member in self._coordinator.lost]:
             raise RunError(f"not started, as {join_truncated(lost)} was lost; start all hosts again to resume")
+        credentials = self._coordinator.credentials
+        duration = 0.0 if run.can_stop_early else run.horizon.time
+        if credentials and (problem := credentials.describe_expiry(duration)):
+            raise RunError(problem)
         placements = place_nodes(run, find_algorithm(run.algorithm))
         self._observed.hosts = {node.name: node.host for node in placements}
         self._open_evaluator()
@@ -173,9 +203,7 @@ class HostsRun(RunHandle):
             yield from self._wait_for_hosts("done", STAGE_TIMEOUT)  # their output may explain the error
             raise
 
-        self._state = "evaluating"
-        self._coordinator.broadcast("finish", end=self._models.end)
-        yield from self._wait_for_hosts("done")
+        yield from self._collect_uploads()
         self._close_evaluator()
         while not self._is_evaluated:
             self._raise_error()
@@ -204,6 +232,22 @@ class HostsRun(RunHandle):
             yield
         if pending := self._list_pending("ended"):
             self._observed.degraded.append(f"{join_truncated(pending)} did not stop, so its last records are missing")
+
+    def _collect_uploads(self) -> Iterator[None]:
+        self._state = "evaluating"
+        self._last_evaluation = time.monotonic()
+        self._coordinator.broadcast("finish", end=self._models.end)
+        next_notice = time.monotonic() + NOTICE_INTERVAL
+        for _ in self._wait_for_hosts("done"):
+            if time.monotonic() > next_notice and not sys.stdout.isatty() and (text := self._describe_upload()):
+                log.info("%s seed %d: %s", self.run.title, self.run.seed, text)
+                next_notice = time.monotonic() + NOTICE_INTERVAL
+            yield
+
+    def _describe_upload(self) -> str:
+        if self._writer.model_bytes >= self._upload_size:
+            return ""
+        return f"uploaded {format_size(self._writer.model_bytes)} of {format_size(self._upload_size)}"
 
     def _list_pending(self, state: str) -> list[str]:
         """Return the nodes that have yet to report a state, except those of lost hosts."""
@@ -234,11 +278,12 @@ class HostsRun(RunHandle):
         for member in members:
             names = [node.name for node in placements if node.host == member.host]
             for index, name in enumerate(names):
-                addresses[name] = (member.link.remote_address, member.profile.ports[index])
+                addresses[name] = (member.address, member.profile.ports[index])
         order = {
             "id": self.id,
             "nonce": secrets.token_hex(16),
             "spec": serialise(run),
+            "interval": self._plan.interval,
             "references": members[0].profile.references,
             "placements": serialise(placements),
             "addresses": addresses,
@@ -278,6 +323,10 @@ class HostsRun(RunHandle):
                     text += f", and the workers' average lacks its model from {since:g} s on"
                 losses.append(text)
         observed.degraded[:0] = losses
+        if skipped := self._models.skipped:
+            problem = f"TMPDIR was full on {join_truncated(sorted(set(skipped.values())))}"
+            effect = f"the run lacks {format_count(len(skipped), 'evaluation')} from {min(skipped):g} s on"
+            observed.degraded.append(f"{problem}, so {effect}")
         write_tables(self.run, self.run_dir, self._evaluations, observed)
         write_observations(self.run, self.run_dir, observed, self._models.end)
         self.run_dir.remove_records()
@@ -302,8 +351,10 @@ class HostsRun(RunHandle):
             self._handle_progress(host, message["samples"])
         elif kind == "limit":
             self._stop(message["time"])
-        elif kind == "chunk":
-            append_chunk(message, self._get_directory(host, message["folder"]))
+        elif kind == "uploading":
+            self._upload_size += message["size"]
+        elif kind == "skipped":
+            self._models.skip(host, message["time"])
         elif kind in ("snapshot", "replica"):
             self._handle_model(host, message)
         else:
@@ -338,9 +389,13 @@ class HostsRun(RunHandle):
     def _handle_model(self, host: str, message: Message) -> None:
         path = self._get_directory(host, MODELS) / Path(message["name"]).name
         if message["kind"] == "snapshot":
-            self._models.add_snapshot(path)
+            version = self._models.add_snapshot(path)
+            follows_plan = version > 0 and host != self._coordinator.members[0].host
         else:
             self._models.add_replica(host, message["time"], path if message["name"] else None)
+            follows_plan = bool(message["name"])
+        if follows_plan and self._plan.is_reduced:
+            self._observed.interval = self._plan.interval
         self._wake_evaluator()
 
     # Evaluation
@@ -368,6 +423,7 @@ class HostsRun(RunHandle):
             self._evaluator_fd = -1
 
     def _handle_evaluation(self, message: dict[str, Any]) -> None:
+        self._last_evaluation = time.monotonic()
         if "failed" in message:
             self._error = self._error or f"compute service: {message['failed']}"
         elif "finished" in message:

@@ -6,15 +6,19 @@ import ipaddress
 import os
 import socket
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.network.model import Network
 from testbed.node.wire.tcp_transport import BASE_PORT
 
 TOKEN_VARIABLE = "TESTBED_TOKEN"
+TLS_VARIABLE = "TESTBED_TLS"
 LAUNCHER_VARIABLES = ("RANK", "WORLD_SIZE", "MASTER_ADDR", "MASTER_PORT")
 ALL_INTERFACES = "0.0.0.0"
+LOOPBACK = "127.0.0.1"
 GUIDE = "docs/real-hosts.md"
 
 
@@ -29,6 +33,10 @@ class Launch:
     port: int
     """Port of the coordinator. It follows `MASTER_PORT`, on which torchrun itself listens."""
     token: bytes = field(repr=False)
+    tls_dir: Path | None = None
+    """Directory of the certificates; None for clear text."""
+    local_rank: int = 0
+    """Index among the ranks of this machine."""
 
     @classmethod
     def from_environment(cls) -> Launch:
@@ -42,35 +50,49 @@ class Launch:
         if missing := [name for name in LAUNCHER_VARIABLES if not os.environ.get(name)]:
             problem = f"the hosts engine needs {', '.join(missing)} in the environment"
             raise UserError(f"{problem}; start this command on every machine with torchrun, as in {GUIDE}")
-        if not os.environ.get(TOKEN_VARIABLE):
+        token = os.fsencode(os.environ.get(TOKEN_VARIABLE, ""))
+        tls_dir = _read_tls_dir()
+        if not token and tls_dir is None:
             hint = 'set it to the same secret on every machine, such as the output of "openssl rand -hex 16"'
             raise UserError(f"the hosts engine needs {TOKEN_VARIABLE} in the environment; {hint}")
         world_size = _read_integer("WORLD_SIZE", 1, 10_000)
         rank = _read_integer("RANK", 0, world_size - 1)
         port = _read_integer("MASTER_PORT", 1, 65_534) + 1
-        return cls(rank, world_size, os.environ["MASTER_ADDR"], port, os.fsencode(os.environ[TOKEN_VARIABLE]))
+        local_rank = 0
+        if os.environ.get("LOCAL_RANK", "").isdecimal():
+            local_rank = int(os.environ["LOCAL_RANK"])
+        return cls(rank, world_size, _read_address(), port, token, tls_dir, local_rank)
 
     def find_listen_address(self) -> str:
         """Return the address on which the machine of rank 0 listens.
 
-        That is `MASTER_ADDR`, unless only other machines see this one there. A cloud translates public addresses, and
-        Debian resolves a machine's own name to loopback.
-
-        Raises:
-            UserError: If `MASTER_ADDR` has no IPv4 address.
+        That is `MASTER_ADDR` if it is `localhost` or one of this machine's IP addresses. A cloud translates public
+        addresses, and a name may have another address on other machines, or none yet.
         """
-        try:
-            address = socket.gethostbyname(self.address)
-        except (OSError, UnicodeError):
-            raise UserError(f"MASTER_ADDR: {self.address} has no IPv4 address; use that of rank 0") from None
-        if is_loopback(address) and self.address not in (address, "localhost"):
-            return ALL_INTERFACES
+        if self.address == "localhost":
+            return LOOPBACK
         with socket.socket() as sock:
             try:
-                sock.bind((address, 0))
-            except OSError:
+                sock.bind((str(ipaddress.IPv4Address(self.address)), 0))
+            except (OSError, ValueError):
                 return ALL_INTERFACES
-        return address
+        return self.address
+
+
+def _read_tls_dir() -> Path | None:
+    if TLS_VARIABLE not in os.environ:
+        return None
+    if not os.environ[TLS_VARIABLE]:  # a mistake in a script must not turn encryption off
+        raise UserError(f"{TLS_VARIABLE} is empty; name the directory of the certificates, or unset it for clear text")
+    return Path(os.environ[TLS_VARIABLE]).absolute()
+
+
+def _read_address() -> str:
+    address = os.environ["MASTER_ADDR"]
+    with suppress(UnicodeError):
+        if b":" not in address.encode("idna"):
+            return address
+    raise UserError(f"MASTER_ADDR: {address} has no IPv4 address; use that of rank 0")
 
 
 def _read_integer(name: str, lowest: int, highest: int) -> int:

@@ -1,7 +1,7 @@
 """The connection between an agent and the coordinator.
 
-It begins with a challenge and a response in each direction, which have a fixed size. After that, a message is a JSON
-object and a body of raw bytes:
+After any TLS handshake, it begins with a challenge and a response in each direction, which have a fixed size. After
+that, a message is a JSON object and a body of raw bytes:
 
     header length 4 | body length 4 | header | body
 
@@ -16,6 +16,7 @@ import json
 import secrets
 import select
 import socket
+import ssl
 import struct
 import threading
 import time
@@ -24,6 +25,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from testbed.engines.hosts.launch import TLS_VARIABLE, is_loopback
 from testbed.node.wire.sender import TCP_NOTSENT_LOWAT
 
 Message = dict[str, Any]
@@ -36,6 +38,9 @@ CHUNK_BYTES = 1 << 16
 """Size of the pieces in which files are sent. It bounds the data that can delay a report."""
 HANDSHAKE_TIMEOUT = 10.0
 HEARTBEAT_INTERVAL = 2.0
+TLS_REQUIRED = bytes.fromhex("15030300020250").ljust(KEY_BYTES, b"\0")
+"""Sent instead of a challenge to a peer that starts no handshake. To a slow TLS client, it is an `internal_error`."""
+_CLIENT_HELLO = bytes.fromhex("160301")
 _LENGTHS = struct.Struct("<II")
 _HEARTBEAT = "heartbeat"
 
@@ -48,6 +53,10 @@ class TokenError(LinkError):
     """The two ends do not have the same token."""
 
 
+class TlsError(LinkError):
+    """A certificate is not accepted, or only one end uses TLS. The message gives the cause and the fix."""
+
+
 def derive_key(token: bytes, purpose: str, nonce: bytes) -> bytes:
     """Return `KEY_BYTES` bytes that only a holder of the token can compute, and that do not reveal it."""
     return hmac.digest(token, purpose.encode() + b"\0" + nonce, "sha256")
@@ -58,6 +67,7 @@ def challenge_agent(sock: socket.socket, token: bytes) -> None:
 
     Raises:
         TokenError: If the response is wrong.
+        TlsError: If the agent has started a TLS handshake instead.
         OSError: If the peer closes the connection or takes too long.
     """
     deadline = time.monotonic() + HANDSHAKE_TIMEOUT
@@ -65,6 +75,8 @@ def challenge_agent(sock: socket.socket, token: bytes) -> None:
     sock.sendall(ours)
     theirs = _read_key(sock, deadline)
     if not hmac.compare_digest(_read_key(sock, deadline), derive_key(token, "agent", ours + theirs)):
+        if theirs.startswith(_CLIENT_HELLO):
+            raise TlsError(f"it uses TLS, unlike rank 0; set {TLS_VARIABLE} on every machine")
         raise TokenError
     sock.sendall(derive_key(token, "coordinator", ours + theirs))
 
@@ -74,10 +86,13 @@ def answer_coordinator(sock: socket.socket, token: bytes) -> None:
 
     Raises:
         TokenError: If the coordinator rejects the response, or its own is wrong.
+        TlsError: If it requires TLS.
         OSError: If the peer sends no challenge in time.
     """
     deadline = time.monotonic() + HANDSHAKE_TIMEOUT
     theirs = _read_key(sock, deadline)
+    if theirs == TLS_REQUIRED:
+        raise TlsError(f"it requires TLS; set {TLS_VARIABLE} on every machine")
     ours = secrets.token_bytes(KEY_BYTES)
     sock.sendall(ours + derive_key(token, "agent", theirs + ours))
     try:
@@ -121,6 +136,11 @@ class Link:
         self._lock = threading.Lock()
 
     @property
+    def is_local(self) -> bool:
+        """Whether both ends are on one machine."""
+        return self.local_address == self.remote_address or is_loopback(self.remote_address)
+
+    @property
     def is_flushed(self) -> bool:
         """Whether the kernel has accepted everything that was sent."""
         return not self._output
@@ -159,15 +179,16 @@ class Link:
 
     def _flush(self) -> None:
         with self._lock, suppress(OSError):  # the buffer is full, or the next read fails too
-            if self._output:
+            while self._output:  # TLS sends one record at a time
                 count = self._socket.send(self._output)
                 del self._output[:count]
                 self.sent_bytes += count
 
     def _read(self) -> None:
         try:
-            data = self._socket.recv(4 * CHUNK_BYTES)
-        except BlockingIOError:
+            with self._lock:  # a TLS connection is not thread-safe
+                data = self._socket.recv(4 * CHUNK_BYTES)
+        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
             return
         except OSError as error:
             raise LinkError(f"its connection failed: {error.strerror}") from None

@@ -13,20 +13,25 @@ import json
 import os
 import signal
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
 
-from testbed.api import ComputeError, Gradient, Tensor, Vector
+from testbed.api import ComputeError, Gradient, PeerLostError, Tensor, Vector
+from testbed.compute.device import select_gpu
 from testbed.compute.realtime import ProcessChannel, RealTimeBackend
 from testbed.compute.shared_memory import Slot
 from testbed.compute.spool import Spool
 from testbed.engines.emulated.context import warm_up
 from testbed.engines.host.launcher import PR_SET_PDEATHSIG
+from testbed.engines.hosts.launch import list_hosts
+from testbed.engines.hosts.link import TlsError
 from testbed.engines.hosts.refusals import UNTIMED_GRADIENT
+from testbed.engines.hosts.tls import Credentials
+from testbed.engines.hosts.tls_stream import DecryptingLayer, EncryptingSocket, TlsReceiver
 from testbed.node.node import NodeImpl
 from testbed.node.placement import NodePlacement
 from testbed.node.process.journal import Journal
@@ -64,6 +69,10 @@ class HostContext:
     """The bytes with which every connection of this run begins."""
     records_dir: Path
     spool_dir: Path
+    credentials: Credentials | None = None
+    gpus: Sequence[str] = ()
+    """The GPUs of the machine, which its ranks take in turn."""
+    local_rank: int = 0
 
 
 def end_with_parent(signum: int = signal.SIGKILL) -> None:
@@ -82,10 +91,18 @@ def run_node(host: HostContext, placement: NodePlacement, pipes: Pipes) -> None:
         RealTimeLoop,
         host.records_dir,
         make_node=partial(HostNode, host, pipes),
-        make_transport=partial(KeyedTransport, host.key),
+        make_transport=partial(_make_transport, host),
         closes_late=True,
     )
     run_participant(context, placement, pipes, partial(warm_up, host.run))
+
+
+def _make_transport(host: HostContext, *arguments: Any) -> TcpTransport:
+    if host.credentials is None:
+        return KeyedTransport(host.key, *arguments)
+    hosts = list_hosts(host.run.network)
+    ranks = {node.name: hosts.index(node.host) for node in host.placements}
+    return TlsTransport(host.credentials, ranks, host.key, *arguments)
 
 
 def _make_backend(host: HostContext, node: NodePlacement) -> RealTimeBackend:
@@ -96,6 +113,7 @@ def _make_backend(host: HostContext, node: NodePlacement) -> RealTimeBackend:
 
     def load_on_gpu() -> Objective:
         end_with_parent()
+        select_gpu(host.gpus, host.local_rank)
         return _load_objective(run)
 
     def inherit() -> Objective:
@@ -173,6 +191,10 @@ class HostNode(NodeImpl):
         raise ComputeError(f"the algorithm {UNTIMED_GRADIENT}; the hosts engine cannot run it")
 
 
+def _get_max_payload() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2
+
+
 class KeyedTransport(TcpTransport):
     """A transport whose connections begin with a key. Nothing is parsed on a connection without it."""
 
@@ -185,13 +207,58 @@ class KeyedTransport(TcpTransport):
 
     def _accept(self) -> FrameReceiver:
         receiver = super()._accept()
-        receiver.max_payload = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2
+        receiver.max_payload = _get_max_payload()
         return receiver
 
     async def _connect_socket(self, peer: str) -> socket.socket:
         sock = await super()._connect_socket(peer)
         with suppress(OSError):  # the next write reports it
             sock.send(self._key, socket.MSG_MORE)  # it shares a packet with the first frame
+        return sock
+
+
+class TlsTransport(TcpTransport):
+    """A transport whose connections are encrypted. They also begin with the key, which ties them to one run."""
+
+    def __init__(self, credentials: Credentials, ranks: Mapping[str, int], key: bytes, *arguments: Any) -> None:
+        """`ranks` has the rank of each node's host."""
+        super().__init__(*arguments)
+        self._credentials = credentials
+        self._ranks = ranks
+        self._key = key
+
+    def _make_protocol(self) -> asyncio.BaseProtocol:
+        return DecryptingLayer(self._credentials, _KeyReader(self._key, self._accept))
+
+    def _accept(self) -> FrameReceiver:
+        receiver = TlsReceiver(self._on_frame, self._on_close, self._on_hello)
+        receiver.max_payload = _get_max_payload()
+        self._incoming[receiver] = None
+        self._all_incoming.append(receiver)
+        return receiver
+
+    def _on_hello(self, receiver: FrameReceiver) -> None:
+        if self._ranks.get(self._names.decode(receiver.peer)) == cast(TlsReceiver, receiver).rank:
+            super()._on_hello(receiver)
+        else:
+            receiver.sender = ""
+            self._disconnect(lambda _: False, [receiver])
+
+    async def _connect_socket(self, peer: str) -> socket.socket:
+        plain = await super()._connect_socket(peer)
+        sock = EncryptingSocket(fileno=plain.detach())
+        sock.setblocking(False)
+        try:
+            async with asyncio.timeout(KEY_TIMEOUT):
+                await sock.start_tls(self._credentials, self._ranks[peer], self._key)
+        except (OSError, TlsError) as error:
+            sock.close()
+            reason = f"the TLS handshake failed: {str(error) or 'no answer'}"
+            self._mark_lost(peer, reason)
+            raise PeerLostError(peer, reason) from error
+        except asyncio.CancelledError:
+            sock.close()
+            raise
         return sock
 
 

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import hashlib
+import os
+import shutil
 import socket
+import tempfile
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.compute.determinism import NATIVE, get_instruction_set
+from testbed.compute.device import list_gpus
 from testbed.confinement.execution import confine_user_code
 from testbed.engines.hosts.launch import Launch, list_hosts, list_ports
+from testbed.engines.hosts.tls import load_credentials
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.node.placement import place_nodes
 from testbed.paths import ALGORITHMS
@@ -26,6 +32,7 @@ if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep
 
 SOFTWARE, SETTINGS, CODE, DATA = "software", "settings", "code", "data"
+CERTIFICATES = "certificates"
 
 
 @dataclass(frozen=True)
@@ -45,6 +52,13 @@ class Profile:
     """The congestion control algorithms that its kernel must offer."""
     device: str = "cpu"
     slow_imports: tuple[str, ...] = ()
+    gpus: tuple[str, ...] = ()
+    cpu: str = ""
+    """Its instruction set, which affects rounding."""
+    disk: int = 0
+    """Device number of its temporary directory."""
+    free_bytes: int = 0
+    """Free space in that directory."""
 
 
 def describe_host(sweep: Sweep, launch: Launch) -> Profile:
@@ -54,6 +68,7 @@ def describe_host(sweep: Sweep, launch: Launch) -> Profile:
     for run in runs:
         references += [*list_references(run).values(), run.workload.checkpoint]
     host = list_hosts(runs[0].network)[launch.rank]
+    credentials = load_credentials(launch)
     return Profile(
         socket.gethostname(),
         digests={
@@ -61,12 +76,17 @@ def describe_host(sweep: Sweep, launch: Launch) -> Profile:
             SETTINGS: _hash_settings(sweep),
             CODE: {name: digest for run in runs for name, digest in hash_user_files(run).items()},
             DATA: _hash_data(runs),
+            CERTIFICATES: credentials.list_fingerprints() if credentials else {},
         },
         references=tuple(references),
         ports=tuple(list_ports(launch.rank, launch.world_size, _count_nodes(runs, host))),
         congestion=tuple(sorted({run.tcp.congestion for run in runs})),
         device=runs[0].torch.device,
         slow_imports=tuple(list_slow_imports(runs)),
+        gpus=tuple(list_gpus(runs[0].torch.device)),
+        cpu=get_instruction_set(NATIVE),
+        disk=os.stat(tempfile.gettempdir()).st_dev,
+        free_bytes=shutil.disk_usage(tempfile.gettempdir()).free,
     )
 
 

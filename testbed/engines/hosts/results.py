@@ -56,6 +56,8 @@ class Observations:
     losses: dict[str, float] = field(default_factory=dict)
     """Time at which each lost host was last heard."""
     degraded: list[str] = field(default_factory=list)
+    interval: float | None = None
+    """Seconds between the evaluated models, if the hosts have kept fewer than the specification asks for."""
 
     def get_drift(self, host: str) -> float:
         """Return the seconds that a host's clock gains per second, or 0 if the measurements cannot show any."""
@@ -149,6 +151,8 @@ def write_observations(run: RunSpec, run_dir: RunDir, observed: Observations, du
         "tcp": serialise(Tcp(run.tcp.congestion, restarts_slowly, streams=run.tcp.streams)),
         "failures": serialise(sorted(failures, key=lambda failure: failure.time)),
     }
+    if observed.interval is not None:
+        settings["evaluate_every"] = observed.interval
     record = {"degraded": observed.degraded, "hosts": hosts, "upload_share": share, "observed": settings}
     write_atomically(run_dir.path / "fidelity.json", json.dumps(record, indent=1) + "\n")
 

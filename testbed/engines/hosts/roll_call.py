@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from textwrap import indent
 
 from testbed.engines.hosts.coordinator import Coordinator, Member
-from testbed.engines.hosts.launch import TOKEN_VARIABLE
 from testbed.engines.hosts.probes import PROBE_TIMEOUT
-from testbed.engines.hosts.profile import CODE, DATA, SETTINGS, SOFTWARE, Profile
+from testbed.engines.hosts.profile import CERTIFICATES, CODE, DATA, SETTINGS, SOFTWARE, Profile
+from testbed.engines.hosts.upload_plan import UploadPlan, find_space_problems
 from testbed.errors import UserError
 from testbed.listing import join_truncated
 from testbed.network.model import Tcp
@@ -25,7 +25,10 @@ _DIFFERENCES = {
     SETTINGS: "other settings ({}); use the file and the command of rank 0",
     CODE: "other code ({}); copy it from rank 0",
     DATA: "other data ({}); every host needs the whole dataset, so data that exists only at its site cannot be used",
+    CERTIFICATES: "other certificates than rank 0 ({}); copy each from its own rank to every host",
 }
+MAX_STRANGERS = 10
+"""Number of rejected connections that are described."""
 
 
 def gather_members(coordinator: Coordinator, hosts: Mapping[int, str], timeout: float) -> list[Member]:
@@ -36,6 +39,8 @@ def gather_members(coordinator: Coordinator, hosts: Mapping[int, str], timeout: 
     while (missing := _list_missing(joined, hosts)) and (elapsed := time.monotonic() - start) < timeout:
         if elapsed > NOTICE_DELAY and not has_logged:
             log.info("waiting for %s, for up to %g s", join_truncated(missing), timeout)
+            for text in list(coordinator.strangers)[:MAX_STRANGERS]:
+                log.info("%s", text)
             has_logged = True
         for member, message in coordinator.receive(1.0):
             if message["kind"] == "join":
@@ -50,7 +55,13 @@ def _list_missing(joined: Sequence[Member], hosts: Mapping[int, str]) -> list[st
     return [f"{host} (rank {rank})" for rank, host in hosts.items() if rank not in present]
 
 
-def call_roll(coordinator: Coordinator, hosts: Mapping[int, str], reference: Profile, timeout: float) -> None:
+def call_roll(
+    coordinator: Coordinator,
+    hosts: Mapping[int, str],
+    reference: Profile,
+    timeout: float,
+    plans: Sequence[UploadPlan] = (),
+) -> None:
     """Set the coordinator's members, once all hosts are ready. `reference` describes rank 0.
 
     Raises:
@@ -62,8 +73,7 @@ def call_roll(coordinator: Coordinator, hosts: Mapping[int, str], reference: Pro
         launch = coordinator.launch
         action = f"start the command there, and check that it can reach {launch.address}:{launch.port}"
         problems.append(f"{', '.join(missing)} did not join within {timeout:g} s; {action}")
-        if strangers := list(coordinator.strangers):
-            problems.append(f"{join_truncated(strangers)} connected with another {TOKEN_VARIABLE}; use that of rank 0")
+        problems += list(coordinator.strangers)[:MAX_STRANGERS]
 
     listening: dict[int, Member] = {}
     for member in joined:
@@ -79,10 +89,13 @@ def call_roll(coordinator: Coordinator, hosts: Mapping[int, str], reference: Pro
         else:
             problems += _compare(member, reference)
             listening[member.rank] = member
+    problems += find_space_problems([plan for plan in plans if plan.is_certain], list(listening.values()))
     problems += _probe(coordinator, list(listening.values()))
     if problems:
         raise UserError("the hosts are not ready:\n" + indent("\n".join(problems), "  "))
     coordinator.members = joined
+    for text in find_space_problems(plans, joined):
+        log.warning("%s", text)
 
 
 def _name(member: Member) -> str:
@@ -94,12 +107,17 @@ def _compare(member: Member, reference: Profile) -> Iterator[str]:
         expected = reference.digests[category]
         actual = member.profile.digests.get(category, {})
         if names := [name for name in expected | actual if expected.get(name) != actual.get(name)]:
-            yield f"{_name(member)} has {text.format(join_truncated(names))}"
+            problem = text.format(join_truncated(names))
+            if category == DATA and member.profile.cpu != reference.cpu:
+                cpus = f"another CPU ({member.profile.cpu}, but rank 0 has {reference.cpu})"
+                action = "if the loader computes or draws its values, save them once, and load those arrays everywhere"
+                problem = f"other data ({join_truncated(names)}) and {cpus}, which may round differently; {action}"
+            yield f"{_name(member)} has {problem}"
 
 
 def _probe(coordinator: Coordinator, members: Sequence[Member]) -> list[str]:
     """Make every host connect to every other. Store the round-trip times, and describe the failures."""
-    targets = {member.host: (member.link.remote_address, member.profile.ports) for member in members}
+    targets = {member.host: (member.address, member.profile.ports) for member in members}
     for member in members:
         member.link.send("probe", targets={host: target for host, target in targets.items() if host != member.host})
     problems = []
@@ -126,12 +144,8 @@ def _probe(coordinator: Coordinator, members: Sequence[Member]) -> list[str]:
 
 
 def warn_about_tcp_settings(members: Sequence[Member], tcp: Tcp) -> None:
-    """Warn if a key of `network.tcp` differs from the setting of a host's kernel, which applies instead."""
+    """Warn if `slow_start_after_idle` differs from the setting of a host's kernel, which applies instead."""
     expected = int(tcp.slow_start_after_idle)
     if hosts := [member.host for member in members if member.tcp.get("slow_start_after_idle", expected) != expected]:
         text = "network.tcp.slow_start_after_idle is ignored; set net.ipv4.tcp_slow_start_after_idle to %d on %s"
         log.warning(text, expected, join_truncated(hosts))
-    size = tcp.buffer
-    if size and (hosts := [member.host for member in members if member.tcp.get("buffer", size) != size]):
-        text = "network.tcp.buffer is ignored; set the maximum of net.ipv4.tcp_rmem to %d on %s, and tcp_wmem to match"
-        log.warning(text, size, join_truncated(hosts))

@@ -7,23 +7,27 @@ experiment as usual, with the agents as its engine. The other hosts wait until i
 from __future__ import annotations
 
 import json
+import logging
 import os
 import socket
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from testbed.compute.determinism import NATIVE, get_deterministic_env
-from testbed.engines.hosts.agent import AgentConfig
+from testbed.engines.hosts.agent import EXIT_LEFT, AgentConfig
 from testbed.engines.hosts.coordinator import ACTIVE_COORDINATOR, Coordinator
 from testbed.engines.hosts.launch import Launch, list_hosts
+from testbed.engines.hosts.network_match import describe_machines, find_contradictions
 from testbed.engines.hosts.profile import Profile, describe_host
 from testbed.engines.hosts.refusals import require_supported, require_world_size
 from testbed.engines.hosts.roll_call import call_roll, gather_members, warn_about_tcp_settings
+from testbed.engines.hosts.upload_plan import announce_uploads, list_default_grids, plan_uploads
 from testbed.engines.preflight import require_workload
 from testbed.errors import UserError
 from testbed.spec.serialisation import serialise
@@ -33,6 +37,8 @@ from testbed.usercode.search import build_child_env
 if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep
 
+log = logging.getLogger(__name__)
+
 JOIN_TIMEOUT = 300.0
 """Seconds for which the hosts wait for each other, unless `--timeout` is shorter."""
 ERROR_TIMEOUT = 15.0
@@ -40,6 +46,8 @@ ERROR_TIMEOUT = 15.0
 MIN_SILENCE = 20.0
 """Seconds without a message after which an agent or rank 0 is lost, unless three `failure_timeout`s are longer."""
 EXIT_TIMEOUT = 10.0
+EXIT_DELAY = 3.0
+"""Seconds for which a rank that fails lets the first rank of its machine exit before it."""
 
 
 @dataclass
@@ -72,7 +80,13 @@ class Session:
             code = agent.wait()  # it exits by itself if rank 0 is lost
         if code < 0:
             print(f"this host's agent was killed by signal {-code}; start all hosts again", file=sys.stderr)
-            return 1
+        # A launcher stops the other ranks when one fails, and these may include rank 0.
+        if code < 0 or code == EXIT_LEFT:
+            with suppress(OSError), start_agent(Profile(""), 0.0, self._max_silence, has_left=True) as agent:
+                agent.wait()
+            code = 1
+        if code and self.launch.local_rank:
+            time.sleep(EXIT_DELAY)
         return code
 
     @contextmanager
@@ -82,13 +96,11 @@ class Session:
         Raises:
             UserError: If a host is not ready.
         """
-        first = self.sweep.runs[0]
         coordinator = Coordinator(self.launch, self._max_silence)
         token = ACTIVE_COORDINATOR.set(coordinator)
         with self._start_agent():
             try:
-                call_roll(coordinator, dict(enumerate(list_hosts(first.network))), self.profile, self.join_timeout)
-                warn_about_tcp_settings(coordinator.members, first.tcp)
+                self._check_hosts(coordinator)
                 yield
             except UserError as error:
                 coordinator.dismiss(2, f"rank 0: {mask_environment(str(error))}")
@@ -103,6 +115,21 @@ class Session:
             else:
                 coordinator.dismiss(0, "all runs have finished; the results are on rank 0")
 
+    def _check_hosts(self, coordinator: Coordinator) -> None:
+        """Call the roll, and say what the user should know before training."""
+        first = self.sweep.runs[0]
+        coordinator.default_grids = list_default_grids(self.sweep)
+        plans = plan_uploads(self.sweep.runs, coordinator.default_grids)
+        call_roll(coordinator, dict(enumerate(list_hosts(first.network))), self.profile, self.join_timeout, plans)
+        for line in describe_machines(first.network, coordinator.members):
+            log.info("%s", line)
+        if coordinator.credentials is not None:
+            log.info("the hosts' connections use TLS 1.3")
+        for text in find_contradictions(first.network, coordinator.members):
+            log.warning("%s", text)
+        warn_about_tcp_settings(coordinator.members, first.tcp)
+        announce_uploads(plans)
+
     @property
     def _max_silence(self) -> float:
         return max(MIN_SILENCE, *(3 * run.failure_timeout for run in self.sweep.runs))
@@ -116,13 +143,13 @@ class Session:
 
 @contextmanager
 def start_agent(
-    profile: Profile, join_timeout: float, max_silence: float, arithmetic: str = NATIVE
+    profile: Profile, join_timeout: float, max_silence: float, arithmetic: str = NATIVE, has_left: bool = False
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Start this host's agent, and make sure that it has exited afterwards."""
     env = {**build_child_env(), **get_deterministic_env(arithmetic)}
     env["PYTORCH_NVML_BASED_CUDA_CHECK"] = "1"  # otherwise, a query of the GPUs prevents their use after a fork
     with tempfile.TemporaryDirectory(prefix="wan-testbed-host-", ignore_cleanup_errors=True) as workdir:
-        config = AgentConfig(profile, workdir, os.getpid(), join_timeout, max_silence)
+        config = AgentConfig(profile, workdir, os.getpid(), join_timeout, max_silence, has_left)
         command = [sys.executable, "-m", "testbed.engines.hosts.agent"]
         # In a process group of its own, it does not receive Ctrl-C before the command has handled it.
         agent = subprocess.Popen(command, stdin=subprocess.PIPE, env=env, process_group=0)

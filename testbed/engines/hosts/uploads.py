@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import threading
+import time
 import zlib
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path, PurePosixPath
 
 from testbed.engines.hosts.link import CHUNK_BYTES, Link, Message
@@ -13,12 +15,21 @@ RECORDS, MODELS, FILES = "records", "models", "files"
 """Kinds of file: a node's tables and output, a model to evaluate, and whatever else an algorithm has written."""
 
 
+def format_size(size: float) -> str:
+    """Format a number of bytes, as in "216 MB"."""
+    if size < 999.5e6:
+        return f"{size / 1e6:.3g} MB"
+    return f"{size / 1e9:.1f} GB"
+
+
 class Uploads:
     """The files that wait for the link. Records precede models."""
 
     def __init__(self, link: Link, run_id: str, sends_models: bool) -> None:
         self.sends_models = sends_models
         """Whether models are sent now. Otherwise they stay on disk, so that they take no bandwidth from training."""
+        self.model_bytes = 0
+        """Size of all models so far, whether sent or not."""
         self._link = link
         self._run_id = run_id
         self._records: deque[Iterator[None]] = deque()
@@ -40,6 +51,8 @@ class Uploads:
 
     def add_model(self, path: Path | None, kind: str, **fields: object) -> None:
         """Queue a model's file, if any, and then a message that names it."""
+        if path is not None:
+            self.model_bytes += path.stat().st_size
         self._models.append(self._send_model(path, kind, fields))
 
     def discard_models(self) -> None:
@@ -72,6 +85,39 @@ class Uploads:
                     data = zlib.compress(data)
                 self._link.send("chunk", data, run=self._run_id, folder=folder, name=name)
                 yield
+
+
+class UploadWriter:
+    """Writes the files of one run on rank 0. The thread of each connection calls `write`."""
+
+    def __init__(self, run_id: str, get_directory: Callable[[str, str], Path]) -> None:
+        """`get_directory` returns the destination for a host and a kind of file."""
+        self.model_bytes = 0
+        self.last_write = time.monotonic()
+        self.error = ""
+        """Why a file could not be written. Nothing is written after that."""
+        self._run_id = run_id
+        self._get_directory = get_directory
+        self._is_closed = False
+        self._lock = threading.Lock()
+
+    def write(self, host: str, chunk: Message) -> None:
+        with self._lock:
+            if self._is_closed or self.error or chunk.get("run") != self._run_id:
+                return
+            try:
+                append_chunk(chunk, self._get_directory(host, chunk["folder"]))
+            except (OSError, KeyError, ValueError, zlib.error) as error:
+                self.error = f"rank 0 cannot store a file of {host}: {error}"
+                return
+            self.last_write = time.monotonic()
+            if chunk["folder"] == MODELS:
+                self.model_bytes += len(chunk["body"])
+
+    def close(self) -> None:
+        """Discard any further chunks."""
+        with self._lock:
+            self._is_closed = True
 
 
 def append_chunk(message: Message, directory: Path) -> None:

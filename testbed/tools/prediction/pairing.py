@@ -6,8 +6,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import numpy as np
+import pandas as pd
+
 from testbed.analysis.comparison import Comparison
 from testbed.engines.inputs import collect_user_inputs
+from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import find_changed_keys, format_key
 from testbed.record.results import Results, load_results
 from testbed.record.run_dir import RunDir
@@ -114,11 +118,24 @@ def _describe_difference(predicted: RunSpec, predicted_dir: RunDir, real: RunSpe
 
 
 def _compare(predicted: Results, keys: list[RunKey], real: Results) -> Comparison:
-    """Compare the selected predictions by the target of the real runs, which may have been changed since."""
+    """Compare the selected predictions by the real runs' target, which may have changed since, and their interval."""
     goal = real.horizon
     selected = predicted.only(keys)
     specs = {}
     for key, run in selected.specs.items():
         horizon = replace(run.horizon.retarget(goal.metric, goal.target), sustain=goal.sustain)
-        specs[key] = replace(run, horizon=horizon)
-    return Comparison(replace(selected, specs=specs))
+        specs[key] = replace(run, horizon=replace(horizon, evaluate_every=goal.evaluate_every))
+    return Comparison(replace(selected, specs=specs, metrics=_match_evaluations(selected.metrics, real)))
+
+
+def _match_evaluations(metrics: pd.DataFrame, real: Results) -> pd.DataFrame:
+    """Omit the predicted evaluations for which the real hosts kept no model. They would reach the target earlier."""
+    metrics = metrics.reset_index(drop=True)
+    for (label, seed), run_dir in _list_run_dirs(real).items():
+        observed = read_json(run_dir.path / "fidelity.json").get("observed", {})
+        if interval := observed.get("evaluate_every"):
+            times = metrics["time"][(metrics["algorithm"] == label) & (metrics["seed"] == seed)]
+            periods = np.floor((times / interval).round(6))
+            is_kept = (times == times.groupby(periods).transform("min")) | (times == times.max())
+            metrics = metrics.drop(times.index[~is_kept])
+    return metrics

@@ -110,3 +110,21 @@ def test_invalid_variable_is_named(environment, name, value):
     environment.setenv(name, value)
     with pytest.raises(UserError, match=f"{name}: expected an integer"):
         Launch.from_environment()
+
+
+def test_rank_0_listens_everywhere_without_resolving_its_name(environment):
+    environment.setenv("MASTER_ADDR", "job-0.invalid")
+    assert Launch.from_environment().find_listen_address() == "0.0.0.0"
+
+
+def test_empty_tls_directory_does_not_mean_clear_text(environment):
+    environment.setenv("TESTBED_TLS", "")
+    with pytest.raises(UserError, match="TESTBED_TLS is empty"):
+        Launch.from_environment()
+
+
+def test_only_real_hosts_measure_steps_on_a_gpu(read, tmp_path):
+    settings = ["compute.step=measured", "torch.device=cuda"]
+    assert read(*settings).runs[0].compute.measured
+    with pytest.raises(UserError, match="measured steps are CPU times"):
+        read_experiment(tmp_path / "x.yaml", "sim", settings=[*settings, "engine=hosts"])

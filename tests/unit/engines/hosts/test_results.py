@@ -7,6 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from testbed.compute.device import VISIBLE_GPUS
 from testbed.compute.shared_memory import SlotLayout
 from testbed.compute.snapshot import Snapshot
 from testbed.compute.spool import Spool, claim_files, consume_file
@@ -107,9 +108,12 @@ def test_only_the_training_process_loads_the_model_on_a_gpu(tmp_path, monkeypatc
 
     def load(run):
         with log.open("a") as file:
-            file.write(f"{run.torch.device} {'node' if os.getpid() == node_pid else 'child'}\n")
+            file.write(
+                f"{run.torch.device} {'node' if os.getpid() == node_pid else 'child'} {os.environ[VISIBLE_GPUS]}\n"
+            )
         return objective
 
+    monkeypatch.setenv(VISIBLE_GPUS, "4,6")
     node_pid = os.getpid()
     monkeypatch.setattr(Objective, "from_run", load)
     layout = SlotLayout(1, objective.dimension, False)
@@ -117,8 +121,10 @@ def test_only_the_training_process_loads_the_model_on_a_gpu(tmp_path, monkeypatc
         file.truncate(layout.size)
         slots = layout.map(file.fileno())
     run = replace(RUN, torch=TorchConfig("cuda"))
-    host = node.HostContext(run, [], {}, objective.tensors, slots, b"", tmp_path, tmp_path)
+    host = node.HostContext(
+        run, [], {}, objective.tensors, slots, b"", tmp_path, tmp_path, gpus=("4", "6"), local_rank=1
+    )
     backend = node._make_backend(host, NodePlacement("w0", "worker", 0, 0, "w0"))
     backend._jobs._socket.close()  # this ends the training process
     assert np.array_equal(backend.initial, objective.initial)
-    assert sorted(log.read_text().splitlines()) == ["cpu node", "cuda child"]
+    assert sorted(log.read_text().splitlines()) == ["cpu node 4,6", "cuda child 6"]

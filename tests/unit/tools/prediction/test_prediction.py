@@ -1,13 +1,15 @@
 """The comparison of real runs with their prediction."""
 
+import json
 from dataclasses import replace
 
 import pytest
 
 from testbed.record.results import load_results
 from testbed.runner.reporting.stored_runs import compare_directory
+from testbed.spec.serialisation import serialise
 from testbed.terminal.console import render_plain
-from testbed.tools.prediction.errors import list_rows
+from testbed.tools.prediction.errors import Times, list_leads, list_rows
 from testbed.tools.prediction.pairing import pair_runs
 from testbed.tools.prediction.show import show_predictions
 from testbed.tools.prediction.text import build_table, describe_ranking, describe_rankings
@@ -94,3 +96,17 @@ def test_algorithms_whose_seeds_overlap_have_no_order_to_reverse(tmp_path):
         write(tmp_path, "sim", {"adpsgd": first, "netmax": second}, seed)
         write(tmp_path, "hosts", {"adpsgd": second, "netmax": first}, seed)
     assert "cannot be checked" in describe_ranking(pair(tmp_path)[0])
+
+
+def test_runs_with_fewer_models_are_paired_and_judged_at_their_interval(tmp_path):
+    for engine, interval in (("sim", 2), ("hosts", 12)):
+        for label, reached in (("adpsgd", 14), ("netmax", 26)):
+            curve = [(time, 0.9 if time >= reached else 0.1) for time in range(0, 121, interval)]
+            FakeRun(label, 1, curve, experiment=f"demo-{engine}", engine=engine).write(tmp_path)
+    for (label, _), run in load_results(tmp_path, "demo-hosts").specs.items():
+        observed = {"network": serialise(run.network), "tcp": serialise(run.tcp), "failures": [], "evaluate_every": 12}
+        (tmp_path / "demo-hosts" / label / "seed=1/fidelity.json").write_text(json.dumps({"observed": observed}))
+    pairing, mismatches = pair(tmp_path)
+    assert mismatches == []
+    assert [row.time_to_target for row in list_rows(pairing)] == [Times(24, 24), Times(36, 36)]
+    assert list_leads(pairing.real) == list_leads(pairing.predicted) == set()
