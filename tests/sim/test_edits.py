@@ -123,7 +123,7 @@ def check_sequence(directory: Path, seed: int, num_edits: int, draws: bool = Fal
                 assert output == expected[name], (name, history)
 
 
-@pytest.mark.parametrize("seed", [1, 3, 4])
+@pytest.mark.parametrize("seed", [7, 8, 16])  # these remove a seed, a sweep and an algorithm
 def test_short_sequences(seed: int, tmp_path: Path) -> None:
     check_sequence(tmp_path, seed, num_edits=2)
 
