@@ -41,6 +41,8 @@ def format_settle_advice(sweep: SweepSummary, arguments: Sequence[str], results:
     if not arguments:
         name = key.removeprefix("horizon.")
         return f'To settle it, run the experiment again with "{name}: {value}".'
+    if results.is_relative_to(Path.cwd()):  # a saved notebook should not name a directory of its machine
+        results = results.relative_to(Path.cwd())
     directory = [] if results.resolve() == Path("results").resolve() else ["--results", str(results)]
     command = ["testbed", "run", *_remove_setting(arguments, key), *directory, "--set", f"{key}={value}", *options]
     return f"To settle it: {shlex.join(command)}"
