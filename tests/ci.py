@@ -106,7 +106,7 @@ class Job:
             status = subprocess.call([*command, *(f"tests/{test}" for test in tests)], env=self.environment)
             is_complete = report.exists() and ElementTree.parse(report).find(".//skipped") is None
         if not is_complete:
-            print("error: a test did not run; install what it names", flush=True)
+            print("error: a test was skipped; its reason above says what to do", flush=True)
         self.outcomes.append((name, status == 0 and is_complete, time.monotonic() - start))
 
     def start_docker(self, stack: ExitStack) -> None:

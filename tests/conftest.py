@@ -23,6 +23,7 @@ PATH_MARKERS = {
     "serial": ("tests/live/",),
 }
 LONGEST_FILES = (
+    "e2e/test_published_default.py",
     "containers/test_compose.py",
     "e2e/test_example_programs.py",
     "e2e/test_make.py",

@@ -1,4 +1,4 @@
-"""The README's main command, with the first seed of the default experiment."""
+"""The README's main command, with the first seed of the default experiment, which must give the published runs."""
 
 import shutil
 import subprocess
@@ -8,6 +8,7 @@ import yaml
 
 from testbed.paths import EXPERIMENTS, PROJECT
 from testbed.record import load
+from tests.support.published_default import assert_matches_publication
 
 NAMES = {"nbsync": "NBSync", "netmax": "NetMax", "fedavg": "FedAvg", "adpsgd": "AD-PSGD", "ssgd": "SSGD"}
 
@@ -37,3 +38,4 @@ def test_run_experiment_emulates_the_five_algorithms_to_their_target(results, tm
         assert best[label] >= 0.84, label
         assert name in result.stdout and name in report
     assert (results / "time_to_accuracy.png").read_bytes().startswith(b"\x89PNG")
+    assert_matches_publication(results, seeds=[1])
