@@ -114,10 +114,7 @@ def test_recipients_of_pushes(name: str, hyper: dict[str, int], tag: str, size: 
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("generator", ["smart", "random"])
-def test_groups_of_prague(generator: str, size: int, request: pytest.FixtureRequest) -> None:
-    if generator == "smart" and size > 100_000:
-        reason = "Global Division draws among the idle workers, who are often just the last group"
-        request.applymarker(pytest.mark.xfail(reason=reason, raises=AssertionError, strict=False))
+def test_groups_of_prague(generator: str, size: int) -> None:
     result = run("prague", {"size": 2, "generator": generator}, size)
     partners = defaultdict(dict)
     for row in result.messages:
@@ -125,6 +122,11 @@ def test_groups_of_prague(generator: str, size: int, request: pytest.FixtureRequ
             group = row["tag"].partition("\0")[0]
             partners[row["source"]][group] = row["target"]
     assert len(partners) == 4
+    has_warning = any("keep forming a group" in row["name"] for row in result.notes)
+    # Global Division draws among the idle workers, who may be just the last group.
+    assert has_warning == any(measure_recurrence(list(groups.values()), 1) > 0.75 for groups in partners.values())
+    if generator == "smart" and size > 100_000 and has_warning:
+        return
     for by_group in partners.values():
         assert_mixes(list(by_group.values()), 3)
 
