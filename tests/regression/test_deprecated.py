@@ -180,3 +180,10 @@ def test_subtitle_describes_setup(tmp_path):
         "virtual time: emulated network, Linux TCP (cubic, slow start after idle, buffers sized for the path), "
         "modelled compute 40 ms/step, slowdown 1-3x",
     ]
+
+
+def test_interpreters_for_workloads(tmp_path):
+    path = tmp_path / "layout.json"
+    resolve("workload.layout:run_builder")(["testbed.workload.layout", "cnn", "digits", str(path)], "cnn", "digits")
+    result = resolve("usercode.workload_calls:run_workload_module")([], "json.tool", ["--compact", str(path)], 60)
+    assert b'bias",[10]' in result.stdout  # one for each digit
