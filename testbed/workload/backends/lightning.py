@@ -145,7 +145,9 @@ class LightningStep(InferredStep):
             for seed in range(NUM_DRAWS):
                 old = self._try(self._run_training_step, seed)
                 new = self._try(self._evaluate, seed)
-                if not are_close(old.loss, new.loss) or not are_close(old.predictions, new.predictions):
+                if not are_close(old.predictions, new.predictions):  # so training through forward was wrong too
+                    return [*rescorings, Rescoring.TRAINING_STEP, Rescoring.IGNORED_STEP]
+                if not are_close(old.loss, new.loss):
                     return [*rescorings, Rescoring.TRAINING_STEP]
         return rescorings
 
