@@ -49,10 +49,13 @@ def test_property_of_a_link_names_a_path_that_works(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     sites = "sites: {a: {hosts: [s]}, b: {hosts: [w1]}}, server: s"
     network = f"network={{{sites}, links: [{{between: [a, b], bandwidth: 1 Mbit/s, rtt: 1 ms}}]}}"
-    with pytest.raises(SpecError, match=re.escape('use "network.links[0].loss"')):
-        read_experiment(tmp_path / "x.yaml", settings=[network, "network.loss=1%"])
-    sweep = read_experiment(tmp_path / "x.yaml", settings=[network, "network.links[0].loss=1%"])
-    assert sweep.runs[0].network.links[0].forward.loss == 0.01
+    with pytest.raises(SpecError, match=re.escape('use "network.links[0].queue"')):
+        read_experiment(tmp_path / "x.yaml", settings=[network, "network.queue=1 MB"])
+    sweep = read_experiment(tmp_path / "x.yaml", settings=[network, "network.links[0].queue=1 MB"])
+    assert sweep.runs[0].network.links[0].forward.queue == 1e6
+    for path in ("network.loss", "network.links[0].loss"):
+        sweep = read_experiment(tmp_path / "x.yaml", settings=[network, f"{path}=1%"])
+        assert sweep.runs[0].network.links[0].forward.loss == 0.01
     for path in ("network.bandwidth", "network.links[0].bandwidth"):
         sweep = read_experiment(tmp_path / "x.yaml", settings=[network, f"{path}=2 Mbit/s"])
         assert sweep.runs[0].network.links[0].forward.rate == 2e6
