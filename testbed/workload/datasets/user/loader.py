@@ -18,9 +18,11 @@ import hashlib
 import random
 import re
 import shlex
+import sys
 from dataclasses import fields
 from functools import partial
 from importlib import import_module
+from inspect import isfunction
 from pathlib import Path
 from typing import Any
 
@@ -59,7 +61,7 @@ _FORMAT = 7
 """Version of the cache format. Entries in other formats are rebuilt."""
 _TABLE_FORMAT = 5
 """The same for tables, whose entries also depend on how the header is found."""
-_IMPORTS_TORCH = re.compile(rb"^\s*(from |import ([\w. ]+, *)*)torch", re.MULTILINE)
+_IMPORTS_TORCH = re.compile(rb"^(from |import ([\w. ]+, *)*)torch", re.MULTILINE)
 _called_loaders: dict[str, object] = {}
 """The version of each loader that this process has called last."""
 
@@ -186,13 +188,16 @@ def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
 def _call_loader(name: str) -> object:
     """Import and call a loader with seeded global RNGs. PyTorch is slow to import, so it is seeded only if used."""
     sources = Manifest.from_references({"data": name}).sources
-    if any(_IMPORTS_TORCH.search(source.path.read_bytes()) for source in sources):
+    if "torch" in sys.modules or any(_IMPORTS_TORCH.search(source.path.read_bytes()) for source in sources):
         import_module("torch").manual_seed(0)
     random.seed(0)
     np.random.seed(0)
     allow_process_pools()
     with keep_torch_settings():
-        _called_loaders[name] = load_function(name)
+        function = load_function(name)
+        _called_loaders[name] = function
+        if "torch" not in sys.modules and isfunction(function) and "torch" in function.__code__.co_names:
+            import_module("torch").manual_seed(0)
         return call_user_function(name, f"calling {name.rpartition(':')[2]}")
 
 
