@@ -13,6 +13,7 @@
 #define RESOLUTION 1e-9   /* times that differ by less are equal */
 #define MIN_RTT 1e-6      /* the resolution of the guest's RTT samples */
 #define MAX_SACK_BLOCKS 3 /* beside the timestamp option (RFC 2018, section 3) */
+#define ALWAYS_INLINE __attribute__((always_inline)) /* for code that runs at every hop; calls are slow */
 #define MIN(a, b) ({ __auto_type x_ = (a); __auto_type y_ = (b); x_ < y_ ? x_ : y_; })
 #define MAX(a, b) ({ __auto_type p_ = (a); __auto_type q_ = (b); p_ > q_ ? p_ : q_; })
 

@@ -14,7 +14,7 @@ static double draw_uniform(uint64_t *state) {
     return ((z ^ z >> 31) >> 11) * 0x1p-53;
 }
 
-static void release(Port *port, Item *packet) {
+ALWAYS_INLINE static void release(Port *port, Item *packet) {
     port->counters->bytes += packet->size;
     port->counters->packets += packet->count;
     if (packet->local && !(*packet->hop && (*packet->hop)->on_host)) on_left_host(packet);
@@ -26,7 +26,7 @@ static void drop(Item *packet) {
     free_item(packet);
 }
 
-static void enqueue(Port *port, Item *packet) {
+ALWAYS_INLINE static void enqueue(Port *port, Item *packet) {
     if (port->rate == NEVER && !port->queue.head) {
         release(port, packet);
     } else if (port->backlog + packet->size > port->limit && !packet->local) { /* see `admit_to_host` */
@@ -39,7 +39,7 @@ static void enqueue(Port *port, Item *packet) {
 }
 
 /* A packet leaves at the start of its transmission time, and the next one waits until it has been paid for. */
-static void dequeue(Port *port) {
+ALWAYS_INLINE static void dequeue(Port *port) {
     while (port->queue.head && port->ready <= now + RESOLUTION) {
         Item *packet = pop(&port->queue);
         port->backlog -= packet->size;
@@ -51,7 +51,7 @@ static void dequeue(Port *port) {
     else set_timer(&port->timer, port->propagating.head ? port->propagating.head->due : NEVER);
 }
 
-static void admit_due_packets(Port *port) {
+ALWAYS_INLINE static void admit_due_packets(Port *port) {
     while (port->propagating.head && port->propagating.head->due <= now + RESOLUTION)
         enqueue(port, pop(&port->propagating));
 }
@@ -94,7 +94,7 @@ bool admit_to_host(Port **route, int32_t size) {
 }
 
 /* Passes a packet to the next port on its route, or to its destination. */
-void forward(Item *packet) {
+ALWAYS_INLINE void forward(Item *packet) {
     Port *port = *packet->hop;
     if (packet->local && !(port && port->on_host)) on_left_host(packet);
     if (!port) {
