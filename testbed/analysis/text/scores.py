@@ -83,14 +83,17 @@ def name_scored_model(summary: Summary) -> str:
 
 
 def describe_held_winner(summary: Summary) -> str:
-    """Give the final score of the models that a winner holds, if only their average meets the target; otherwise ""."""
+    """Say if the models that a winner holds end short of both the target and their average; otherwise ""."""
     if summary.ranked_score != CONSENSUS:
         return ""
     for row in summary.winners:
         held = row.scores.get(WORKERS)
-        if held and not summary.metric.meets_target(held.final, summary.target, 0.0):
-            holder = "server's model ends" if held.has_server else "individual models end"
-            return f"{summary.get_name(row.algorithm)}'s {holder} at {summary.metric.format_value(held.final, 1)}"
+        if not held or not row.final:
+            continue
+        if not any(summary.metric.meets_target(held.final, score, 0.0) for score in (summary.target, row.final.value)):
+            name = summary.get_name(row.algorithm)
+            models = f"the model on {name}'s server" if held.has_server else f"{name}'s individual models"
+            return f"this average scores better than {models}"
     return ""
 
 

@@ -21,7 +21,7 @@ from testbed.analysis.figures.sweeps.winners import draw_winners
 from testbed.analysis.measures.replicas import ScoreOutcome
 from testbed.analysis.report import bars as report_bars
 from testbed.analysis.text.caption import format_setup_line
-from testbed.analysis.text.scores import describe_winner_score
+from testbed.analysis.text.scores import describe_held_winner, describe_winner_score
 from testbed.record import load_results
 from testbed.spec.horizon import WORKERS
 from testbed.spec.metric import ACCURACY
@@ -76,6 +76,22 @@ def test_winner_whose_workers_miss_the_target(comparison: Comparison) -> None:
 
     assert describe(0.76) == "FedAvg is scored by the average of its workers' models; individually, they end at 76.0%"
     assert describe(0.81) == ""
+
+
+@pytest.mark.parametrize(
+    ("averaged", "held", "has_server", "text"),
+    [
+        (0.82, 0.76, False, "this average scores better than FedAvg's individual models"),
+        (0.82, 0.76, True, "this average scores better than the model on FedAvg's server"),
+        (0.82, 0.81, False, ""),
+        (0.70, 0.76, False, ""),
+    ],
+)
+def test_footnote_compares_the_average_with_held_models_below_the_target(comparison, averaged, held, has_server, text):
+    winner = comparison.summary.ranked[0]
+    outcome = ScoreOutcome(time=30.0, final=held, has_server=has_server)
+    row = replace(winner, final=replace(winner.final, value=averaged), scores={WORKERS: outcome})
+    assert describe_held_winner(replace(comparison.summary, algorithms=(row,))) == text
 
 
 def test_unbounded_interval_ends_in_an_arrow(comparison: Comparison) -> None:
