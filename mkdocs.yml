@@ -12,13 +12,13 @@ nav: # generated from docs/index.md by docs/generate_contents.py
     - "Concepts": concepts.md
     - "Troubleshooting": troubleshooting.md
   - Guides:
-    - "Compare algorithms": compare-algorithms.md
+    - "Check the answer": check-the-answer.md
     - "Measure your network": measuring.md
     - "Run on your own machines": real-hosts.md
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
     - "Choose a target": targets.md
-    - "Write an algorithm": tutorial.md
+    - "Write an algorithm": write-an-algorithm.md
     - "Make training faster": what-if.md
     - "Run torchrun, MPI or Flower": run-a-program.md
     - "Estimate days and cost": planning.md

@@ -25,7 +25,8 @@ def test_guides_are_run() -> None:
     guides = (ROOT / "docs" / "index.md").read_text().split("## Guides\n")[1].split("\n## ")[0]
     pages = set(re.findall(r"\(([\w-]+\.md)\)", guides))
     not_run = {"measuring.md", "real-hosts.md", "targets.md", "what-if.md"}  # these need other machines, or many runs
-    assert len(pages - not_run) == 8
+    not_run.add("check-the-answer.md")  # a checklist, without an example
+    assert len(pages - not_run) == 7
     assert pages - not_run <= {page.name for page in RUNNABLE_PAGES}
 
 

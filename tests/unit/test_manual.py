@@ -220,7 +220,18 @@ def test_readme_links_resolve() -> None:
     """Links in docs/ are checked by the site build."""
     for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "experiments" / "README.md", *STUDY_PAGES):
         for link in re.findall(r"\]\((?!https?:)([^)]+)\)", page.read_text()):
-            assert_link_resolves(link, page.parent)
+            assert_link_resolves(page.name + link if link.startswith("#") else link, page.parent)
+
+
+def test_readme_cites_the_references_of_the_core_algorithms() -> None:
+    section = (ROOT / "README.md").read_text().split("## Citing\n")[1]
+    papers = dict(re.findall(r"^\| (\S+) \| (.+) \|$", section, re.MULTILINE))
+    references = {info.name: info.reference for info in describe_algorithms([])}
+    for name, row in BUILTIN_ALGORITHMS.items():
+        if row.is_core:
+            authors, *_, identifier = references[name].split(", ")
+            assert papers[row.published_name].startswith(authors)
+            assert papers[row.published_name].endswith(identifier)
 
 
 def test_first_yaml_is_only_the_example_of_the_readme() -> None:
