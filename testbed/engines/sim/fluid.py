@@ -1,7 +1,7 @@
 """Fluid model of max-min fair bandwidth sharing.
 
 The model is deterministic, and the caller supplies the time. Rates are recomputed lazily, and only for flows that are
-connected to a change through shared ports.
+connected to a change through shared ports. Starting or ending a flow does not affect a port that cannot be full.
 """
 
 from __future__ import annotations
@@ -40,6 +40,8 @@ class FluidModel:
     def __init__(self, capacities: Sequence[float]) -> None:
         self._capacities = list(capacities)
         self._flows: list[dict[int, Flow]] = [{} for _ in capacities]
+        self._peak_rates = [0.0] * len(capacities)
+        """For each port, a rate that none of its flows can exceed."""
         self._completions: list[tuple[float, int, int, Flow]] = []
         self._dirty_ports: dict[int, None] = {}
         """Ordered set of ports whose flow rates must be recomputed."""
@@ -55,11 +57,10 @@ class FluidModel:
         self._last_id += 1
         flow = Flow(self._last_id, path, size, now, max_rate)
         self._new_flows[flow.flow_id] = flow
+        self._raise_peak_rates(flow)
         for port in path:
-            port_flows = self._flows[port]
-            if port_flows:
-                self._dirty_ports[port] = None
-            port_flows[flow.flow_id] = flow
+            self._flows[port][flow.flow_id] = flow
+        self._mark_contended_ports(path)
         return flow
 
     def stop(self, now: float, flow: Flow) -> float:
@@ -73,12 +74,15 @@ class FluidModel:
         """Set the capacity of a shaped port to a finite value, which may be 0."""
         self._now = now
         self._capacities[port] = capacity
+        for flow in self._flows[port].values():
+            self._raise_peak_rates(flow)
         self._dirty_ports[port] = None
 
     def set_max_rate(self, now: float, flow: Flow, max_rate: float) -> None:
         """Change the limit of an active flow."""
         self._now = now
         flow.max_rate = max_rate
+        self._raise_peak_rates(flow)
         self._new_flows[flow.flow_id] = flow
         self._dirty_ports.update(dict.fromkeys(flow.path))
 
@@ -123,10 +127,20 @@ class FluidModel:
     def _remove(self, flow: Flow) -> None:
         flow.generation += 1
         self._new_flows.pop(flow.flow_id, None)
+        self._mark_contended_ports(flow.path)
         for port in flow.path:
-            port_flows = self._flows[port]
-            del port_flows[flow.flow_id]
-            if port_flows:
+            del self._flows[port][flow.flow_id]
+
+    def _raise_peak_rates(self, flow: Flow) -> None:
+        rate = self._get_capacity(flow)
+        for port in flow.path:
+            self._peak_rates[port] = max(self._peak_rates[port], rate)
+
+    def _mark_contended_ports(self, path: tuple[int, ...]) -> None:
+        """Mark the ports as dirty that several flows share and may fill."""
+        for port in path:
+            num_flows = len(self._flows[port])
+            if num_flows > 1 and num_flows * self._peak_rates[port] >= self._capacities[port]:
                 self._dirty_ports[port] = None
 
     def _update_remaining(self, flow: Flow) -> None:
@@ -153,7 +167,7 @@ class FluidModel:
             for flow, rate in self._water_fill([flows[flow_id] for flow_id in sorted(flows)], sorted(ports)):
                 self._set_rate(flow, rate)
         for flow_id, flow in new_flows.items():
-            if flow_id not in flows:  # no shared ports
+            if flow_id not in flows:  # no contended ports
                 self._set_rate(flow, self._get_capacity(flow))
         self.num_rate_updates += len(flows.keys() | new_flows.keys())
 

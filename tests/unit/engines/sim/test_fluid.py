@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from random import Random
 
 import pytest
 from hypothesis import given
@@ -101,3 +102,45 @@ def check_max_min(fluid: FluidModel, capacities: list[float], active: dict[Flow,
             and rates[flow] >= max(rates[f] for f, other in active.items() if port in other) * (1 - 1e-9)
             for port in path
         )
+
+
+def test_flows_are_not_recomputed_through_a_port_that_cannot_be_full() -> None:
+    fluid = FluidModel([25.0, 10.0, 10.0, 10.0])
+    flows = []
+    for port in (1, 2):
+        flows.append(fluid.start(0, (0, port), 100))
+        fluid.next_completion()
+    assert fluid.num_rate_updates == 2
+    flows.append(fluid.start(0, (0, 3), 100))
+    assert [fluid.get_rate(flow) for flow in flows] == pytest.approx([25 / 3] * 3)
+
+
+def test_rates_stay_max_min_fair_when_capacities_and_limits_change() -> None:
+    """For the check, a flow's limit is a port of its own."""
+    values = [1.0, 2.0, 5.0, 10.0, 100.0]
+    for seed in range(200):
+        rng = Random(seed)
+        capacities = rng.choices(values, k=4)
+        fluid = FluidModel(capacities)
+        active: dict[Flow, list[int]] = {}
+        for _ in range(30):
+            action = rng.choice(["start", "stop", "capacity", "limit"]) if active else "start"
+            value = rng.choice(values)
+            if action == "start":
+                path = rng.sample(range(4), 2)
+                active[fluid.start(0, tuple(path), 100, value)] = [*path, len(capacities)]
+                capacities.append(value)
+            elif action == "capacity":
+                port = rng.randrange(4)
+                capacities[port] = value
+                fluid.set_capacity(0, port, value)
+            elif action == "limit":
+                flow = rng.choice(list(active))
+                capacities[active[flow][-1]] = value
+                fluid.set_max_rate(0, flow, value)
+            else:
+                flow = rng.choice(list(active))
+                del active[flow]
+                fluid.stop(0, flow)
+            if rng.random() < 0.5:  # otherwise, several changes are applied at once
+                check_max_min(fluid, capacities, active)
