@@ -17,10 +17,12 @@ from typing import Any
 
 from testbed.errors import UserError
 from testbed.spec.builtin_algorithms import resolve_algorithm_name, resolve_label
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.matrix import KEY as MATRIX
 from testbed.spec.loader.matrix import is_field_path, list_swept_paths, remove_field, set_field
 from testbed.spec.parsing.diagnostics import SpecError, format_unknown, quote, raise_diagnostics
 from testbed.spec.parsing.key_aliases import canonicalise
+from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.yaml_loader import Document, parse_yaml
 from testbed.spec.sections.algorithms import is_display_name
 
@@ -113,10 +115,18 @@ def _set_value(document: Document, path: str, value: Any) -> Document:
         path, value = MATRIX, {key: values for key, values in axes.items() if values is not None} or None
     if value is None and "." in path and (reduced := remove_field(document, path)):
         return reduced
+    if value is None and _is_key_of_section(section, axis):  # already absent
+        return document
     document = set_field(document, path, value, _SET)
     if value is None and path in document.value:
         return remove_field(document, path) or document
     return document
+
+
+def _is_key_of_section(section: str, key: str) -> bool:
+    field = Experiment.model_fields.get(section)
+    kind = field and field.annotation
+    return isinstance(kind, type) and issubclass(kind, Section) and not kind.allows_null and key in kind.model_fields
 
 
 def _resolve_path(document: Document, path: str) -> tuple[Document, str]:

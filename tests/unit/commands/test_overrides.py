@@ -55,6 +55,11 @@ def test_null_removes_a_key_at_any_depth(tmp_path: Path) -> None:
         read(tmp_path, "workload.momentun=null")
 
 
+@pytest.mark.parametrize("key", ["workload.scale", "workload.payload", "compute.jitter", "horizon.sustain"])
+def test_null_accepts_a_key_that_is_already_absent(key: str, tmp_path: Path) -> None:
+    assert read(tmp_path, f"{key}=null").runs == read(tmp_path).runs
+
+
 def test_sets_keys_of_a_named_network_and_axes(tmp_path: Path) -> None:
     text = "network: ring\n" + EXPERIMENT.partition("\n")[2] + "matrix: {workload.batch_size: [4, 8]}\n"
     sweep = read(tmp_path, "network.workers=5", "matrix.workload.batch=[2]", "matrix.workload.lr=[1, 2]", text=text)
