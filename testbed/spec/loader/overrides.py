@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 
 from testbed.errors import UserError
 from testbed.spec.builtin_algorithms import resolve_algorithm_name, resolve_label
@@ -125,7 +125,9 @@ def _set_value(document: Document, path: str, value: Any) -> Document:
 
 def _is_key_of_section(section: str, key: str) -> bool:
     field = Experiment.model_fields.get(section)
-    kind = field and field.annotation
+    if field is None:
+        return False
+    kind, *_ = get_args(field.annotation) or [field.annotation]  # the section may be optional
     return isinstance(kind, type) and issubclass(kind, Section) and not kind.allows_null and key in kind.model_fields
 
 
