@@ -99,9 +99,9 @@ programs: setup
 
 # Takes about three hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
-CLAIMS := targets control $(foreach name,nbsync netmax,$(addprefix $(name)-,scale scale-sim)) nbsync-grid nbsync-grid-virtual
+CLAIMS := targets control nbsync-grid nbsync-grid-virtual
 CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster
-CLAIMS += netmax-networks netmax-servers netmax-classes netmax-traffic netmax-full-size-sim
+CLAIMS += netmax-networks netmax-classes netmax-traffic
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif

@@ -40,7 +40,7 @@ def plot_winners(sweep: SweepSummary) -> Figure:
     figure = Figure(figsize=(PAGE_WIDTH, get_grid_height(sweep) + 0.5), layout="constrained")
     draw_winners(figure, sweep.with_display_names())
     figure.suptitle(f"The fastest algorithm and its time to {sweep.goal}", size=TITLE_SIZE, weight="bold")
-    figure.supxlabel(f'{GRID_KEY}. "or" names the algorithms that tie.', size=SMALL_SIZE, color=GREY)
+    figure.supxlabel(f'{GRID_KEY}. "or" joins algorithms that the seeds do not separate.', size=SMALL_SIZE, color=GREY)
     return figure
 
 
@@ -50,10 +50,11 @@ def save_claims() -> None:
     rows = {f"Same lr: {name}": summary for name, summary in get_columns(authors).items()}
     rows |= {f"Tuned: {name}": summary for name, summary in get_columns(tuned).items()}
     plot_claim(find_claim(authors), rows).savefig(DOCS / "claims" / "nbsync.png", dpi=DPI)
-    netmax = read_publication(SUMMARIES / "netmax-networks.json")
-    ((_, emulated),) = read_publication(SUMMARIES / "netmax-servers.json").sweep.configs
+    netmax = read_publication(SUMMARIES / "netmax-classes.json")
+    ((_, emulated),) = read_publication(SUMMARIES / "netmax-traffic.json").sweep.configs
     rows = get_columns(netmax) | {"three servers, emulated": emulated}
-    plot_claim(find_claim(netmax), rows).savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
+    figure = plot_claim(find_claim(netmax), rows, controls=["equal-traffic"])
+    figure.savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
 
 
 def save_held_models() -> None:

@@ -29,3 +29,9 @@ claims:
       allreduce: [3.4, 3.4]
       adpsgd: [1.9, 1.9]
       adpsgd-blocking: [1.9, 1.9]
+
+  - claim: "NetMax is 3.7, 3.4 and 1.9 times faster than Prague, Allreduce-SGD and AD-PSGD when sites hold different classes"
+    source: "Zhou et al., ICDE 2021, arXiv 2009.05766"
+    experiment: protocol/netmax-classes.yaml
+    algorithm: netmax
+    faster_than: {prague: [3.7, 3.7], allreduce: [3.4, 3.4], adpsgd: [1.9, 1.9]}

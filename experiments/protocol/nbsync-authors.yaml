@@ -13,7 +13,7 @@ network:
   lan: {bandwidth: 10 Gbit/s, delay: 50 us, queue: 50 ms}
   tcp: {slow_start_after_idle: false}
 
-workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.032, payload: resnet18, scale: 1/200}
+workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.032, payload: resnet18}
 
 compute: {step: 200 ms, slowdown: 1, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
@@ -37,3 +37,6 @@ seeds: 1..5
 horizon: {time: 6 h, evaluate_every: 6 s, evaluation: adaptive, target: 80%, until_target: true}
 
 engine: sim
+
+# Each transfer has a link to itself, so the cheaper flow model suffices. README.md gives its error.
+sim: {model: flow}

@@ -13,8 +13,7 @@ network:
   tcp: {slow_start_after_idle: false}
 
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
-   scale: 1/200}
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18}
 
 compute: {step: 200 ms, slowdown: 1, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
@@ -49,3 +48,6 @@ seeds: 1..8
 horizon: {time: 30 min, evaluate_every: 3 s, evaluation: adaptive, target: 82.5%, sustain: 3, until_target: true}
 
 engine: sim
+
+# Each transfer has a link to itself, so the cheaper flow model suffices. README.md gives its error.
+sim: {model: flow}

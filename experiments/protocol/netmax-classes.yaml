@@ -10,34 +10,36 @@ network: three-servers
 # Each site holds a third of the label-sorted data, so a model needs the other sites.
 workload:
   {data: digits, model: mlp, batch_size: 16, lr: 0.05, momentum: 0.9, partition: {shards: 1}, partition_by: site,
-   payload: resnet18, scale: 1/200}
+   payload: resnet18}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
-# The gossip methods share the complete graph.
+# NetMax and its controls use the complete graph. AD-PSGD's published protocol needs a bipartite one.
 algorithms:
   - netmax
   - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0}
   - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05}
-  - {use: adpsgd, graph: complete}
-  - {use: adpsgd, label: adpsgd-in-turn, display_name: AD-PSGD in turn, graph: complete, wait_free: false}
+  - {use: adpsgd, graph: bipartite}
+  - {use: adpsgd, label: adpsgd-complete, display_name: AD-PSGD (complete graph), graph: complete}
+  - {use: adpsgd, label: adpsgd-in-turn, display_name: AD-PSGD in turn, graph: bipartite, wait_free: false}
   - prague
+  - {use: prague, label: prague-random, display_name: Prague (random groups), generator: random}
   - allreduce: {chunks: 1}
   - local: {lr: 0.05, max_seeds: 1}
 
-# "Equal traffic" pulls as many models per step from other sites as NetMax does in its selected trial and that trial's
-# repeat. Three quarters of uniform pulls leave the site, so its fraction is NetMax's rate divided by 0.75.
+# "Equal traffic" pulls as many models per step from other sites as NetMax does in this study's runs.
+# Three quarters of uniform pulls leave the site, so its fraction is NetMax's rate divided by 0.75.
 matrix:
   network:
     three servers:
       network: three-servers
-      algorithms[1].pull_fraction: 0.27
+      algorithms[1].pull_fraction: 0.23
     three regions:
       network: {use: aws10, workers: {virginia: 3, ireland: 3, tokyo: 2}, tcp: {slow_start_after_idle: false}}
-      algorithms[1].pull_fraction: 0.12
+      algorithms[1].pull_fraction: 0.15
     moving slow link:
       network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
-      algorithms[1].pull_fraction: 0.21
+      algorithms[1].pull_fraction: 0.29
 
 tune:
   trials: 8

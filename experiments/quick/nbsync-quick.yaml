@@ -10,8 +10,7 @@ network:
   tcp: {slow_start_after_idle: false}
 
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18,
-   scale: 1/200}
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 1}, payload: resnet18}
 
 compute: {step: 200 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
@@ -40,3 +39,4 @@ seeds: 1..3
 horizon: {time: 30 min, evaluate_every: 3 s, evaluation: adaptive, target: 82.5%, sustain: 3, until_target: true}
 
 engine: sim
+sim: {model: flow}

@@ -24,11 +24,15 @@ CLAIM_COLOUR = "#A6DBC9"
 
 
 @escape_text
-def plot_claim(claim: Claim, grid: Mapping[str, Summary]) -> Figure:
-    """Plot a panel for each baseline of a claim, with a row for each named configuration in `grid`."""
+def plot_claim(claim: Claim, grid: Mapping[str, Summary], controls: Sequence[str] = ()) -> Figure:
+    """Plot a panel for each baseline of a claim, with a row for each named configuration in `grid`.
+
+    Each label in `controls` adds a panel without a claimed speedup.
+    """
+    claims: dict[str, Sequence[float]] = {**claim.faster_than, **dict.fromkeys(controls, ())}
     speedups = {}
     values: list[float] = []
-    for baseline, claimed in claim.faster_than.items():
+    for baseline, claimed in claims.items():
         speedups[baseline] = [_find_speedup(summary, claim.algorithm, baseline) for summary in grid.values()]
         values += claimed
         for speedup in filter(None, speedups[baseline]):
@@ -42,7 +46,7 @@ def plot_claim(claim: Claim, grid: Mapping[str, Summary]) -> Figure:
         set_speedup_axis(axes, values)
         axes.set_yticks(range(len(grid)), list(grid))
         axes.tick_params(labelbottom=True)
-        _draw_panel(axes, speedups[baseline], claim.faster_than[baseline])
+        _draw_panel(axes, speedups[baseline], claims[baseline])
     figure.supxlabel(f"Speedup of {get_name(claim.algorithm)} in time to target", fontsize=paper.LABEL_SIZE)
     handles = [
         Line2D([], [], color=BLACK, marker="o", markersize=4, label="measured, with 95% interval"),
@@ -62,8 +66,9 @@ def _find_speedup(summary: Summary, algorithm: str, baseline: str) -> Speedup | 
 
 
 def _draw_panel(axes: Axes, speedups: Sequence[Speedup | None], claimed: Sequence[float]) -> None:
-    is_range = min(claimed) < max(claimed)
-    axes.axvspan(min(claimed), max(claimed), color=CLAIM_COLOUR, linewidth=0 if is_range else 2.5)
+    if claimed:
+        is_range = min(claimed) < max(claimed)
+        axes.axvspan(min(claimed), max(claimed), color=CLAIM_COLOUR, linewidth=0 if is_range else 2.5)
     axes.axvline(1, color=GREY, linewidth=0.8)
     axes.set_ylim(len(speedups) - 0.5, -0.5)
     for row, speedup in enumerate(speedups):

@@ -39,6 +39,12 @@ def format_closest_rival(publication: Publication) -> str:
     return f"{summary.get_name(leader)} {_compare_with_closest_rival(publication, leader)}, its closest rival."
 
 
+def format_netmax_control(*publications: Publication) -> str:
+    """State the range of NetMax's speedups over its control, in a study and in the checks that repeat it."""
+    speedups = format_speedup_range(_list_control_speedups(publications))
+    return f"NetMax is {speedups} times as fast as random gossip with equal traffic between sites."
+
+
 def _format_fidelity(predictions: Predictions) -> str:
     errors = [error for item in predictions.sets for error in item.errors]
     text = (
@@ -79,26 +85,23 @@ def _format_tcp(publication: Publication) -> str:
 def _format_nbsync(publication: Publication) -> str:
     return (
         f"**NBSync {_compare_with_closest_rival(publication, 'nbsync')}**, its closest rival, with "
-        "[unequal workers on slow links](docs/default-experiment.md#one-experiment-per-paper). Its workers keep "
-        "training while the server aggregates. This scores their averaged model; the server's own lags behind. "
-        "Try `testbed run nbsync`."
+        "[unequal workers on slow links](docs/default-experiment.md#one-experiment-per-paper). "
+        "The score is that of the workers' averaged model."
     )
 
 
 def _format_netmax(*publications: Publication) -> str:
-    """Format the range of NetMax's speedups in a study and in the checks that repeat it."""
-    summaries = [summary for item in publications for _, summary in item.sweep.configs]
-    over_control = [_compute_speedup(summary, "netmax", "equal-traffic") for summary in summaries]
-    over_all_reduce = [_compute_speedup(summary, "netmax", "allreduce") for summary in summaries]
-    has_gain = all(speedup and speedup.interval and speedup.interval[0] > 1 for speedup in over_control)
+    speedups = _list_control_speedups(publications)
+    has_gain = all(speedup and speedup.interval and speedup.interval[0] > 1 for speedup in speedups)
     return (
-        f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** on "
-        "[three networks](docs/claims.md#netmax) whose sites hold different classes. A control ignores the links, but "
-        "sends about as much between sites. In simulation, and in the emulation of one network, "
-        f"NetMax is {format_speedup_range(over_control)} times as fast as that control, "
-        f"and {format_speedup_range(over_all_reduce)} times as fast as all-reduce. "
-        "Try `testbed run netmax`."
+        f"**NetMax shows {'a' if has_gain else 'no'} gain from favouring fast links** in "
+        f"[our study](docs/claims.md#netmax). {format_netmax_control(*publications)}"
     )
+
+
+def _list_control_speedups(publications: Iterable[Publication]) -> list[Speedup | None]:
+    summaries = [summary for item in publications for _, summary in item.sweep.configs]
+    return [_compute_speedup(summary, "netmax", "equal-traffic") for summary in summaries]
 
 
 def _compare_with_closest_rival(publication: Publication, algorithm: str) -> str:

@@ -36,8 +36,7 @@ PLAIN_NAMES = {
     "fedavg-strict": "Strict FedAvg",
     "nbsync-extended": "Extended NBSync (ours)",
     "netmax-servers": "three servers",
-    "netmax-traffic": "three seeds",
-    "netmax-full-size-sim": "full size, other seeds",
+    "netmax-traffic": "three servers",
 }
 """What the manual calls the entries and experiments whose summaries have only a label."""
 
