@@ -33,7 +33,8 @@ def results(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("export")
     write_demo_results(folder / "results")
     shutil.copy(
-        Path(__file__).parents[4] / "docs/write-an-algorithm/time_to_accuracy.png", folder / "results/demo/time_to_accuracy.png"
+        Path(__file__).parents[4] / "docs/write-an-algorithm/time_to_accuracy.png",
+        folder / "results/demo/time_to_accuracy.png",
     )
     return folder
 
