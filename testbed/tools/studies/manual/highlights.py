@@ -85,7 +85,7 @@ def _format_tcp(publication: Publication) -> str:
 def _format_nbsync(publication: Publication) -> str:
     return (
         f"**NBSync {_compare_with_closest_rival(publication, 'nbsync')}**, its closest rival, with "
-        "[unequal workers on slow links](docs/default-experiment.md#one-experiment-per-paper). "
+        "[heterogeneous workers on slow links](docs/default-experiment.md#one-experiment-per-paper). "
         "The score is that of the workers' averaged model."
     )
 
