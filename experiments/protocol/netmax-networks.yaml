@@ -8,7 +8,7 @@ network: three-servers
 
 workload:
   {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
-   payload: resnet18, scale: 1/200}
+   payload: resnet18}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
@@ -20,12 +20,13 @@ matrix:
     moving slow link:
       network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
 
-# The gossip methods share the complete graph. Plain AD-PSGD is non-blocking: its passive workers keep computing.
+# NetMax uses the complete graph. AD-PSGD's published protocol needs a bipartite one, and its passive workers keep
+# computing.
 algorithms:
   - netmax
   - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0}
-  - {use: adpsgd, graph: complete}
-  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all}
+  - {use: adpsgd, graph: bipartite}
+  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: bipartite, paced: all}
   - prague
   - allreduce: {chunks: 1}
   - local: {lr: 0.1, sgd_momentum: 0.5, max_seeds: 1}
@@ -37,7 +38,6 @@ tune:
   validation: 20%
   target: 84%
   space:
-    netmax: {period: {min: 5, max: 240}}
     no-monitor: {initial_weight: {min: 0.05, max: 0.5}}
 
 seeds: 101..106

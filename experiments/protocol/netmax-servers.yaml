@@ -7,21 +7,20 @@ name: netmax-servers
 network: three-servers
 
 workload:
-  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, partition: {dirichlet: 1}, payload: resnet18,
-   scale: 1/200}
+  {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, partition: {dirichlet: 1}, payload: resnet18}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 # The best of 8 trials each, on validation data and other seeds: netmax-servers-tuning.csv
 algorithms:
-  - netmax: {lr: 0.097, sgd_momentum: 0.9, period: 8.11, tuned: true}
+  - netmax: {lr: 0.097, sgd_momentum: 0.9, consensus_fraction: 0.0322, tuned: true}
   - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0,
-     lr: 0.182, sgd_momentum: 0.9, initial_weight: 0.375, tuned: true}
-  - {use: adpsgd, graph: complete, lr: 0.0516, sgd_momentum: 0.9, tuned: true}
-  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all,
+     lr: 0.133, sgd_momentum: 0.9, initial_weight: 0.0889, tuned: true}
+  - {use: adpsgd, graph: bipartite, lr: 0.07, sgd_momentum: 0.9, tuned: true}
+  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: bipartite, paced: all,
      lr: 0.097, sgd_momentum: 0.9, tuned: true}
   - prague: {lr: 0.097, sgd_momentum: 0.9, size: 2, lag: 11, tuned: true}
-  - allreduce: {lr: 0.133, sgd_momentum: 0.9, chunks: 1, tuned: true}
+  - allreduce: {lr: 0.182, sgd_momentum: 0.9, chunks: 1, tuned: true}
 
 seeds: 101..103
 

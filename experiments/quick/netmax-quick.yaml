@@ -8,16 +8,17 @@ network: three-servers
 
 workload:
   {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
-   payload: resnet18, scale: 1/200}
+   payload: resnet18}
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
-# The gossip methods share the complete graph. Plain AD-PSGD is non-blocking: its passive workers keep computing.
+# NetMax uses the complete graph. AD-PSGD's published protocol needs a bipartite one, and its passive workers keep
+# computing.
 algorithms:
   - netmax
   - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0}
-  - {use: adpsgd, graph: complete}
-  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: complete, paced: all}
+  - {use: adpsgd, graph: bipartite}
+  - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: bipartite, paced: all}
   - prague
   - allreduce: {chunks: 1}
   - local: {lr: 0.1, sgd_momentum: 0.5, max_seeds: 1}
