@@ -31,9 +31,9 @@ help:
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
 	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (eight minutes)'
 	@echo 'make test-all [PYTEST=ARGUMENTS]       run every test, including those of real time, installation and Docker'
-	@echo 'make claims [QUICK=1]                  check published claims (three hours; minutes with QUICK=1)'
+	@echo 'make claims [QUICK=1]                  check published claims (hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (an hour)'
-	@echo 'make studies                           rerun the published results that are out of date (all: four hours)'
+	@echo 'make studies                           rerun the published results that are out of date (all: many hours)'
 	@echo 'make check-published                   list the published results that are out of date'
 	@echo 'make notebook                          run the default experiment, then analyse it in Jupyter'
 	@echo 'make docs                              build the documentation in site/; fails on broken links'
@@ -97,7 +97,7 @@ programs: setup
 	@for file in $(if $(filter file,$(origin EXPERIMENT)),experiments/programs/*.yaml,$(EXPERIMENT)); do \
 		PATH="$(CURDIR)/$(BIN):$(CURDIR)/.venv/flower/bin:$$PATH" $(BIN)/testbed run $$file || exit 1; done
 
-# Takes about three hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
+# Takes hours on two cores. QUICK=1 runs one configuration of each claim, in minutes, and writes a separate page.
 QUICK ?=
 CLAIMS := targets control nbsync-grid nbsync-grid-virtual
 CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster

@@ -25,6 +25,7 @@ matrix:
 algorithms:
   - netmax
   - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0}
+  - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05}
   - {use: adpsgd, graph: bipartite}
   - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: bipartite, paced: all}
   - prague
@@ -39,6 +40,7 @@ tune:
   target: 84%
   space:
     no-monitor: {initial_weight: {min: 0.05, max: 0.5}}
+    rare-pulls: {initial_weight: {min: 0.2, max: 0.5}}
 
 seeds: 101..106
 

@@ -16,6 +16,8 @@ algorithms:
   - netmax: {lr: 0.097, sgd_momentum: 0.9, consensus_fraction: 0.0322, tuned: true}
   - {use: netmax, label: no-monitor, display_name: Uniform NetMax, period: 0,
      lr: 0.133, sgd_momentum: 0.9, initial_weight: 0.0889, tuned: true}
+  - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05,
+     lr: 0.0707, sgd_momentum: 0.9, initial_weight: 0.35, tuned: true}
   - {use: adpsgd, graph: bipartite, lr: 0.07, sgd_momentum: 0.9, tuned: true}
   - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: bipartite, paced: all,
      lr: 0.097, sgd_momentum: 0.9, tuned: true}
