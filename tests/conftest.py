@@ -55,6 +55,9 @@ settings.register_profile("no_deadline", deadline=None)  # deadlines are flaky u
 settings.load_profile("no_deadline")
 # Background jobs ignore SIGINT and their children inherit that, but some tests need to interrupt subprocesses.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+# The same holds for SIGHUP under nohup. Unlike SIG_IGN, a handler is not inherited across exec.
+if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 # Many tests use an empty XDG_CACHE_HOME, in which Matplotlib would scan the system's fonts again.
 os.environ.setdefault(
     "MPLCONFIGDIR", str(Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "matplotlib"))
