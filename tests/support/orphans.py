@@ -95,7 +95,11 @@ class Command:
 
     def wait(self) -> int:
         """Wait for the process and return its exit code."""
-        self.output += self._process.communicate(timeout=240)[0]
+        try:
+            self.output += self._process.communicate(timeout=240)[0]
+        except subprocess.TimeoutExpired:
+            self.kill()  # it would slow down all later tests
+            raise
         return self._process.returncode
 
     def find_descendants(self, *args: str) -> list[int]:
