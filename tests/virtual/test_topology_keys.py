@@ -104,6 +104,7 @@ where: {medium: fibre}
 default_bandwidth: 10 Mbit/s
 default_rtt: 10 ms
 rate: 50 Mbit/s
+loss: 0.1%
 workers: 2
 """
 ZOO = """graph [

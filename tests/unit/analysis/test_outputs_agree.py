@@ -180,7 +180,8 @@ def test_output_has_the_caveats_of_its_severities(name: str, compare: Callable[[
             for line, shown in expected.items()
             for index, part in enumerate(line.split("; "))
         }
-    assert {line: line in text for line in expected} == expected
+    # In a sweep's caption, a caveat starts in lower case after the name of its configuration.
+    assert {line: line.lower() in text.lower() for line in expected} == expected
 
 
 @pytest.mark.parametrize("name", ["figure", "dashboard", "markdown", "latex", "gallery and manual"])
