@@ -222,4 +222,4 @@ def test_cost_figure_has_each_estimate_for_ddp_once(tmp_path: Path) -> None:
     figure = plot_cost(sweep.sweep, [results for _, results in sweep.configs])
     labels = [label.get_text() for label in figure.axes[0].get_yticklabels()]
     assert len(set(labels)) == len(labels) == 6
-    assert all(label.startswith("DDP with stock NCCL, bandwidth") and "buffer" not in label for label in labels[4:])
+    assert labels[4:] == ["DDP with stock NCCL, 1 Gbit/s", "DDP with stock NCCL, 2 Gbit/s"]
