@@ -101,7 +101,7 @@ programs: setup
 QUICK ?=
 CLAIMS := targets control nbsync-grid nbsync-grid-virtual
 CLAIMS += nbsync-authors nbsync-authors-average nbsync-grid-average esync-cluster
-CLAIMS += netmax-networks netmax-classes netmax-traffic
+CLAIMS += netmax-networks netmax-servers netmax-classes netmax-traffic
 ifneq ($(and $(filter claims,$(MAKECMDGOALS)),$(ENGINE)),)
 $(error ENGINE is not supported by this target; use QUICK=1 for the sim engine)
 endif
