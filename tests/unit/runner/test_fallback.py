@@ -99,7 +99,9 @@ def test_chosen_engine_names_missing_tools_instead_of_falling_back(tmp_path, wit
     result = run_cli(tmp_path, "run", "x.yaml", "--engine", "virtual", **without_compiler)
     assert result.returncode == 2
     assert result.stderr.endswith(
-        "run as root: apt-get install bc binutils bison flex gcc make patch tar xz-utils libc6-dev\n"
+        "run as root: apt-get install bc binutils bison flex gcc make patch tar xz-utils libc6-dev; or, without root, "
+        "run `testbed kernel build` on another machine and copy its ~/.cache/wan-testbed/kernel-* (6 MB) "
+        f"into {tmp_path}/cache/wan-testbed\n"
     )
     assert not (tmp_path / "results").exists()
 

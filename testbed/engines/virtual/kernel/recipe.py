@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.errors import UserError
+from testbed.paths import SETUP_COMMAND, get_cache_dir
 
 SERIES = "6.1"
 PACKAGE = f"linux-source-{SERIES}"
@@ -106,7 +107,9 @@ def require_tools() -> None:
         missing.append(_STATIC_LIBC)
     if missing:
         names, hint = _format_installation(missing)
-        raise KernelError(f"not installed: {names}", hint)
+        build = f"run `{SETUP_COMMAND}` on another machine"
+        copy = f"copy its ~/.cache/wan-testbed/kernel-* (6 MB) into {get_cache_dir()}"
+        raise KernelError(f"not installed: {names}", f"{hint}; or, without root, {build} and {copy}")
 
 
 def _format_installation(packages: Sequence[str]) -> tuple[str, str]:
