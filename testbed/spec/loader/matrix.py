@@ -22,6 +22,7 @@ from typing import Any
 from testbed.spec.loader.masked_settings import HIDDEN_LABEL, mask_settings
 from testbed.spec.parsing.diagnostics import Diagnostic, KeyPath, SpecError, format_expected, format_key_path, quote
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS, canonicalise, merge_keys
+from testbed.spec.parsing.partial_mapping import PartialMapping
 from testbed.spec.parsing.site_names import clean_name
 from testbed.spec.parsing.yaml_loader import Document
 
@@ -214,7 +215,11 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
         child = parent.get(step, {}) if isinstance(parent, dict) else parent[step]
         if loc[:depth] == ("network",) and isinstance(child, str):
             child = {"use": child}
-        if isinstance(child, dict) and isinstance(loc[depth], str):
+        elif depth > 1 and loc[0] == "network" and _inherits(parent, step, depth):
+            child = PartialMapping()
+        if isinstance(child, PartialMapping):
+            parent[step] = PartialMapping(child)
+        elif isinstance(child, dict) and isinstance(loc[depth], str):
             is_aliased = depth == len(loc) - 1 and _ALIASED_PATH.match(path)
             parent[step] = merge_keys(child, {str(loc[-1]): content}) if is_aliased else dict(child)
         elif isinstance(child, list) and isinstance(loc[depth], int) and int(loc[depth]) < len(child):
@@ -240,6 +245,12 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
     return replace(cell, value=root, keys=keys, values=values)
 
 
+def _inherits(parent: Any, key: str | int, depth: int) -> bool:
+    """Return whether a key inside the `network` section takes its value from the network's file."""
+    is_reference = depth == 2 and "use" in parent
+    return (is_reference or isinstance(parent, PartialMapping)) and key not in parent
+
+
 def remove_field(cell: Document, path: str) -> Document | None:
     """Return a copy of `cell` without the key at `path`, or None if it has no such key."""
     parent_path, _, key = path.rpartition(".")
@@ -255,6 +266,8 @@ def remove_field(cell: Document, path: str) -> Document | None:
     rest = {name: value for name, value in parent.items() if spell(str(name)) != spell(key)}
     if len(rest) == len(parent):
         return None
+    if isinstance(parent, PartialMapping):
+        rest = PartialMapping(rest)
     if not parent_path:
         return replace(cell, value=rest)
     return replace(cell, value=set_field(cell, parent_path, rest, 0).value)  # the other keys keep their lines

@@ -140,7 +140,7 @@ def _check_script(network: Network, script: Script) -> None:
 def resolve_controller_paths(value: Any, base_dir: Path) -> Any:
     """Return the unvalidated content of a `controller` key, with its files resolved against `base_dir`."""
     if isinstance(value, dict):
-        return {key: resolve_controller_paths(item, base_dir) for key, item in value.items()}
+        return type(value)({key: resolve_controller_paths(item, base_dir) for key, item in value.items()})
     if isinstance(value, list):
         return [resolve_controller_paths(item, base_dir) for item in value]
     if isinstance(value, str) and value.endswith(".py"):

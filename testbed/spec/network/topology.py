@@ -34,8 +34,9 @@ from testbed.spec.parsing.diagnostics import (
     wrap_spec_error,
 )
 from testbed.spec.parsing.file_formats import GRAPH_SUFFIXES, is_topo_reference, looks_like_topohub
-from testbed.spec.parsing.key_aliases import merge_keys
+from testbed.spec.parsing.key_aliases import find_spelling, merge_keys
 from testbed.spec.parsing.mapping import command_line_hints
+from testbed.spec.parsing.partial_mapping import PartialMapping, apply_partial
 from testbed.spec.parsing.paths import is_file
 from testbed.spec.parsing.spelling import match_choice
 from testbed.spec.parsing.yaml_loader import Document, read_yaml, validate_document
@@ -141,17 +142,15 @@ def parse_partial_topology(value: Any, search_path: Iterable[Path], base_dir: Pa
     loc = () if isinstance(value, str) else ("use",)
     value = {"use": value} if isinstance(value, str) else value
     overrides = _resolve_traces({key: content for key, content in value.items() if key != "use"}, base_dir)
-    if conflicts := [key for key in SECTIONS if key in overrides]:
-        raise field_error('cannot be combined with "use"; remove one.', conflicts[0])
     if is_topo_reference(value["use"]):
         try:
-            return _build({"mininet": value["use"], **overrides}, base_dir)
+            return _build(_merge_overrides({"mininet": value["use"]}, overrides), base_dir)
         except ValidationError as error:
             raise _relocate_errors(error, "mininet", loc) from None
     if key := _find_importer_key(value["use"]):
-        return _build({key: value["use"], **overrides}, base_dir)
+        return _build(_merge_overrides({key: value["use"]}, overrides), base_dir)
     if looks_like_topohub(value["use"]) and not _has_suffix(value["use"], YAML):
-        return _build({"topohub": value["use"], **overrides}, base_dir)
+        return _build(_merge_overrides({"topohub": value["use"]}, overrides), base_dir)
     try:
         path = _find_file(value["use"], search_path, base_dir)
         original = load_topology(path)
@@ -185,9 +184,9 @@ def load_topology(path: Path, overrides: Mapping[str, Any] | None = None) -> Top
 
     def build() -> Topology:
         value, keys = document.value, dict(overrides or {})
-        if not isinstance(value, dict) or "network" not in value or "algorithms" in value:
+        section = _find_section(value)
+        if section is None:
             return _build(merge_keys(value, keys) if isinstance(value, dict) else value, path.parent, path.stem)
-        section = value["network"] if isinstance(value["network"], dict) else {"use": value["network"]}
         try:
             return parse_partial_topology(merge_keys(section, keys), [NETWORKS], path.parent)
         except ValidationError as error:
@@ -195,6 +194,29 @@ def load_topology(path: Path, overrides: Mapping[str, Any] | None = None) -> Top
 
     with command_line_hints(bool(key)):
         return validate_document(document, build)
+
+
+def _find_section(content: Any) -> dict[str, Any] | None:
+    """Return the `network` section of a file, or None if the whole file is the network."""
+    if not isinstance(content, dict) or "network" not in content or "algorithms" in content:
+        return None
+    section = content["network"]
+    return section if isinstance(section, dict) else {"use": section}
+
+
+def _merge_overrides(original: dict[str, Any], overrides: dict[str, Any]) -> dict[str, Any]:
+    """Apply the keys next to `use`. A whole value replaces the file's, whereas a dotted path changes one key."""
+    merged = {}
+    for key, value in overrides.items():
+        inherited = original.get(find_spelling(key, original))
+        if inherited is None and "use" in original:  # it is in a further file
+            merged[key] = value
+            continue
+        is_edit = inherited is not None and (isinstance(value, PartialMapping) or value == inherited)
+        if key in SECTIONS and not is_edit:
+            raise field_error('cannot be combined with "use"; remove one.', key)
+        merged[key] = apply_partial(inherited, value, (key,))
+    return merge_keys(original, merged)
 
 
 def _load_mininet(reference: str, overrides: dict[str, Any]) -> Topology:
@@ -242,20 +264,25 @@ def _relocate_errors(error: ValidationError, key: str, loc: KeyPath) -> Validati
 
 def _resolve_traces(overrides: dict[str, Any], base_dir: Path) -> dict[str, Any]:
     """Resolve trace paths in `use` overrides against the referring file rather than the network file."""
+
+    def resolve(event: Any) -> Any:
+        if isinstance(event, dict) and isinstance(event.get("trace"), str):
+            return type(event)(event, trace=str(base_dir.resolve() / event["trace"]))
+        return event
+
     events = overrides.get("events")
-    if not isinstance(events, list):
-        return overrides
-    resolved = [
-        {**event, "trace": str(base_dir.resolve() / event["trace"])}
-        if isinstance(event, dict) and isinstance(event.get("trace"), str) else event
-        for event in events
-    ]  # fmt: skip
-    return {**overrides, "events": resolved}
+    if isinstance(events, PartialMapping):
+        return {**overrides, "events": PartialMapping({index: resolve(event) for index, event in events.items()})}
+    if isinstance(events, list):
+        return {**overrides, "events": list(map(resolve, events))}
+    return overrides
 
 
 def _load_with_overrides(path: Path, overrides: dict[str, Any], network: Network) -> Topology:
     """Load the file of `network` with top-level keys overridden. Roles are merged individually."""
-    original = read_yaml(path).value
+    content = read_yaml(path).value
+    section = _find_section(content)
+    original = section or content
     site = overrides.get("server")
     has_own_host = network.server not in network.workers and not isinstance(original.get("workers"), int | dict)
     if network.server and has_own_host and isinstance(site, str) and site in original.get("sites", ()):
@@ -267,10 +294,14 @@ def _load_with_overrides(path: Path, overrides: dict[str, Any], network: Network
         original.get("roles", {}).pop("server", None)
     roles = overrides.get("roles")
     if isinstance(roles, dict):
-        overrides["roles"] = {**original.get("roles", {}), **roles}
+        if not isinstance(roles, PartialMapping):
+            overrides["roles"] = {**original.get("roles", {}), **roles}
         if "server" in roles:
             original.pop("server", None)
-    return _build(merge_keys(original, overrides), path.parent, path.stem)
+    merged = _merge_overrides(original, overrides)
+    if section is None:
+        return _build(merged, path.parent, path.stem)
+    return parse_partial_topology(merged, [NETWORKS], path.parent)
 
 
 def _build(value: Any, base_dir: Path, name: str | None = None) -> Topology:
