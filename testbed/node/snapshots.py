@@ -31,8 +31,8 @@ class _Version(NamedTuple):
 class Snapshots:
     """A node's checkpoint and its schedule of evaluations. They outlive a crash, so they do not refer to the node.
 
-    A worker's model replaces its replica, which the evaluator reads at its own times. A server's model is submitted at
-    most once per `horizon.evaluate_every`.
+    A worker's model replaces its replica, which the evaluator reads at its own times. A server's model is submitted
+    once per evaluation interval, and also if an outage delayed its successor.
     """
 
     def __init__(self, run: RunSpec, placement: NodePlacement, nodes: Participants, backend: ComputeBackend) -> None:
@@ -43,6 +43,7 @@ class Snapshots:
         self._is_worker = placement.role == "worker"
         self._participants = nodes
         self._backend = backend
+        self._outages = [] if self._is_worker else run.list_outage_periods()
         self._next_time = 0.0
         self._pending: _Version | None = None
         self._average: AverageModel | None = None  # set once the algorithm supplies an average that is scored
@@ -61,6 +62,9 @@ class Snapshots:
         if self._is_worker and version:
             self._backend.set_replica(self._name, now, version, model)
             return
+        is_due = now >= self._next_time
+        if is_due and self._pending is not None and self._waited_for_outage(self._pending.time, now):
+            self.flush(on_divergence)
         model = model.copy()
         if average is not None and self._average is None and self._run.horizon.score == AVERAGE:
             self._average = AverageModel(self._run, self._participants, self.check_model)
@@ -68,13 +72,17 @@ class Snapshots:
         if self._average is not None and version:
             get_average = self._average.update(average, model, now)
 
-        is_due = now >= self._next_time
         if is_due or version:
             self._pending = _Version(now, version, model, self._backend.num_processed, get_average)
         if is_due:
             interval = self._run.horizon.evaluate_every
             self._next_time = (now // interval + 1) * interval
             self.flush(on_divergence)
+
+    def _waited_for_outage(self, since: float, now: float) -> bool:
+        """Return whether an outage ended during a model's wait, or overlaps a wait of more than one interval."""
+        is_long = now - since > self._run.horizon.evaluate_every
+        return any(is_long or end <= now for start, end in self._outages if start < now and since < end)
 
     def flush(self, on_divergence: Callable[[float], None]) -> None:
         """Submit the pending model, if any. Beside an average, it is recorded like a replica, with its distance."""

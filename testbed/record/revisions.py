@@ -86,6 +86,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("algorithm.adpsgd.free_peers", "on a graph that is not bipartite, workers avoid their latest partners"),
     ("engine.sim.packets", "HyStart, CUBIC after an idle period, the RTO and both windows' growth follow the guest"),
     ("network.large_packets", "a payload of 10 MB or more is sent in GSO packets of up to 64 kB on long, fast links"),
+    ("horizon.outages", "a server's last model before an outage is evaluated"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -133,6 +134,14 @@ def _may_have_odd_cycle(run: RunSpec) -> bool:
     if graph == "measured":
         return num_workers % 2 == 1
     return num_workers > 2 and graph not in ("ring", "exponential", "bipartite")
+
+
+def _may_delay_global_model(run: RunSpec) -> bool:
+    """Return whether a scheduled failure or a cut link may delay the evaluation of a server's model."""
+    has_cuts = any(event.cuts_links and event.start < run.horizon.time for event in run.events)
+    if not (run.failures or has_cuts) or run.algorithm.programs or run.is_timed:
+        return False
+    return bool(run.algorithm.file) or run.algorithm.traits.scored_model != "replicas"
 
 
 FEATURES: dict[str, Callable[[RunSpec], object]] = {
@@ -256,6 +265,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
         and run.can_stop_early
         and (run.traffic or run.network.forwarding == "sdn")
     ),
+    "horizon.outages": _may_delay_global_model,
     "horizon.adaptive": lambda run: run.horizon.evaluation == "adaptive",
     "horizon.average": lambda run: run.horizon.score == AVERAGE,
     "workload.weighting": lambda run: run.workload.weighting,

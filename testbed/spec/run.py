@@ -14,7 +14,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from testbed.network.capture import Capture
-from testbed.network.dynamics import Event, expand_events, number_streams
+from testbed.network.dynamics import Event, expand_event, expand_events, number_streams
 from testbed.network.gso import has_random_loss
 from testbed.network.model import Change, Network, Tcp
 from testbed.network.traffic import Traffic, generate_transfers
@@ -661,6 +661,16 @@ class RunSpec:
         """All link changes up to the horizon, in chronological order."""
         rngs = [make_rng(self.seed, RngStream.EVENTS, index) for index in number_streams(self.events)]
         return expand_events(self.network, self.events, rngs, self.horizon.time)
+
+    def list_outage_periods(self) -> list[tuple[float, float]]:
+        """Return the start and the end of each scheduled failure of a host, and of each cut of a link."""
+        periods = {(failure.time, failure.end) for failure in self.failures}
+        for event, index in zip(self.events, number_streams(self.events), strict=True):
+            if event.cuts_links:
+                rng = make_rng(self.seed, RngStream.EVENTS, index)
+                effects = expand_event(self.network, event, rng, self.horizon.time)
+                periods.update((effect.start, effect.end) for effect in effects if effect.loss == 1)
+        return sorted(periods)
 
     def generate_traffic(self) -> list[Iterator[tuple[float, int]]]:
         """Return an infinite iterator of (time, bytes) transfers for each background flow."""

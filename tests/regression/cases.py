@@ -179,6 +179,10 @@ CASES: dict[str, Case] = {
     },
     "partition.contiguous": {"workload": {"partition": "contiguous"}},
     "partition.natural": {"workload": {"data": "linear", "model": "softmax", "partition": "natural"}},
+    "horizon.outages": {
+        "failures": {"w2": {"at": "0.4 s", "duration": "1 s", "kind": "pause"}},
+        **use_algorithm("ssgd"),
+    },
     "horizon.adaptive": {
         "workload": {"data": "linear", "model": "softmax"},
         "horizon": {"evaluation": "adaptive", "score": "workers"},
