@@ -63,7 +63,7 @@ def report(
     from testbed.runner.experiment import report_comparison
     from testbed.runner.loading import find_builtin_experiment
     from testbed.runner.reporting.comparison import with_baseline
-    from testbed.runner.reporting.generated_files import warn_about_outdated_papers
+    from testbed.runner.reporting.generated_files import warn_about_outdated_reports
     from testbed.terminal.listener import TerminalListener
 
     if target is not None and not target.strip():
@@ -84,7 +84,7 @@ def report(
     comparison = report_comparison(comparison, TerminalListener(verbose=verbose), target or "", TOOL_SECTIONS)
     if paper or main_only:
         _write_paper(comparison, main_only)
-    warn_about_outdated_papers(comparison.path)
+    warn_about_outdated_reports(comparison.path)
 
 
 def _write_paper(comparison: DirectoryComparison, main_only: bool) -> None:

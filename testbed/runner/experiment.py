@@ -34,7 +34,7 @@ from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from testbed.runner.reporting.comparison import DirectoryComparison, retarget_comparison, write_report
 from testbed.runner.reporting.finished_runs import update_descriptions, update_source
-from testbed.runner.reporting.generated_files import GENERATED_NAMES, remove_generated, warn_about_outdated_papers
+from testbed.runner.reporting.generated_files import GENERATED_NAMES, remove_generated, warn_about_outdated_reports
 from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer, remove_preview
 from testbed.runner.reporting.report_cache import record_report, restore_report
 from testbed.runner.reporting.settle import is_seeds_setting
@@ -464,7 +464,7 @@ def report_experiment(
         paths = list(write_report(comparison, sections))
         record_report(comparison, sections, paths)
     listener.reported(comparison, paths)
-    warn_about_outdated_papers(comparison.path)
+    warn_about_outdated_reports(comparison.path)
     return comparison
 
 

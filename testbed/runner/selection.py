@@ -1,11 +1,13 @@
 """The rules by which commands select the stored runs that outputs compare.
 
-A command adds its runs to the selection. After an edit of the file, only the runs that the file lists stay selected.
-Runs that can no longer be compared with those of the file also leave the selection. No run leaves the disk.
+A command adds its runs to the selection. After an edit of the file, only the runs that the file lists stay selected,
+with those of other files that share its name. Runs that can no longer be compared with those of the file also leave the
+selection. No run leaves the disk.
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
@@ -14,8 +16,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError, skip_if_read_only
-from testbed.record.annotations.selection import Selection, list_config_dirs, read_selection, write_selection
-from testbed.record.provenance.experiment_file import read_sections, salt_sections
+from testbed.record.annotations.selection import (
+    FileSelection,
+    Selection,
+    list_config_dirs,
+    read_selection,
+    write_selection,
+)
+from testbed.record.provenance.experiment_file import locate_source, read_sections, read_source_path, salt_sections
 from testbed.record.results import find_run_keys, find_selected_keys
 from testbed.record.run_dir import RunDir
 from testbed.runner.loading import match_stored_axes, read_experiment
@@ -35,10 +43,10 @@ Keys: TypeAlias = set[tuple[str, int]]
 
 def find_edits(sweep: Sweep, results: Path) -> set[str]:
     """Return the top-level keys of the file that have changed since it last selected runs."""
-    root = results / sweep.name
-    stored = read_selection(root).sections or read_sections(root)
-    if sweep.source is None or not stored:
+    own, _ = _read_files(sweep, results)
+    if sweep.source is None or own is None:
         return set()
+    stored = own.sections
     current = sweep.source.sections
     return {key for key in {*stored, *current} if are_different(stored.get(key, ""), current.get(key, ""))}
 
@@ -69,8 +77,14 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
             return
 
     others = _find_other_runs(sweep, results)
+    own, files = _read_files(sweep, results)
+    own_runs = _name_runs(root, {path: _get_keys(config) for path, config in configs.items()})
     if is_edited:
-        others = _keep_listed(others, sweep, results)
+        own_runs |= _name_runs(root, _keep_listed(others, sweep, results))
+        kept = own_runs.union(*(file.runs for file in files.values()))
+        others = {path: {key for key in keys if _name_run(root, path, key) in kept} for path, keys in others.items()}
+    elif own is not None:
+        own_runs.update(own.runs)
     if sweep.source:
         others = _drop_outdated(others, pending, results)
     with skip_if_read_only():
@@ -81,7 +95,34 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
         sections = selection.sections or {}
         if sweep.source:
             sections = salt_sections(root, sweep.source)
-        write_selection(root, replace(selection, sections=sections))
+            files[locate_source(root, sweep.source)] = FileSelection(sections, tuple(sorted(own_runs)))
+        write_selection(root, replace(selection, sections=sections, files=files))
+
+
+def _read_files(sweep: Sweep, results: Path) -> tuple[FileSelection | None, dict[str, FileSelection]]:
+    """Return what the sweep's file has selected, if anything, and what the other files have."""
+    root = results / sweep.name
+    selection = read_selection(root)
+    files = dict(selection.files or {})
+    if not files and (sections := selection.sections or read_sections(root)):  # earlier versions recorded one file
+        runs = _name_runs(root, {path: find_selected_keys(path) for path in (root, *list_config_dirs(root))})
+        files[read_source_path(root)] = FileSelection(sections, tuple(sorted(runs)))
+    if sweep.source is None:
+        return None, files
+
+    location = locate_source(root, sweep.source)
+    missing = [path for path in files if not os.path.isfile(os.path.normpath(root.resolve() / path))]
+    if location not in files and missing:  # the file was renamed or moved
+        location = next((path for path in missing if Path(path).name == sweep.source.path.name), missing[-1])
+    return files.pop(location, None), files
+
+
+def _name_runs(root: Path, runs: dict[Path, Keys]) -> set[str]:
+    return {_name_run(root, path, key) for path, keys in runs.items() for key in keys}
+
+
+def _name_run(root: Path, directory: Path, key: tuple[str, int]) -> str:
+    return os.path.relpath(_get_run_dir(directory, *key).path, root)
 
 
 def _is_recorded(root: Path) -> bool:

@@ -19,6 +19,16 @@ FILE = "selection.json"
 
 
 @dataclass(frozen=True)
+class FileSelection:
+    """What one of the files that share an experiment's name has selected."""
+
+    sections: dict[str, str]
+    """The digests of the file at that time."""
+    runs: tuple[str, ...]
+    """The directories of its runs, relative to the experiment's."""
+
+
+@dataclass(frozen=True)
 class Selection:
     """The selection of the runs in one directory."""
 
@@ -30,6 +40,8 @@ class Selection:
     """The axis values of a configuration, which the name of its directory abbreviates."""
     sections: dict[str, str] | None = None
     """In the top directory, the digests of the file that made the selection; empty if there was no file."""
+    files: dict[str, FileSelection] | None = field(default=None, metadata={"omit_default": True})
+    """In the top directory, each file that has selected runs, by its relative path."""
 
     @property
     def omitted_runs(self) -> set[tuple[str, int]]:

@@ -22,9 +22,21 @@ def write_source(root: Path, source: SourceFile | None) -> None:
     entry = None
     if source is not None:
         root = root.resolve()
-        path = os.path.relpath(source.path, root)  # so that the project can move
-        entry = {"path": path, "directory": root.name, "sections": salt_sections(root, source)}
+        entry = {"path": locate_source(root, source), "directory": root.name, "sections": salt_sections(root, source)}
     update_invocation(root, "file", entry)
+
+
+def locate_source(root: Path, source: SourceFile) -> str:
+    """Return a file's path relative to an experiment's directory, so that the project can move."""
+    return os.path.relpath(source.path, root.resolve())
+
+
+def read_source_path(root: Path) -> str:
+    """Return the recorded file's path as `locate_source` gave it; empty if there is none."""
+    try:
+        return str(read_json(root / FILE)["file"]["path"])
+    except (KeyError, TypeError):  # not recorded, or corrupt
+        return ""
 
 
 def salt_sections(root: Path, source: SourceFile) -> dict[str, str]:

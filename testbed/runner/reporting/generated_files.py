@@ -1,7 +1,7 @@
-"""The files that reports generate: removing those that no longer apply, and naming an outdated paper.
+"""The files that reports generate: removing those that no longer apply, and naming those that are outdated.
 
 Each directory of outputs records the digest of every file that was written to it, and the state of the runs at that
-time. A file with another digest is the user's.
+time. A file with another digest is the user's. So may be one without a state, which an earlier version wrote.
 """
 
 from __future__ import annotations
@@ -65,24 +65,32 @@ def remove_generated(out_dir: Path, names: Iterable[str]) -> None:
     """Remove the files with these names that are still as they were generated."""
     record = _read_record(out_dir)
     for name in record.keys() & names:
-        if _hash_file(out_dir / name) in ("", record[name].get("digest")):
+        if record[name].get("state") and _hash_file(out_dir / name) in ("", record[name].get("digest")):
             del record[name]
             (out_dir / name).unlink(missing_ok=True)
     write_optional(out_dir / RECORD_FILE, record, default={})
 
 
 def finish_report(root: Path, subdir: str, paths: Collection[Path]) -> None:
-    """Record a report and remove what remains of the previous one. The main report also removes outdated others."""
-    out_dir = root / subdir
-    record_generated(out_dir, paths, hash_runs(root, has_own_target=bool(subdir)))
-    remove_generated(out_dir, set(GENERATED_NAMES) - {path.name for path in _add_captions(paths)})
-    if subdir:
-        return
+    """Record a report. The main report also removes what remains of the previous one, but nothing in subdirectories."""
+    record_generated(root / subdir, paths, hash_runs(root, has_own_target=bool(subdir)))
+    if not subdir:
+        remove_generated(root, set(GENERATED_NAMES) - {path.name for path in _add_captions(paths)})
+
+
+def warn_about_outdated_reports(root: Path) -> None:
+    """Name the reports in subdirectories, and the remaining files of other reports, that show earlier results."""
+    outdated = []
     for source, directory in _list_output_dirs(root):
-        if directory != out_dir and _list_outdated(source, directory, has_own_target=directory != source):
-            remove_generated(directory, GENERATED_NAMES)
-            if not any(directory.iterdir()):
-                directory.rmdir()
+        names = _list_outdated(source, directory, has_own_target=directory != source)
+        relative = directory.relative_to(root)
+        if "report.html" not in names:
+            outdated += [str(relative / name) for name in names if name in (*GENERATED_NAMES, "preview.png")]
+        elif directory != root:
+            outdated.append(f"{relative}/")
+    if outdated:
+        log.warning("%s has outdated outputs: %s; remove those that you do not need", root, join_truncated(outdated))
+    warn_about_outdated_papers(root)
 
 
 def warn_about_outdated_papers(root: Path) -> None:

@@ -135,7 +135,7 @@ class Previewer(Listener):
         try:
             is_drawn = draw_preview(runs, self._results, self._path) is not None
             if is_drawn:
-                record_generated(self._path.parent, [self._path], state="")
+                record_generated(self._path.parent, [self._path], state="incomplete")
         except Exception as error:  # the remaining runs matter more
             log.debug("cannot draw %s", self._path, exc_info=True)
             log.warning("cannot draw %s (%s: %s); the runs continue", self._path, type(error).__name__, error)

@@ -45,6 +45,20 @@ def test_only_an_edit_deselects_runs_and_python_still_reads_them(tmp_path):
     assert count_runs(tb.load(project.root, all_runs=True)) == {"fedavg": 1, "ssgd": 2}
 
 
+def test_files_that_share_a_name_deselect_only_their_own_runs(tmp_path):
+    rival = Project(tmp_path, name="x", algorithms=["allreduce"])
+    rival.file = rival.file.rename(tmp_path / "rival.yaml")
+    project = Project(tmp_path, name="x")
+    project.run()
+    rival.run()
+    check_agreement(project, {"fedavg": 1, "ssgd": 1, "allreduce": 1})
+
+    project.file = project.file.rename(tmp_path / "renamed.yaml")
+    project.edit(algorithms=["fedavg"])
+    project.run()
+    check_agreement(rival, {"fedavg": 1, "allreduce": 1})
+
+
 @pytest.mark.exhaustive
 def test_runs_from_python_and_other_configurations_accumulate(tmp_path):
     project = Project(tmp_path, matrix={"network.links.rtt": ["20 ms", "40 ms"]})

@@ -1,11 +1,13 @@
 """Outdated files are removed or named, and the user's files stay."""
 
+import shutil
+
 from testbed.record.annotations.selection import Selection, write_selection
 from testbed.runner.reporting.generated_files import (
     finish_report,
     hash_runs,
     record_generated,
-    warn_about_outdated_papers,
+    warn_about_outdated_reports,
 )
 from tests.support.result_factory import FakeRun
 
@@ -29,13 +31,17 @@ def test_only_unchanged_generated_files_are_removed(tmp_path):
     assert list_files(tmp_path) == {"cost.csv", "notes.txt", "sweep.csv", "report.html"}
 
 
-def test_figures_of_an_earlier_version_are_known_by_their_complete_set(tmp_path):
-    write(tmp_path, "time_to_accuracy.png", "time_to_accuracy.pdf", "time_to_accuracy.txt", "learning_curves.png")
-    finish_report(tmp_path, "", write(tmp_path, "report.html"))
-    assert list_files(tmp_path) == {"learning_curves.png", "report.html"}
+def test_figures_of_an_earlier_version_stay_and_are_named(tmp_path, caplog):
+    figure = {"overlap.png", "overlap.pdf", "overlap.txt"}
+    write(tmp_path, *figure, "learning_curves.png")
+    for _ in range(2):
+        finish_report(tmp_path, "", write(tmp_path, "report.html"))
+    assert list_files(tmp_path) == {*figure, "learning_curves.png", "report.html"}
+    warn_about_outdated_reports(tmp_path)
+    assert "outdated outputs: overlap.pdf" in caplog.text and "learning_curves" not in caplog.text
 
 
-def test_deselection_removes_other_reports_and_names_the_paper(tmp_path, caplog):
+def test_deselection_names_other_reports_and_the_paper(tmp_path, caplog):
     for label in ("fedavg", "ssgd"):
         FakeRun(label, 1, [(10.0, 0.9)]).write(tmp_path)
     root = tmp_path / "demo"
@@ -46,13 +52,18 @@ def test_deselection_removes_other_reports_and_names_the_paper(tmp_path, caplog)
     def report():
         caplog.clear()
         finish_report(root, "", write(root, "report.html"))
-        warn_about_outdated_papers(root)
+        warn_about_outdated_reports(root)
         return caplog.messages
 
     assert not report() and list_files(root / "target=70")
     write_selection(root, Selection({"ssgd": (1,)}))
+    shutil.copytree(root / "target=70", root / "target=70-submitted")
+    message, _ = report()
+    for name in ("target=70", "target=70-submitted"):
+        assert f"{name}/" in message and list_files(root / name) == {"report.html"}
+        shutil.rmtree(root / name)
     assert report() == [f"{paper} is outdated; to overwrite it: testbed report {root} --paper"]
-    assert len(list_files(paper)) == 2 and not (root / "target=70").exists()
+    assert len(list_files(paper)) == 2
     record_generated(paper, write(paper, "results.tex"), hash_runs(root))
     assert report() == [f"{paper} has outdated files; remove timeline-ssgd.pdf"]
     (paper / "timeline-ssgd.pdf").unlink()
