@@ -73,6 +73,7 @@ PARTS = {
     **WAYS_IN,
     **OPTIONAL_PARTS,
     "core-alone": ["virtual/test_core_alone.py"],
+    "hugging-face-datasets": ["unit/workload/test_loader_checks.py::test_edit_of_a_mapped_function_takes_effect"],
     "lightning": ["unit/workload/backends/test_lightning.py"],
     "published-points": ["virtual/test_published_points.py"],
 }

@@ -240,10 +240,12 @@ class _StalenessChecker:
             return f"an earlier choice of learning rates ({summarise_changes(lr_changes)})"
         if run_dir.spec.has_other_exports(run):
             return "an earlier version of the files that the Mininet script exports"
+        if misreading := describe_misread_outputs(run, read_json(run_dir.path / "env.json")):
+            return misreading  # its correction may also change the data's digest
         current = self._get(collect_user_inputs, _strip_settings(run))
         if edits := run_dir.find_edits(run, stored, current):
             return f"an earlier version of {summarise_changes(edits)}"
-        return describe_misread_outputs(run, read_json(run_dir.path / "env.json"))
+        return ""
 
     def _describe_upgrades(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
         """Describe what changed in the testbed or the libraries, or the files that are gone; empty if nothing."""

@@ -80,9 +80,20 @@ def _iter_candidate_texts(value: Definition) -> Iterator[tuple[str, int | None]]
     with suppress(OSError, TypeError):
         yield "".join(inspect.findsource(value)[0]), None
     # Before Python 3.13, nothing links a class without methods to its cell.
+    for cell in _iter_cells():
+        yield cell, None
+
+
+def iter_main_texts() -> Iterator[str]:
+    """Yield the running script, or the cells that a notebook has run."""
+    yield "".join(linecache.getlines(getattr(sys.modules["__main__"], "__file__", None) or ""))
+    yield from _iter_cells()
+
+
+def _iter_cells() -> Iterator[str]:
     if shell := getattr(builtins, "get_ipython", lambda: None)():
         for cell in reversed(getattr(sys.modules["__main__"], "In", [])):
-            yield shell.transform_cell(cell), None
+            yield shell.transform_cell(cell)
 
 
 def list_surrounding_texts(value: Definition) -> list[str]:

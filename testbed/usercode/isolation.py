@@ -257,7 +257,13 @@ def unload_packages() -> None:
 
 def make_builtins(owner: Scope | _Package) -> dict[str, Any]:
     """Return the builtins of a user module, which route its imports through its scope, even inside functions."""
-    return {**vars(builtins), "__import__": partial(_import, owner), _OWNER: owner}
+    return {"display": _display, **vars(builtins), "__import__": partial(_import, owner), _OWNER: owner}
+
+
+def _display(*values: object, **options: object) -> None:
+    """Replace IPython's built-in function for code from a notebook, which runs in other processes."""
+    for value in values:
+        print(repr(value))
 
 
 @contextmanager

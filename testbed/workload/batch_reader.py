@@ -86,13 +86,28 @@ class BatchReader:
 
     def read_spread(self, size: int, part: slice = slice(None)) -> tuple[Any, Any]:
         """Return a batch of evenly spaced training samples, or a part of it."""
+        if self._info.needs_even_batches:
+            size += size % 2
         return self.read_train(np.linspace(0, len(self._data.train_labels) - 1, size).astype(np.int64)[part])
 
     def iter_samples(self) -> Iterator[tuple[Any, Any]]:
         """Yield a few batches from all over the training set."""
         indices = np.random.default_rng(0).permutation(len(self._data.train_labels))[:NUM_FURTHER_SAMPLES]
         for batch in np.array_split(indices, max(1, len(indices) // FURTHER_BATCH_SIZE)):
-            yield self.read_train(batch)
+            yield self.read_train(self.pad_odd_batch(batch))
+
+    def pad_odd_batch(self, indices: Array) -> Array:
+        """Repeat a sample if the collate function needs an even number of them."""
+        if self._info.needs_even_batches and len(indices) % 2:
+            return np.append(indices, indices[0])
+        return indices
+
+    def split_odd_batches(self, batches: list[Array]) -> list[Array]:
+        """If the collate function needs even batches, move the last sample of each odd one to a batch of its own."""
+        if not self._info.needs_even_batches:
+            return batches
+        parts = (part for batch in batches for part in np.split(batch, [len(batch) // 2 * 2]))
+        return [part for part in parts if len(part)]
 
     def read_test(self, start: int, stop: int, *, copy: bool = True) -> tuple[Any, Any]:
         """Return the batch of the test samples in [start, stop). Unless `copy` is true, it must not be modified."""

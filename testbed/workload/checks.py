@@ -22,6 +22,7 @@ from testbed.workload.datasets.registry import get_dataset_info, get_partition_i
 from testbed.workload.dry_run import DryRunReport, run_dry
 from testbed.workload.label_flip import can_flip
 from testbed.workload.layout import check_built_in_model
+from testbed.workload.loader_checks import find_loader_caveats
 from testbed.workload.partition.class_counts import check_metric
 from testbed.workload.partition.placement import GroupPlacement, Locations
 from testbed.workload.partition.sample_order import CHANGED_SAMPLES, REMEDY, check_partition_holds, divides_by_label
@@ -36,6 +37,7 @@ from testbed.workload.task import (
     list_classes,
     resolve_task,
 )
+from testbed.workload.validation import get_scored_split
 
 
 def _get_report(workload: Workload) -> DryRunReport | None:
@@ -61,7 +63,21 @@ def list_rescorings(workload: Workload, revision: int = 1) -> tuple[str, ...]:
     report = None if workload.parameters else _get_report(workload)
     if report is None:
         return ()
-    return tuple(text for text in report.rescorings if Rescoring(text).affects(revision))
+    rescorings = list(report.rescorings)
+    if _depends_on_mixed_batches(workload):
+        rescorings.append(Rescoring.BATCH_ORDER)
+    return tuple(text for text in rescorings if Rescoring(text).affects(revision))
+
+
+def _depends_on_mixed_batches(workload: Workload) -> bool:
+    """Return whether the partition or the scores per worker use a split whose collate function mixes samples."""
+    info = get_partition_info(workload.data, workload.partition)
+    if not info.mixed_splits:
+        return False
+    is_scored = get_scored_split(workload, info) in info.mixed_splits
+    if workload.partition == "natural" and info.load().test_groups is not None:
+        return is_scored
+    return info.has_class_labels and (is_scored or "train" in info.mixed_splits)
 
 
 def list_corrections(workload: Workload) -> tuple[str, ...]:
@@ -221,6 +237,7 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
             text = f"workload.data: uint8 images are divided by 255 and standardised (mean {mean}; std {std})"
             yield Caveat("input", "note", text, action='set "normalise" to true to confirm this, or to false')
     report = _get_report(workload)
+    yield from find_loader_caveats(workload)
     for label in _list_void_labels(workload, report):  # possible with a custom loss
         text = f"workload.data: the metrics count the label {label} as a class"
         yield Caveat("data", "warning", text, action=f'set "ignore_index: {label}"')

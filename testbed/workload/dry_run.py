@@ -241,7 +241,7 @@ def _try_evaluation(workload: Workload, backend: TorchBackend, reader: BatchRead
     from testbed.workload.metrics import MetricError, TestOutputs
 
     def evaluate(size: int) -> TestOutputs:
-        parts = np.array_split(np.arange(size), math.ceil(size / EVAL_BATCH_SIZE))
+        parts = map(reader.pad_odd_batch, np.array_split(np.arange(size), math.ceil(size / EVAL_BATCH_SIZE)))
         batches = ((*reader.read_test_rows(part), np.zeros_like(part)) for part in parts)
         scores = list(backend.score(backend.initial, batches, stats))
         outputs = TestOutputs(scores, workload.metrics, workload.ignore_index)
@@ -256,7 +256,7 @@ def _try_evaluation(workload: Workload, backend: TorchBackend, reader: BatchRead
 def _counts_a_label(backend: TorchBackend, reader: BatchReader, stats: list[Any]) -> bool:
     """Return whether any label of the test set is scored."""
     size = reader.num_test_samples
-    for part in np.array_split(np.arange(size), math.ceil(size / NUM_TEST_SAMPLES)):
+    for part in map(reader.pad_odd_batch, np.array_split(np.arange(size), math.ceil(size / NUM_TEST_SAMPLES))):
         (scores,) = backend.score(backend.initial, [(*reader.read_test_rows(part), np.zeros_like(part))], stats)
         if scores.weights.any():
             return True

@@ -34,7 +34,7 @@ from testbed.workload.partition.shards import partition_dataset
 from testbed.workload.per_worker_eval import Scores, ScoreSums, Strata, describe_no_labels
 from testbed.workload.seeding import get_step_seed, seed_global_rngs
 from testbed.workload.task import resolve_task
-from testbed.workload.validation import replace_test_set, select_validation, subsample_test_set
+from testbed.workload.validation import get_scored_split, replace_test_set, select_validation, subsample_test_set
 
 if TYPE_CHECKING:
     from testbed.workload.backends.pytorch import BatchScores, TorchBackend
@@ -83,6 +83,7 @@ class Objective:
         """Dataset. In a tuning trial, the validation split replaces the test set."""
         self._info = resolve_task(workload)
         self._check_sample_order()
+        self._mixes_test_samples = get_scored_split(workload, self._info) in self._info.mixed_splits
         self._accepts_single: bool | None = None
         """Whether the model can be evaluated on a batch of one sample, once that is known."""
         self.reader = BatchReader(workload, self._info, self.data)
@@ -260,7 +261,7 @@ class Objective:
         shuffled = np.random.default_rng(0).permutation(indices)  # datasets are often sorted by label
         size = min(BN_BATCH_SIZE, max(2, self.workload.batch_size)) if self._info.lazy else BN_BATCH_SIZE
         for batch in np.array_split(shuffled, max(1, len(shuffled) // size)):
-            yield self.reader.read_train(batch)
+            yield self.reader.read_train(self.reader.pad_odd_batch(batch))
 
     def evaluate(self, model: Vector, start: int, stop: int, statistics: Sequence[Any] = ()) -> ScoreSums:
         """Sum the losses and correct predictions over the test samples in [start, stop).
@@ -280,8 +281,8 @@ class Objective:
             net, sums, terms = self._torch_net, [], []
             parts = self._divide_into_batches(indices, is_subsample=not isinstance(rows, slice))
             with self._seed_evaluation(int(indices[0])):
-                for batch, part in zip(self._score_batches(model, parts, statistics), parts, strict=True):
-                    sums.append(self._sum_batch(batch, part))
+                for batch in self._score_batches(model, parts, statistics):
+                    sums.append(self._sum_batch(batch))
                     if net.step.is_built_in:
                         terms.append(np.array([batch.losses * batch.weights, batch.weights]))
                     else:
@@ -289,10 +290,11 @@ class Objective:
             total = reduce(add, sums)
         return total if isinstance(rows, slice) else replace(total, rows=(rows,), loss_terms=tuple(terms))
 
-    def _sum_batch(self, batch: BatchScores, rows: Indices) -> ScoreSums:
+    def _sum_batch(self, batch: BatchScores) -> ScoreSums:
+        assert batch.strata is not None
         loss_weights = batch.weights * (batch.loss_weight / (batch.weights.sum() or 1))
-        sums = self.strata.accumulate(batch.losses * loss_weights, batch.correct * batch.weights, rows)
-        totals = self.strata.accumulate(loss_weights, batch.weights, rows)
+        sums = self.strata.sum_by_id(batch.losses * loss_weights, batch.correct * batch.weights, batch.strata)
+        totals = self.strata.sum_by_id(loss_weights, batch.weights, batch.strata)
         return replace(
             sums, weights=totals.correct, loss_weights=totals.losses, total_loss=batch.loss_sum,
             batches=(batch,) if self.workload.metrics else (), loss_hits=batch.loss_hits,
@@ -309,11 +311,12 @@ class Objective:
         if self.workload.partition == "natural" and self.data.test_groups is not None:
             # Neither a step's loss nor rows of nodes or tokens can be attributed to the groups within a batch.
             is_contiguous = len(by_stratum) == len(np.unique(strata))
-            if (has_step and is_contiguous) or net.step.num_rows not in (0, SAMPLE_SIZE):
+            if (has_step and is_contiguous) or net.step.num_rows not in (0, SAMPLE_SIZE) or self._mixes_test_samples:
                 runs = by_stratum
         if net.step.mixes_samples:
             runs = by_stratum
-        return [run[first : first + size] for run in runs for first in range(0, len(run), size)]
+        parts = [run[first : first + size] for run in runs for first in range(0, len(run), size)]
+        return self.reader.split_odd_batches(parts)
 
     def _score_batches(self, model: Vector, parts: list[Indices], statistics: Sequence[Any]) -> Iterator[BatchScores]:
         """Score batches of test samples. A single sample is passed twice if the user's code fails on it alone."""
@@ -338,7 +341,10 @@ class Objective:
         return False
 
     def _read_test_batch(self, rows: Indices) -> tuple[Any, Any, Indices]:
-        return *self.reader.read_test_rows(rows, copy=False), self.strata.test_ids[rows]
+        inputs, target = self.reader.read_test_rows(rows, copy=False)
+        if self._mixes_test_samples:
+            return inputs, target, self.strata.read_ids(target, rows, self._info)
+        return inputs, target, self.strata.test_ids[rows]
 
     @property
     def depends_on_order(self) -> bool:

@@ -16,6 +16,8 @@ import numpy.typing as npt
 
 from testbed.spec.run import Partition
 from testbed.workload.datasets.base import Dataset, DatasetInfo
+from testbed.workload.datasets.batches import to_array
+from testbed.workload.datasets.labels import decode_labels
 from testbed.workload.partition.iid_sampling import Indices
 
 FloatArray = npt.NDArray[np.float64]
@@ -106,6 +108,18 @@ class Strata:
     def accumulate(self, losses: FloatArray, correct: FloatArray, start: int | slice | Indices) -> ScoreSums:
         """Sum per-sample results by stratum. `start` is the index of the first test sample, or selects all of them."""
         ids = self.test_ids[slice(start, start + len(losses)) if isinstance(start, int) else start]
+        return self.sum_by_id(losses, correct, ids)
+
+    def read_ids(self, target: Any, rows: Indices, info: DatasetInfo) -> Indices:
+        """Return the strata of a batch that its collate function has reordered or mixed, from its own labels."""
+        labels = to_array(target)
+        if self._by_group or len(self._sizes) == 1 or labels is None or labels.shape[:1] != rows.shape:
+            return self.test_ids[rows]
+        ids = np.rint(decode_labels(labels, info.encoding, class_axis=1)).astype(np.int64)
+        return np.where(ids < 0, self._num_classes, ids).clip(max=len(self._sizes) - 1)
+
+    def sum_by_id(self, losses: FloatArray, correct: FloatArray, ids: Indices) -> ScoreSums:
+        """Like `accumulate`, given the stratum of each sample."""
         num_strata = len(self._sizes)
         losses, correct = (np.bincount(ids, values, num_strata).astype(np.float64) for values in (losses, correct))
         return ScoreSums(losses, correct)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-SCORING_REVISION = 3
-"""1 (stored as true) checked the meaning of a model's outputs, 2 also observed the arguments of its loss, and 3 omits
-what only training does."""
+SCORING_REVISION = 4
+"""1 (stored as true) checked the meaning of a model's outputs, 2 also observed the arguments of its loss, 3 omitted
+what only training does, and 4 allows for collate functions that reorder or mix samples."""
 
 
 class Rescoring(StrEnum):
@@ -23,9 +23,12 @@ class Rescoring(StrEnum):
     UNSEEN_PAIRS = "did not find the labels that the loss uses"
     RETURNED_SELECTION = "scored only the samples that the step selects"
     SPECTRAL_NORM = "did not update the vectors of spectral_norm"
+    BATCH_ORDER = "did not notice that the collate function reorders or mixes samples"
 
     def affects(self, revision: int) -> bool:
         """Return whether a revision had this fault."""
+        if self is Rescoring.BATCH_ORDER:
+            return revision <= 3
         if self in (Rescoring.COMPILED, Rescoring.SELECTION, Rescoring.TRAINING_STEP):
             return revision == 2
         if self in (Rescoring.UNSEEN_PAIRS, Rescoring.RETURNED_SELECTION, Rescoring.SPECTRAL_NORM):

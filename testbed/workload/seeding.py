@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -55,3 +56,17 @@ def save_global_rngs() -> Callable[[], None]:
         torch.set_rng_state(states[2])
 
     return restore
+
+
+def list_changed_rngs(seed: int) -> tuple[str, ...]:
+    """Return the libraries whose global RNG is no longer in the state that a seed gave it."""
+    changed = []
+    if random.getstate() != random.Random(seed).getstate():
+        changed.append("random")
+    if not all(map(np.array_equal, np.random.get_state(), np.random.RandomState(seed).get_state())):
+        changed.append("numpy")
+    if torch := sys.modules.get("torch"):
+        unused = torch.Generator().manual_seed(torch.initial_seed())
+        if not torch.equal(torch.get_rng_state(), unused.get_state()):
+            changed.append("torch")
+    return tuple(changed)

@@ -56,6 +56,13 @@ def _select_units(units: Array, strata: Array, count: int, rng: np.random.Genera
     return np.flatnonzero(np.isin(units, eligible[:num_units]))
 
 
+def get_scored_split(workload: Workload, info: DatasetInfo) -> str:
+    """Return the split of a loader on whose samples a run is scored: "test", "val" or "train"."""
+    if not workload.validation:
+        return "test"
+    return "val" if info.validation_digest else "train"
+
+
 def replace_test_set(data: Dataset, indices: Indices) -> Dataset:
     """Replace the test set with the loader's validation split, or else with the given training samples."""
     if (given := data.validation_labels) is not None:

@@ -61,6 +61,7 @@ class BatchScores:
     """Total weight of the targets over which the loss is a mean."""
     loss_hits: tuple[int, int] = (0, 0)
     """Correct and all targets in the loss's first cross-entropy, if a step returns other predictions."""
+    strata: Array | None = None
 
     def drop_duplicate(self) -> BatchScores:
         """Return the scores of one sample, given those of a batch that holds it twice."""
@@ -305,7 +306,7 @@ class TorchBackend:
         outputs = get_logits(result.output) if isinstance(self.step, InferredStep) else result.predictions
         outputs = result.output if outputs is None else outputs
         return BatchScores(
-            losses, correct, weights, loss_sum, prediction, outputs, result.targets, loss_weight, loss_hits
+            losses, correct, weights, loss_sum, prediction, outputs, result.targets, loss_weight, loss_hits, strata
         )
 
     def _split_loss(self, loss: float, result: StepResult, prediction: Prediction | None, strata: Array) -> Array:
@@ -319,7 +320,7 @@ class TorchBackend:
             if prediction is None or not prediction.has_scores or len(prediction.target) != len(strata):
                 return losses
             if np.isclose(float(prediction.compute_mean_loss()), loss, rtol=1e-4):
-                totals = prediction.compute_losses().reshape(len(strata), -1).sum(1)
+                totals = prediction.compute_losses().float().reshape(len(strata), -1).sum(1)
                 return (totals / prediction.valid.reshape(len(strata), -1).sum(1).clamp(min=1)).cpu().numpy()
         elif all(isinstance(value, torch.Tensor) and value.shape[:1] == strata.shape for value in (output, target)):
             for rows in (strata == stratum for stratum in ids):

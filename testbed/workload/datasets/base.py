@@ -165,6 +165,12 @@ class DatasetInfo:
     """Checksums of a lazy dataset; see `testbed.workload.datasets.user.checksums`."""
     call_loader: Callable[[], bool] = bool
     """Function that calls the loader of cached arrays unless this process already has, and returns whether it did."""
+    mixed_splits: tuple[str, ...] = ()
+    """Those of "train", "test" and "val" whose collate function reorders or mixes the samples of a batch."""
+    needs_even_batches: bool = False
+    """Whether a collate function fails on an odd number of samples."""
+    global_rngs: tuple[str, ...] = ()
+    """Libraries whose global RNG the loader uses."""
 
     @property
     def num_outputs(self) -> int:

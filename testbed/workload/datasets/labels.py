@@ -52,12 +52,7 @@ def infer_labels(train: Sequence[Array], test: Sequence[Array], *, per_token: bo
     batches = [*train, *test]
     values = np.unique(np.concatenate([np.unique(batch) for batch in batches]))
     fields = describe_labels(values, batches[0].shape[1:], per_token=per_token)
-    if (
-        not per_token
-        and values[0] >= 0
-        and values[-1] <= 1
-        and (found := _find_class_axis(batches, fields["binary_labels"]))
-    ):
+    if not per_token and (found := _find_class_axis(batches)):
         axis, encoding = found
         fields |= {
             "encoding": encoding,
@@ -68,14 +63,19 @@ def infer_labels(train: Sequence[Array], test: Sequence[Array], *, per_token: bo
     return fields | (find_majority(train, test, fields) if fields["num_classes"] and train and test else {})
 
 
-def _find_class_axis(batches: Sequence[Array], is_binary: bool) -> tuple[int, Encoding] | None:
+def _find_class_axis(batches: Sequence[Array]) -> tuple[int, Encoding] | None:
     """Return the axis, 1 or -1, along which the labels are one-hot vectors or probabilities, and their encoding."""
     first = batches[0]
-    batches = [batch for batch in batches if batch.ndim == first.ndim]  # mixup turns only training labels into vectors
-    for axis in (axis for axis in (1, -1) if first.ndim > 1 and first.shape[axis] > 1):
+    # Mixup and label smoothing turn only the training labels into vectors.
+    has_indices = any(batch.ndim < first.ndim and batch.dtype.kind in "iu" for batch in batches)
+    batches = [batch for batch in batches if batch.ndim == first.ndim]
+    if first.ndim < 2 or not all(((batch >= 0) & (batch <= 1)).all() for batch in batches):
+        return None
+    is_binary = all(((batch == 0) | (batch == 1)).all() for batch in batches)
+    for axis in (axis for axis in (1, -1) if first.shape[axis] > 1):
         sums = np.concatenate([batch.sum(axis, dtype=np.float32).ravel() for batch in batches])
         if (np.abs(sums - 1) <= SUM_TOLERANCE).all():
-            return axis, Encoding.ONE_HOT if is_binary else Encoding.SOFT
+            return axis, Encoding.ONE_HOT if is_binary or has_indices else Encoding.SOFT
         if is_binary and first.ndim != 3 and sums.max() == 1 and sums.mean() > 0.5:  # N x H x W is a binary mask
             return axis, Encoding.PARTIAL
     return None

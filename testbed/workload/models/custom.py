@@ -9,7 +9,7 @@ import torch
 from torch import nn
 
 from testbed.usercode.errors import UserCodeError, describe_type
-from testbed.usercode.loader import call_user_function, load_function
+from testbed.usercode.loader import call_user_function, load_function, unload
 from testbed.workload.datasets.base import DatasetInfo
 from testbed.workload.seeding import save_global_rngs
 
@@ -20,7 +20,7 @@ def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
     Raises:
         UserCodeError: If the factory fails or does not return a module.
     """
-    build = partial(call_user_function, name, "building the model", *([data] if _takes_data(name) else []))
+    build = partial(_call_factory, name, data)
     restore_rngs = save_global_rngs()
     try:
         model = build()
@@ -32,6 +32,20 @@ def build_custom_model(name: str, data: DatasetInfo) -> nn.Module:
     if not isinstance(model, nn.Module):
         raise UserCodeError(f"{name}: returns {describe_type(model)}; expected a torch.nn.Module")
     return model
+
+
+def builds_without_loader(name: str, data: DatasetInfo) -> bool:
+    """Return whether a factory succeeds in a process that has not called the loader, as it is first tried in a run."""
+    unload()
+    try:
+        _call_factory(name, data)
+    except UserCodeError:
+        return False
+    return True
+
+
+def _call_factory(name: str, data: DatasetInfo) -> object:
+    return call_user_function(name, "building the model", *([data] if _takes_data(name) else []))
 
 
 def _takes_data(name: str) -> bool:

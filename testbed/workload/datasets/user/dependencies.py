@@ -14,6 +14,8 @@ from testbed.usercode.manifest import Manifest
 from testbed.usercode.observation import ignore_data_files
 from testbed.usercode.search import is_library_path
 
+MAX_HASHED_BYTES = 2**24
+
 
 @contextmanager
 def track_dependencies(name: str) -> Iterator[dict[str, str]]:
@@ -35,6 +37,16 @@ def track_dependencies(name: str) -> Iterator[dict[str, str]]:
 def stamp_paths(paths: Iterable[str]) -> dict[str, str]:
     """Return the current version stamp of each file or directory."""
     return {path: _stamp_path(path) for path in paths}
+
+
+def hash_data_files(paths: Iterable[str]) -> str:
+    """Hash the sizes and the beginnings of the files that are not code. Their locations do not matter."""
+    versions = set()
+    for path in paths:
+        if os.path.isfile(path) and not path.endswith((".py", ".pyc")):
+            with suppress(OSError), open(path, "rb") as file:
+                versions.add((os.path.getsize(path), hashlib.sha256(file.read(MAX_HASHED_BYTES)).hexdigest()))
+    return hashlib.sha256(repr(sorted(versions)).encode()).hexdigest()
 
 
 def _is_data(path: str) -> bool:

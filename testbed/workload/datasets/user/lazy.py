@@ -142,10 +142,24 @@ class LazySource:
 
     def read(self, indices: Array, *, whole: bool = False) -> tuple[Any, Any]:
         """Read and collate samples, and return the inputs, or else the `whole` batch, and the target."""
+        return self.collate(self.read_samples(indices), indices, whole=whole)
+
+    def has_custom_collate(self, indices: Array) -> bool:
+        """Return whether any of these samples are collated by a function of the user's."""
         from torch.utils.data import default_collate
 
-        collate = self.options.get("collate_fn") or self.parts[self.find_parts(indices)[0]].collate or default_collate
-        batch = collate(self.read_samples(indices))
+        return any(self._get_collate(part) is not default_collate for part in np.unique(self.find_parts(indices)))
+
+    def _get_collate(self, part: int) -> Any:
+        from torch.utils.data import default_collate
+
+        return self.options.get("collate_fn") or self.parts[part].collate or default_collate
+
+    def collate(self, samples: list[Any], indices: Array, *, whole: bool = False) -> tuple[Any, Any]:
+        """Like `read`, for samples that were already read from `indices`."""
+        from torch.utils.data import default_collate
+
+        batch = self._get_collate(self.find_parts(indices)[0])(samples)
         inputs, target = split_batch(batch)
         if whole:
             inputs = batch

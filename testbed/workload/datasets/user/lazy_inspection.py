@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
+from dataclasses import dataclass, field
+from functools import cached_property, partial
 from typing import Any
 
 import numpy as np
 
 from testbed.usercode.errors import UserCodeError, format_call_error
+from testbed.usercode.loader import unload
+from testbed.usercode.manifest import Manifest
 from testbed.workload.datasets.base import Array, DataCaveat, Encoding, Modality
 from testbed.workload.datasets.batches import map_leaves, open_objects, to_array
 from testbed.workload.datasets.labels import decode_labels, fold_name, infer_labels, merge_names
 from testbed.workload.datasets.user.checksums import compute_checksums
+from testbed.workload.datasets.user.collation import iter_batches, mixes_samples, needs_even_batches, read_own_labels
 from testbed.workload.datasets.user.containers import (
     get_label_attribute,
     identify_samples,
@@ -32,9 +36,35 @@ NUM_INSPECTED = 256
 """Number of training samples, and of test samples, from which the metadata and the digest are computed."""
 MAX_COMPARED, MAX_COMPARED_BYTES = 4096, 50_000_000
 """Bounds on the samples of each split whose content is compared, to find test samples in the training set."""
-SCAN_BATCH_SIZE = 16
 TEST_FRACTION = 0.2
 """Fraction of each dataset that is held out if the loader returns no test set."""
+
+
+@dataclass
+class _Split:
+    """The training, test or validation samples of a source."""
+
+    source: LazySource
+    indices: Array
+    targets: list[Any] = field(default_factory=list)
+    """Targets of the inspected samples, by batch."""
+    is_mixed: bool = False
+    """Whether the collate function reorders or mixes the samples of a batch."""
+
+    @cached_property
+    def rows(self) -> Array:
+        """Positions of the inspected samples."""
+        size = len(self.indices)
+        return np.sort(np.random.default_rng(0).choice(size, min(size, NUM_INSPECTED), replace=False))
+
+    def iter_inspected(self, name: str) -> Iterator[tuple[Any, Any]]:
+        return iter_batches(name, self.source, self.indices[self.rows])
+
+    def read_inspected_labels(self, name: str) -> list[Array]:
+        """Return batches of labels in the order of `rows`."""
+        if self.is_mixed:
+            return read_own_labels(name, self.source, self.indices[self.rows])
+        return self.targets
 
 
 def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Array], Metadata, str]:
@@ -51,30 +81,82 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
     arrays = _split_indices(source)
     group_names = _assign_groups(source, arrays)
     _number_string_labels(name, source)
-    digest = hashlib.sha256()
-    targets = {split: _inspect(name, source, arrays[f"{split}_inputs"], digest) for split in ("train", "test")}
-    first, second = (next(_iter_batches(name, source, arrays["train_inputs"][:2])) for _ in range(2))
-    if _fingerprint(first) != _fingerprint(second):
+    splits = {key: _Split(source, arrays[f"{key}_inputs"]) for key in ("train", "test")}
+    digest = _inspect(name, splits.values())
+    first, second = (next(iter_batches(name, source, arrays["train_inputs"][:2])) for _ in range(2))
+    # The digests come first, because further reads advance any RNG of the dataset's own.
+    evaluation = _Split(source.evaluation, np.arange(source.evaluation.offsets[-1]))
+    fields: dict[str, Any] = {"random_validation": _is_random(name, evaluation)}
+    all_splits = dict(splits)
+    if source.validation is not None:
+        all_splits["val"] = evaluation
+        fields["validation_digest"] = _inspect(name, [evaluation], evaluation.source.offsets.tobytes())
+    if _fingerprint(open_objects(first)) != _fingerprint(first):
+        fields["objects_digest"] = _hash_objects(name, splits.values())
+    for split in all_splits.values():
+        split.is_mixed = mixes_samples(split.source, split.indices)
+    fields["mixed_splits"] = tuple(key for key, split in all_splits.items() if split.is_mixed)
+    fields["needs_even_batches"] = any(needs_even_batches(item.source, item.indices) for item in all_splits.values())
+
+    kind, shape = _describe_inputs(*first)
+    per_token = kind is Modality.TEXT or (kind is Modality.STRUCTURED and _has_tokens_like(*first))
+    fields |= _describe_labels(name, splits, arrays, per_token, scan_labels)
+    _count_classes(source, arrays, fields)
+    has_labels = "train_labels" in arrays and "test_labels" in arrays
+    for key, split in splits.items():
+        arrays.setdefault(f"{key}_labels", np.zeros(len(split.indices), np.uint8))
+    if source.validation is not None:
+        _add_validation(name, evaluation, arrays, group_names, fields if has_labels else None)
+    with seed_global_rngs(0):
+        source.caveats += _find_leaks(name, source, arrays)
+    if source.parts[-1].split != "test":
+        source.notes.append(_describe_held_out(_is_random(name, splits["test"])))
+
+    fields["checksums"] = compute_checksums(partial(read_batch, name, source), int(source.offsets[-1]))
+    if _fingerprint(first) != _fingerprint(second) or _inspect(name, splits.values()) != digest:
         source.notes.append(
             "samples depend on a private RNG or other state, so runs do not repeat; use the global RNGs"
         )
-    kind, shape = _describe_inputs(*first)
-    per_token = kind is Modality.TEXT or (kind is Modality.STRUCTURED and _has_tokens_like(*first))
-    known = {split: [array for array in values if np.ndim(array)] for split, (_, values) in targets.items()}
-    fields: dict[str, Any] = {"num_classes": 0}
-    if any(known[split] and sum(map(len, known[split])) != len(rows) for split, (rows, _) in targets.items()):
+        if _inspect_again(name, splits.values()) != digest:
+            digest = _hash_repeatable_parts(name, splits.values())
+            fields |= {"has_unseeded_rng": True, "objects_digest": ""}
+    metadata = Metadata(
+        kind, shape, num_samples=len(arrays["train_inputs"]), num_groups=len(group_names), group_names=group_names,
+        per_site=bool(source.parts[0].site), lazy_size=int(source.offsets[-1]), has_labels=has_labels,
+        notes=tuple(dict.fromkeys(source.notes)), caveats=tuple(source.caveats),
+        label_indices=dict(source.label_indices), **fields,
+    )  # fmt: skip
+    return arrays, metadata, digest
+
+
+def _describe_labels(
+    name: str, splits: Mapping[str, _Split], arrays: dict[str, Array], per_token: bool, scan: bool
+) -> dict[str, Any]:
+    """Return the `Metadata` fields that follow from the labels, and add the samples' classes to `arrays` if known."""
+    known = {key: [array for array in split.targets if np.ndim(array)] for key, split in splits.items()}
+    if not any(known.values()):
+        return {"num_classes": 0}
+    if any(known[key] and sum(map(len, known[key])) != len(split.rows) for key, split in splits.items()):
         # The labels belong to nodes or tokens, so each batch is described as one sequence.
-        known = {split: [array[np.newaxis] for array in values] for split, values in known.items()}
-        per_token = True
-    if any(known.values()):
-        fields = infer_labels(*known.values(), per_token=per_token)
-    if _has_sample_classes(fields) and all(known.values()):
-        labels = {split: _find_labels(name, source, arrays, split, *targets[split], scan_labels) for split in targets}
-        found = {split: array for split, array in labels.items() if array is not None}
-        fields = infer_labels(*([found[split]] if split in found else known[split] for split in targets))
-        if "train" in found and _has_sample_classes(fields):
-            arrays |= {f"{split}_labels": _decode(array, fields) for split, array in found.items()}
-            fields["min_class_size"] = int(np.unique(arrays["train_labels"], return_counts=True)[1].min())
+        sequences = ([array[np.newaxis] for array in values] for values in known.values())
+        return infer_labels(*sequences, per_token=True)
+    if per_token or not all(known.values()):
+        return infer_labels(*known.values(), per_token=per_token)
+    own = {key: split.read_inspected_labels(name) for key, split in splits.items()}
+    if not _has_sample_classes(infer_labels(*own.values())):
+        return infer_labels(*known.values())
+
+    labels = {key: _find_labels(name, split, arrays, key, own[key], scan) for key, split in splits.items()}
+    found = {key: array for key, array in labels.items() if array is not None}
+    fields = infer_labels(*([found[key]] if key in found else own[key] for key in splits))
+    if "train" in found and _has_sample_classes(fields):
+        arrays |= {f"{key}_labels": _decode(array, fields) for key, array in found.items()}
+        fields["min_class_size"] = int(np.unique(arrays["train_labels"], return_counts=True)[1].min())
+    return fields
+
+
+def _count_classes(source: LazySource, arrays: dict[str, Array], fields: dict[str, Any]) -> None:
+    """Correct the number of classes in `fields` with what the loader states, and add their names."""
     min_classes = fields["num_classes"] if fields.get("encoding") is Encoding.FROM_ONE else 0
     if "test_labels" not in arrays and fields["num_classes"] and not fields.get("multi_label"):
         listed = source.class_names or getattr(source.parts[0].dataset, "classes", None) or ()
@@ -85,31 +167,42 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
         fields["num_classes"] = int(num_classes and max(num_classes, min_classes))
     if len(source.class_names) == fields["num_classes"]:
         fields["class_names"] = source.class_names
-    has_labels = "train_labels" in arrays and "test_labels" in arrays
-    for split in targets:
-        arrays.setdefault(f"{split}_labels", np.zeros(len(arrays[f"{split}_inputs"]), np.uint8))
-    fields |= _inspect_validation(name, source, arrays, group_names, fields if has_labels else None)
-    if _fingerprint(open_objects(first)) != _fingerprint(first):
-        fields["objects_digest"] = _hash_objects(
-            name, source, arrays, {key: rows for key, (rows, _) in targets.items()}
-        )
-    with seed_global_rngs(0):
-        source.caveats += _find_leaks(name, source, arrays)
-    fields["checksums"] = compute_checksums(partial(read_batch, name, source), int(source.offsets[-1]))
-    metadata = Metadata(
-        kind, shape, num_samples=len(arrays["train_inputs"]), num_groups=len(group_names), group_names=group_names,
-        per_site=bool(source.parts[0].site), lazy_size=int(source.offsets[-1]), has_labels=has_labels,
-        notes=tuple(dict.fromkeys(source.notes)), caveats=tuple(source.caveats),
-        label_indices=dict(source.label_indices), **fields,
-    )  # fmt: skip
-    return arrays, metadata, digest.hexdigest()
 
 
-def _hash_objects(name: str, source: LazySource, arrays: dict[str, Array], rows: Mapping[str, Array]) -> str:
-    """Hash the given rows of each split, including the attributes of objects, which the main digest omits."""
+def _inspect_again(name: str, splits: Iterable[_Split]) -> str:
+    """Return the digest after another call of the loader. It is the same if the dataset's own RNG has a seed."""
+    unload()
+    open_source(name)  # the first inspection also followed one call
+    source = open_source(name)
+    _number_string_labels(name, source)
+    return _inspect(name, [_Split(source, split.indices) for split in splits])
+
+
+def _hash_repeatable_parts(name: str, splits: Iterable[_Split]) -> str:
+    """Identify randomly augmented samples by the loader's code, and by the inputs and labels that do repeat."""
+    sources = Manifest.from_references({"data": name}).sources
+    digest = hashlib.sha256(" ".join(file.digest for file in sources).encode())
+    for split in splits:
+        for first, second in zip(_hash_parts(name, split), _hash_parts(name, split), strict=True):
+            if first == second:
+                digest.update(first)
+    return digest.hexdigest()
+
+
+def _hash_parts(name: str, split: _Split) -> tuple[bytes, bytes]:
+    """Hash the inspected inputs, and separately their labels."""
+    inputs, labels = hashlib.sha256(), hashlib.sha256()
+    for batch in split.iter_inspected(name):
+        inputs.update(_fingerprint(batch[0]))
+        labels.update(_fingerprint(batch[1]))
+    return inputs.digest(), labels.digest()
+
+
+def _hash_objects(name: str, splits: Iterable[_Split]) -> str:
+    """Hash the inspected samples, including the attributes of objects, which the main digest omits."""
     digest = hashlib.sha256()
-    for split, selected in rows.items():
-        for batch in _iter_batches(name, source, arrays[f"{split}_inputs"][selected]):
+    for split in splits:
+        for batch in split.iter_inspected(name):
             digest.update(_fingerprint(open_objects(batch)))
     return digest.hexdigest()
 
@@ -126,7 +219,7 @@ def _number_string_labels(name: str, source: LazySource) -> None:
     """If the labels are strings that name classes, read them all and give the source their indices."""
 
     def read_labels(split: LazySource, indices: Array) -> list[Any]:
-        targets = (target for _, target in _iter_batches(name, split, indices))
+        targets = (target for _, target in iter_batches(name, split, indices))
         return [label for target in targets for label in (target if isinstance(target, (list, tuple)) else [None])]
 
     size = int(source.offsets[-1])
@@ -175,38 +268,48 @@ def _find_leaks(name: str, source: LazySource, arrays: dict[str, Array]) -> list
     return caveats + (find_row_numbers(*stacked) if stacked else [])
 
 
-def _inspect(name: str, source: LazySource, indices: Array, digest: Any) -> tuple[Array, list[Any]]:
-    """Add some of the samples `indices` to a digest, and return their positions and their targets by batch."""
-    rows = np.sort(np.random.default_rng(0).choice(len(indices), min(len(indices), NUM_INSPECTED), replace=False))
-    values = []
-    for batch in _iter_batches(name, source, indices[rows]):
-        digest.update(_fingerprint(batch))
-        values.append(to_array(batch[1]))
-    return rows, values
+def _inspect(name: str, splits: Iterable[_Split], prefix: bytes = b"") -> str:
+    """Store the targets of the inspected samples in each split, and return a digest of those samples."""
+    digest = hashlib.sha256(prefix)
+    for split in splits:
+        split.targets = []
+        for batch in split.iter_inspected(name):
+            digest.update(_fingerprint(batch))
+            split.targets.append(to_array(batch[1]))
+    return digest.hexdigest()
 
 
-def _inspect_validation(
-    name: str, source: LazySource, arrays: dict[str, Array], group_names: Sequence[str], fields: dict[str, Any] | None
-) -> dict[str, Any]:
-    """Add the labels and groups of the validation split to `arrays`, and return the metadata of validation.
+def _is_random(name: str, split: _Split) -> bool:
+    """Return whether a split's first samples differ when they are read with another seed."""
+    first, second = (next(iter_batches(name, split.source, split.indices, seed)) for seed in (0, 1))
+    return _fingerprint(first) != _fingerprint(second)
+
+
+def _describe_held_out(is_random: bool) -> str:
+    text = f"there is no test set, so {TEST_FRACTION:.0%} of the samples are held out"
+    if is_random:
+        text += "; they are randomly augmented too, which distorts the scores, so return a separate test set"
+    return text
+
+
+def _add_validation(
+    name: str, split: _Split, arrays: dict[str, Array], group_names: Sequence[str], fields: dict[str, Any] | None
+) -> None:
+    """Add the labels and groups of the validation split to `arrays`.
 
     `fields` describes the labels, or is None if they are not stored.
     """
-    split, fingerprints = source.evaluation, set()
-    indices, digest = np.arange(split.offsets[-1]), hashlib.sha256(split.offsets.tobytes())
-    for seed in (0, 1):
-        with seed_global_rngs(seed):
-            fingerprints.add(_fingerprint(read_batch(name, split, indices[:SCAN_BATCH_SIZE])))
-    if source.validation is None:
-        return {"random_validation": len(fingerprints) > 1}
-    inspected = _inspect(name, split, indices, digest)
-    arrays["validation_labels"] = np.zeros(len(indices), np.uint8)
-    if fields and (labels := _find_labels(name, split, {"val_inputs": indices}, "val", *inspected, True)) is not None:
+    source = split.source
+    arrays["validation_labels"] = np.zeros(len(split.indices), np.uint8)
+    if fields:
+        labels = _find_labels(
+            name, split, {"val_inputs": split.indices}, "val", split.read_inspected_labels(name), True
+        )
+        assert labels is not None
         arrays["validation_labels"] = _decode(labels, fields)
-    if split.parts[0].site:
-        ids = np.array([group_names.index(part.site) for part in split.parts], np.int32)
-        arrays["validation_groups"] = ids[split.find_parts(indices)]
-    return {"random_validation": len(fingerprints) > 1, "validation_digest": digest.hexdigest()}
+    if source.parts[0].site:
+        ids = np.array([group_names.index(part.site) for part in source.parts], np.int32)
+        arrays["validation_groups"] = ids[source.find_parts(split.indices)]
 
 
 def _split_indices(source: LazySource) -> dict[str, Array]:
@@ -217,7 +320,6 @@ def _split_indices(source: LazySource) -> dict[str, Array]:
     if not is_test.any():
         for start, part in zip(offsets, source.parts, strict=False):
             is_test[start + select_test_rows(len(part.dataset), TEST_FRACTION)] = True
-        source.notes.append(f"there is no test set, so {TEST_FRACTION:.0%} of the samples are held out")
     if not is_test.any():
         raise ValueError('too few samples to hold out a test set; return {"train": ..., "test": ...}')
     return {"train_inputs": indices[~is_test], "test_inputs": indices[is_test]}
@@ -266,36 +368,34 @@ def _assign_groups(source: LazySource, arrays: dict[str, Array]) -> tuple[str, .
 
 
 def _find_labels(
-    name: str, source: LazySource, arrays: dict[str, Array], split: str, rows: Array, values: list[Any], scan: bool
+    name: str, split: _Split, arrays: dict[str, Array], key: str, values: list[Any], scan: bool
 ) -> Array | None:
     """Return the class of every sample of a split, or None if that requires reading them all and `scan` is false.
 
-    `values` holds the labels of the samples `rows`, by batch.
+    `values` holds the labels of the inspected samples, by batch.
     """
-    indices, inspected = arrays[f"{split}_inputs"], np.concatenate(values)
+    source, indices, rows = split.source, split.indices, split.rows
+    inspected = np.concatenate(values)
     if len(rows) == len(indices):
         return inspected
-    if (labels := _select_option(source, arrays, split, "labels")) is not None:
+    if (labels := _select_option(source, arrays, key, "labels")) is not None:
         if source.label_indices:
             labels = np.array([source.label_indices.get(str(label), -1) for label in labels])
         if not np.array_equal(labels[rows], inspected.argmax(1) if inspected.ndim > 1 else inspected):
-            raise ValueError(f"{split}_labels differs from the labels of the samples; list them in dataset order")
+            raise ValueError(f"{key}_labels differs from the labels of the samples; list them in dataset order")
         return np.eye(inspected.shape[1], dtype=np.uint8)[labels] if inspected.ndim > 1 else labels
     with suppress(AttributeError, TypeError, ValueError, IndexError):
         labels = np.concatenate([get_label_attribute(dataset) for dataset in source.datasets])
+        if split.is_mixed and labels.ndim < inspected.ndim:  # mixup made them one-hot
+            labels = np.eye(inspected.shape[1], dtype=np.uint8)[labels]
         labels = labels.reshape(source.offsets[-1], *inspected.shape[1:])[indices]
         if np.array_equal(labels[rows], inspected):  # a target transform may change them
             return labels
     if not scan:
         return None
-    return np.concatenate([np.asarray(target) for _, target in _iter_batches(name, source, indices)])
-
-
-def _iter_batches(name: str, source: LazySource, indices: Array) -> Iterator[tuple[Any, Any]]:
-    for start in range(0, len(indices), SCAN_BATCH_SIZE):
-        with seed_global_rngs(start):
-            batch = read_batch(name, source, indices[start : start + SCAN_BATCH_SIZE])
-        yield batch
+    if split.is_mixed:
+        return np.concatenate(read_own_labels(name, source, indices))
+    return np.concatenate([np.asarray(target) for _, target in iter_batches(name, source, indices)])
 
 
 def _fingerprint(batch: Any) -> bytes:

@@ -19,7 +19,7 @@ import random
 import re
 import shlex
 import sys
-from dataclasses import fields
+from dataclasses import fields, replace
 from functools import partial
 from importlib import import_module
 from inspect import isfunction
@@ -45,10 +45,17 @@ from testbed.workload.datasets import cache
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.user.checksums import find_changed_part
-from testbed.workload.datasets.user.dependencies import has_untracked_modules, is_stale, stamp_paths, track_dependencies
+from testbed.workload.datasets.user.dependencies import (
+    has_untracked_modules,
+    hash_data_files,
+    is_stale,
+    stamp_paths,
+    track_dependencies,
+)
 from testbed.workload.datasets.user.lazy import LazyReader, allow_process_pools, is_lazy
 from testbed.workload.datasets.user.lazy_inspection import inspect_lazy
 from testbed.workload.datasets.user.validation import Metadata, check_arrays
+from testbed.workload.seeding import list_changed_rngs
 
 # Keys fixed by the cache format.
 _METADATA, _SOURCE_HASH, _CONTENT_HASH = "facts", "text", "content"
@@ -121,6 +128,8 @@ def refresh_custom(name: str) -> None:
         record = _load_record(name) or {}
         if record.get("confined") and not guards_imports():  # the loader's writes were discarded
             return False
+        if record and "global_rngs" not in record[_METADATA] and _uses_hugging_face(name):
+            return False  # the version that cached it could miss an edit of a mapped function
         stamps = record.get("dependencies")
         return stamps is not None and not call_outside(is_stale, stamps) and not has_untracked_modules(name, stamps)
 
@@ -128,6 +137,10 @@ def refresh_custom(name: str) -> None:
         with cache.lock_dataset(_make_cache_key(name)):
             if not is_current():
                 _build(name)
+
+
+def _uses_hugging_face(name: str) -> bool:
+    return is_code(name) and "datasets" in Manifest.from_references({"data": name}).roles["data"].libraries
 
 
 def rebuild_custom(name: str) -> None:
@@ -166,7 +179,7 @@ def _load_record(name: str) -> dict[str, Any] | None:
     if not metadata or metadata.get("format") != _get_format(name) or metadata[_SOURCE_HASH] != _hash_source(name):
         return None
     facts = metadata[_METADATA]
-    if facts.get("lazy_size") and "checksums" not in facts:  # its labels were read under a random hash seed
+    if facts.get("lazy_size") and "mixed_splits" not in facts:  # its labels may be out of order
         return None
     return metadata
 
@@ -217,11 +230,15 @@ def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
 
         return *read_table(TableReference.parse(name)), ""
     result = _read_text(path, function) if path.endswith(".txt") else _call_loader(name)
+    global_rngs = list_changed_rngs(0) if is_code(name) else ()
     try:
-        if not is_lazy(result):
-            return *check_arrays(result), ""
-        del result
-        return inspect_lazy(name)
+        if is_lazy(result):
+            del result
+            arrays, metadata, digest = inspect_lazy(name)
+        else:
+            arrays, metadata = check_arrays(result)
+            digest = ""
+        return arrays, replace(metadata, global_rngs=global_rngs), digest
     except UserCodeError:
         raise
     except ValueError as error:
@@ -239,6 +256,8 @@ def _load_into_cache(name: str) -> dict[str, Any]:
         arrays, metadata, extra = _load_source(name)
     if is_confined():  # the stamps must describe the real files
         dependencies = call_outside(stamp_paths, list(dependencies))
+    if metadata.has_unseeded_rng:
+        extra += hash_data_files(dependencies)
     shared = {key: array for key, array in arrays.items() if not key.startswith("validation")}  # only trials use those
     content_hash = cache.hash_arrays(shared)
     extra += metadata.encoding  # it determines the scores

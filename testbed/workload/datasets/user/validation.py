@@ -56,6 +56,11 @@ class Metadata:
     """Class index of each label of a lazy dataset whose labels are strings."""
     objects_digest: str = ""
     checksums: dict[str, tuple[float, ...]] = field(default_factory=dict)
+    mixed_splits: tuple[str, ...] = ()
+    needs_even_batches: bool = False
+    global_rngs: tuple[str, ...] = ()
+    has_unseeded_rng: bool = False
+    """Whether the samples differ in every process, so that the digest covers their files instead."""
 
 
 def check_arrays(result: object, *, check_features: bool = True) -> tuple[dict[str, Array], Metadata]:

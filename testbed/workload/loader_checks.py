@@ -1,0 +1,46 @@
+"""Warnings about state that a loader would share with a plain script, but does not share between processes."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+from contextlib import redirect_stdout
+
+from testbed.breakpoints import skip_breakpoints
+from testbed.spec.caveat import Caveat
+from testbed.spec.run import Workload
+from testbed.usercode.loader import observe
+from testbed.usercode.lost_state import find_global_write, find_lost_seeds
+from testbed.usercode.reference import Reference
+from testbed.usercode.workload_calls import call_workload_code, is_code
+from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.task import resolve_task
+
+
+def find_loader_caveats(workload: Workload) -> Iterator[Caveat]:
+    """Name a script's seed that its loader does not get, and a loader's global that the runs do not get."""
+    if not is_code(workload.data):
+        return
+    info = get_dataset_info(workload.data)
+    loader = f"{Reference.parse(workload.data).name}()"
+    if calls := find_lost_seeds(workload.data, info.global_rngs):
+        text = f"workload.data: {loader} runs in another process, so it draws from seed 0 instead of your seed"
+        yield Caveat("data", "warning", text, action=f"move {' and '.join(calls)} to the start of {loader}")
+    if info.lazy or not workload.functions:
+        return
+    write = find_global_write(workload.data, list(workload.functions.values()))
+    if write and call_workload_code([workload.model], _skips_loader, workload):
+        reader = f"{Reference.parse(write.reader).name}()"
+        text = f"workload.data: runs read cached arrays, so {reader} does not see how {loader} changes {write.name}"
+        action = f"move line {write.line} of {write.file.name}, with what it needs, out of its function"
+        yield Caveat("data", "warning", text, action=action)
+
+
+def _skips_loader(workload: Workload) -> bool:
+    """Return whether runs never call the loader. They do call it if the model's factory fails without it."""
+    if not is_code(workload.model):
+        return True
+    from testbed.workload.models.custom import builds_without_loader
+
+    with observe(), skip_breakpoints(), redirect_stdout(io.StringIO()):
+        return builds_without_loader(workload.model, resolve_task(workload))
