@@ -18,8 +18,6 @@ from testbed.workload.datasets.registry import DATASETS
 from tests.support.cli import call_without_report, run_without_report
 from tests.support.generated_experiments import ALGORITHMS, list_cases
 
-pytestmark = pytest.mark.exhaustive
-
 TASK = {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1, "partition": {"quantity": 1}}
 HORIZON = {"time": "5 s", "evaluate_every": "0.25 s", "target": "70%", "until_target": True}
 STAR = {"preset": "star", "workers": 4, "links": {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}}
@@ -78,6 +76,7 @@ def test_fair_equals_the_three_settings_also_in_trials():
     assert not list_kinds(fair)
 
 
+@pytest.mark.exhaustive
 def test_one_warning_names_the_key(caplog):
     sweep = read(tune={"trials": 2})
     assert list_kinds(sweep) == DEFAULTS
@@ -86,6 +85,7 @@ def test_one_warning_names_the_key(caplog):
     assert all(word in message for word in (*DEFAULTS, '"fair: true"'))
 
 
+@pytest.mark.exhaustive
 def test_explicit_settings_win():
     sweep = read(fair=True, workload=TASK | {"weighting": "samples"}, horizon=HORIZON | {"score": "consensus"})
     assert {(run.workload.weighting, run.horizon.score) for run in sweep.runs} == {("samples", "consensus")}
@@ -104,6 +104,7 @@ def test_explicit_settings_win():
         (["netmax", "planned_gossip"], ["complete", "planned"]),
     ],
 )
+@pytest.mark.exhaustive
 def test_common_graph(algorithms, graphs):
     assert [run.algorithm.traits.graph for run in read(fair=True, algorithms=algorithms).runs] == graphs
 
@@ -117,11 +118,13 @@ def test_common_graph(algorithms, graphs):
         ("Literal['ring']", "follows_weighting=True", {"graph"}),
     ],
 )
+@pytest.mark.exhaustive
 def test_custom_algorithm_is_aligned_or_keeps_its_caveat(graphs, traits, kinds, tmp_path):
     (tmp_path / "mine.py").write_text(CUSTOM.format(graphs=graphs, traits=traits))
     assert list_kinds(read(fair=True, algorithms=[*ALGORITHMS, str(tmp_path / "mine.py")])) == kinds
 
 
+@pytest.mark.exhaustive
 def test_schedules_in_steps_and_epochs():
     epoch = DATASETS["digits"].num_samples
     schedule = {"lr_warm_up": "20 steps", "lr_cosine": "9 epochs", "lr_drops": {"2.25 epochs": 0.5, "1k": 0.1}}
@@ -133,6 +136,7 @@ def test_schedules_in_steps_and_epochs():
 
 
 @pytest.mark.parametrize("length", ["3 rounds", "1.5 steps", "-1 epochs", "0 epochs", "epochs", "1e15 steps"])
+@pytest.mark.exhaustive
 def test_invalid_length_is_refused(length):
     with pytest.raises(UserError, match=r"workload\.lr_cosine"):
         read(workload=TASK | {"lr_cosine": length})
@@ -157,6 +161,7 @@ def generate(number):
 
 
 @pytest.mark.parametrize("number", list_cases(6))
+@pytest.mark.exhaustive
 def test_no_setting_causes_a_verdict_unnoticed(number, tmp_path):
     experiment = generate(number)
     workload = experiment["workload"]
@@ -177,6 +182,7 @@ def test_no_setting_causes_a_verdict_unnoticed(number, tmp_path):
 
 
 @pytest.mark.parametrize(("samples", "key"), [(10**6, "horizon.rounds"), (200, "horizon.samples")])
+@pytest.mark.exhaustive
 def test_the_limit_that_stopped_a_rival_is_named(samples, key, tmp_path):
     """Eight rounds are 80 steps of FedAvg, but only 8 steps of SSGD, which are 512 samples."""
     horizon = HORIZON | {"rounds": 8, "samples": samples, "target": "85%"}
@@ -187,6 +193,7 @@ def test_the_limit_that_stopped_a_rival_is_named(samples, key, tmp_path):
         assert [caveat.subject for caveat in summary.caveats if caveat.kind == "limit"] == [("ssgd",)]
 
 
+@pytest.mark.exhaustive
 def test_note_if_the_common_graph_is_beyond_a_paper(tmp_path):
     horizon = HORIZON | {"time": "0.5 s"}
     (tmp_path / "x.yaml").write_text(json.dumps(BASE | {"algorithms": ["netmax", "adpsgd"], "horizon": horizon}))

@@ -10,8 +10,6 @@ from testbed.spec.run import Container
 from tests.support.cli import run_cli
 from tests.support.small_runs import make_scenario_run, make_small_run, run_virtual
 
-pytestmark = pytest.mark.exhaustive
-
 INSTALLED = Container("")
 
 
@@ -31,6 +29,7 @@ def test_workers_are_isolated_from_each_other(kernel, tmp_path, monkeypatch):
     assert json.loads((run_dir.path / "fidelity.json").read_text())["containers"] is True
 
 
+@pytest.mark.exhaustive
 def test_containers_do_not_change_training_and_runs_repeat(kernel, tmp_path):
     plain, first, second = (
         pd.read_parquet(
@@ -47,6 +46,7 @@ def test_containers_do_not_change_training_and_runs_repeat(kernel, tmp_path):
 
 
 @pytest.mark.parametrize(("directory", "falls_back"), [(".", False), ("site-packages", True)])
+@pytest.mark.exhaustive
 def test_falls_back_to_processes_with_a_warning(kernel, tmp_path, directory, falls_back):
     """A module is loaded from outside the search path. Containers have it if it is the user's, but not a library."""
     source = tmp_path / directory
@@ -70,6 +70,7 @@ def test_falls_back_to_processes_with_a_warning(kernel, tmp_path, directory, fal
     assert ("workers ran as plain processes" in (study / "results/e/report.html").read_text()) == falls_back
 
 
+@pytest.mark.exhaustive
 def test_mounts_cover_symbolic_links_and_do_not_nest(tmp_path):
     (tmp_path / "real/lib").mkdir(parents=True)
     (tmp_path / "link").symlink_to("real")

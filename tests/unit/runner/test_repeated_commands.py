@@ -12,8 +12,6 @@ from testbed.runner import experiment
 from testbed.runner.reporting import report_cache
 from tests.support.cli import call_without_report, run_cli
 
-pytestmark = pytest.mark.exhaustive
-
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, rtt: 20 ms}}
 workload: {data: digits, model: softmax, batch_size: 32, lr: 0.5}
@@ -39,6 +37,7 @@ def get_write_time(name):
     return Path("results/e", name).stat().st_mtime_ns
 
 
+@pytest.mark.exhaustive
 def test_second_command_prints_the_same_result_and_keeps_the_report(tmp_path):
     Path("e.yaml").write_text(EXPERIMENT)
     first = run_cli(tmp_path, "run", "e.yaml")
@@ -78,6 +77,7 @@ def test_each_change_draws_the_report_once(monkeypatch):
             assert len(reports) == 1, name
 
 
+@pytest.mark.exhaustive
 def test_longer_horizon_repeats_only_the_run_that_missed_its_target():
     run(WITH_SLOW_ENTRY)
     kept = Path("results/e/ssgd/seed=1/progress.json").read_text()
@@ -93,6 +93,7 @@ def test_longer_horizon_repeats_only_the_run_that_missed_its_target():
         assert results.answer == fresh.answer
 
 
+@pytest.mark.exhaustive
 def test_random_failures_depend_on_the_horizon():
     text = EXPERIMENT + "failures: {workers: {mttf: 1000 s, mttr: 1 s}}\n"
     assert run(text).runs["time_to_target"].max() < 1
@@ -100,6 +101,7 @@ def test_random_failures_depend_on_the_horizon():
         run(text.replace("time: 2 s", "time: 3 s"))
 
 
+@pytest.mark.exhaustive
 def test_loaded_results_outlive_their_directory(monkeypatch):
     answer = run(EXPERIMENT).answer
     loaded = testbed.load("results/e")

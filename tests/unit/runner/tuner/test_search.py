@@ -21,8 +21,6 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.partition.iid_sampling import make_node_rng
 from tests.support.cli import run_without_report
 
-pytestmark = pytest.mark.exhaustive
-
 ALGORITHM = """
 from dataclasses import dataclass
 from testbed.api import Algorithm, Range
@@ -51,6 +49,7 @@ engine: sim
 """
 
 
+@pytest.mark.exhaustive
 def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(tmp_path):
     def run(text):
         (tmp_path / "x.yaml").write_text(text)
@@ -106,6 +105,7 @@ def test_second_seed_overrules_a_lucky_trial_after_an_interruption(tmp_path):
     assert describe_tuning(records).endswith("with the best 3 repeated on another seed")
 
 
+@pytest.mark.exhaustive
 def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
     (tmp_path / "delayed.py").write_text(LUCKY)
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
@@ -122,12 +122,14 @@ def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
     assert pd.read_csv(results / "x/trials.csv")["time_limit"].tolist() == [40, 40, 11, 11]  # from the best time
 
 
+@pytest.mark.exhaustive
 def test_default_settings_win_if_the_space_has_nothing_better(tmp_path):
     (tmp_path / "delayed.py").write_text(ALGORITHM.replace("= 30.0", "= 2.0"))
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
     assert "selected {lr: 0.2, delay: 2, sgd_momentum: 0.5}" in run_without_report(tmp_path, "x.yaml").stdout
 
 
+@pytest.mark.exhaustive
 def test_search_of_revision_1_resumes_until_it_is_rerun(tmp_path):
     def run(num_trials, *options):
         (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", f"trials: {num_trials}"))
@@ -153,6 +155,7 @@ def test_search_of_revision_1_resumes_until_it_is_rerun(tmp_path):
     assert all(path.stat().st_mtime_ns == time for path, time in stored.items())
 
 
+@pytest.mark.exhaustive
 def test_stored_trial_results_are_checked_against_their_runs(tmp_path):
     (tmp_path / "delayed.py").write_text(ALGORITHM)
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
@@ -169,6 +172,7 @@ def test_stored_trial_results_are_checked_against_their_runs(tmp_path):
     assert run()["time"].tolist() == [30, 9]
 
 
+@pytest.mark.exhaustive
 def test_kept_algorithms_are_tuned_first_and_limit_the_others(tmp_path):
     algorithms = (
         "[{use: ./delayed.py, label: fast}, {use: ./delayed.py, label: slow}, {use: ./delayed.py, label: kept}]"
@@ -208,6 +212,7 @@ def test_kept_algorithms_are_tuned_first_and_limit_the_others(tmp_path):
         ("space: {delayed: {lr: [fast]}}", "tune.space.delayed.lr: expected learning rates above 0"),
     ],
 )
+@pytest.mark.exhaustive
 def test_rejects_invalid_search(settings, message, tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", f"trials: 6, {settings}"))
     (tmp_path / "delayed.py").write_text(ALGORITHM)
@@ -215,6 +220,7 @@ def test_rejects_invalid_search(settings, message, tmp_path):
         read_experiment(tmp_path / "x.yaml")
 
 
+@pytest.mark.exhaustive
 def test_search_keeps_its_trials_when_a_hyperparameter_becomes_an_extension(tmp_path):
     def run(*options, tune="trials: 2"):
         (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", tune))
@@ -231,6 +237,7 @@ def test_search_keeps_its_trials_when_a_hyperparameter_becomes_an_extension(tmp_
     assert run("--rerun-stale") == run() == ({}, False)
 
 
+@pytest.mark.exhaustive
 def test_a_search_keeps_or_repeats_all_trials_of_an_earlier_version(tmp_path):
     (tmp_path / "delayed.py").write_text(ALGORITHM)
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
