@@ -56,6 +56,7 @@ from testbed.api import (
     Rounds,
     Traits,
     Vector,
+    add_difference,
     find_live_neighbours,
 )
 
@@ -163,7 +164,7 @@ class NetMax(Algorithm[Hyper]):
                 pulled = await pull  # x_m, or None if m is lost
             if pulled is not None:
                 weight = _compute_weight(lr_rho, probs, self.peer)  # lr * rho / p_im
-                model -= np.float32(weight) * (model - pulled.vector)  # x_i = x_half - weight * (x_half - x_m)
+                add_difference(model, -weight, model, pulled.vector)  # x_i = x_half - weight * (x_half - x_m)
                 self.learn(node, self.peer, node.now() - self.start_time)  # T_i[m]
                 node.log("weight", weight, pulled.sender)
                 node.publish(model, step)

@@ -68,7 +68,14 @@ from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, s
 from testbed.api.staleness import Clocks
 from testbed.api.traits import PLAIN_SGD, Traits
 from testbed.api.update_rule import UpdateRuleOptions
-from testbed.api.vectors import apportion, build_fragments, count_fragment_values, split_evenly, weighted_mean
+from testbed.api.vectors import (
+    add_difference,
+    apportion,
+    build_fragments,
+    count_fragment_values,
+    split_evenly,
+    weighted_mean,
+)
 
 # isort: split
 # Backward-compatible aliases
@@ -143,6 +150,7 @@ __all__ = [
     "UpdateTransform",
     "Vector",
     "WorkerMomentumOptions",
+    "add_difference",
     "apportion",
     "balance_cuts",
     "build_fragments",

@@ -9,6 +9,7 @@ from typing import Literal
 import numpy as np
 import numpy.typing as npt
 
+from testbed.api.blocks import add_scaled, apply_in_blocks
 from testbed.api.datatypes import Tensor, Vector
 
 
@@ -31,8 +32,24 @@ def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float] | None = N
         raise ValueError(f"cannot average {len(vectors)} vectors with weights {weights}")
     mean = np.multiply(vectors[0], np.float32(weights[0] / total))
     for vector, weight in zip(vectors[1:], weights[1:], strict=True):
-        mean += vector * np.float32(weight / total)
+        mean = add_scaled(mean, vector, np.float32(weight / total))
     return mean
+
+
+def add_difference(target: Vector, weight: float, first: Vector, second: Vector) -> None:
+    """Compute `target += weight * (first - second)`, with one pass over the memory of a large model instead of three.
+
+    Args:
+        target: Vector to update in place. It may also be `first` or `second`.
+        weight: Factor of the difference, which is rounded to float32.
+        first: Vector from which `second` is subtracted.
+        second: Vector to subtract.
+    """
+    apply_in_blocks(_add_difference, target, np.float32(weight), first, second)
+
+
+def _add_difference(target: Vector, weight: np.float32, first: Vector, second: Vector) -> None:
+    target += weight * (first - second)
 
 
 def split_evenly(length: int, count: int) -> list[slice]:

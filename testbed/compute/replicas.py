@@ -17,6 +17,8 @@ from testbed.record.tables import MEAN
 from testbed.spec.run import RunSpec
 from testbed.workload.objective import NonFiniteError, Objective
 
+_NUM_HASHED_VALUES = 1024
+
 
 @dataclass(frozen=True)
 class Replicas:
@@ -62,17 +64,44 @@ def list_models(item: Snapshot | Replicas) -> list[tuple[Snapshot, float | None]
     if len(snapshots) == 1 and not item.is_varying:
         return [(snapshots[0], None)]
     mean = item.models.mean(axis=0, dtype=np.float64)
-    distances = [float(np.linalg.norm(model - mean)) for model in item.models]
+    distances = _measure_distances(item.models, mean)
     consensus = Snapshot(MEAN, item.time, max(item.versions), item.samples, mean.astype(np.float32))
     consensus = replace(consensus, trained=item.trained)
     rms = float(np.sqrt(np.mean(np.square(distances))))
     return [(consensus, rms), *(zip(snapshots, distances, strict=True) if item.per_worker else ())]
 
 
+def _measure_distances(models: npt.NDArray[np.float32], mean: npt.NDArray[np.float64]) -> list[float]:
+    difference = np.empty_like(mean)
+    distances = []
+    for model in models:
+        np.subtract(model, mean, out=difference)
+        distances.append(float(np.linalg.norm(difference)))
+    return distances
+
+
+class _ModelKey:
+    """Key under which identical snapshots are equal. It hashes only a sample of the model, and copies nothing else."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._bits = snapshot.model.view(f"u{snapshot.model.itemsize}")
+        self._trained = snapshot.trained
+
+    def __hash__(self) -> int:
+        stride = 1 + len(self._bits) // _NUM_HASHED_VALUES
+        return hash((self._bits[::stride].tobytes(), self._trained))
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, _ModelKey):
+            return NotImplemented
+        return self._trained == other._trained and np.array_equal(self._bits, other._bits)
+
+
 def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Evaluation | None]:
     """Evaluate the models of `list_models`, yielding None between chunks. Identical models are evaluated once."""
     entries = list_models(replicas)
-    distinct = {(snapshot.model.tobytes(), snapshot.trained): snapshot for snapshot, _ in entries}
+    keys = [_ModelKey(snapshot) for snapshot, _ in entries]
+    distinct = {key: snapshot for key, (snapshot, _) in zip(keys, entries, strict=True)}
     rows = []
     for row in evaluate_all(objective, list(distinct.values())):
         if row is None:
@@ -80,9 +109,8 @@ def evaluate_replicas(objective: Objective, replicas: Replicas) -> Iterator[Eval
         else:
             rows.append(row)
     results = dict(zip(distinct, rows, strict=True))
-    for item, distance in entries:
-        row = results[item.model.tobytes(), item.trained]
-        yield replace(row, node=item.node, version=item.version, distance=distance)
+    for key, (item, distance) in zip(keys, entries, strict=True):
+        yield replace(results[key], node=item.node, version=item.version, distance=distance)
 
 
 def evaluate_submission(objective: Objective, item: Snapshot | Replicas) -> Iterator[Evaluation | None]:

@@ -169,7 +169,7 @@ class Objective:
         if raw:
             return gradient, loss
         optimiser = Optimiser(workload, tensors=self.tensors)
-        return optimiser.regularise(model, optimiser.clip(gradient)), loss
+        return optimiser.regularise(model, optimiser.clip(gradient), in_place=True), loss
 
     def raw_gradient(self, model: Vector, rank: int, start: int, batch_size: int) -> tuple[Vector, float]:
         """Compute `gradient` without clipping or the L2 penalty."""

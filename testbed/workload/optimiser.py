@@ -26,6 +26,7 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from testbed.api import Tensor, Vector
+from testbed.api.blocks import add_scaled, apply_in_blocks
 from testbed.spec.run import ADAPTIVE_OPTIMISERS, Workload
 from testbed.spec.user_code import is_user_code
 
@@ -49,26 +50,36 @@ class Optimiser:
 
         `on_step` is called before each step with the model, the gradient, the number of earlier steps and the rate.
         """
-        self._workload, self._moments, self._on_step = workload, moments, on_step
+        self._workload, self._on_step = workload, on_step
+        self._moments = None if moments is None else moments.reshape(2, -1)
         self._tensors = tensors if skips_unused(workload) else ()
         self.steps = steps
         """Number of steps taken."""
 
     def copy(self) -> Optimiser:
         """Return an independent copy with the same state."""
-        moments = None if self._moments is None else self._moments.copy()
-        return Optimiser(self._workload, moments, self.steps, self._tensors, self._on_step)
+        other = Optimiser(self._workload, None, self.steps, self._tensors, self._on_step)
+        if self._moments is not None:
+            other._moments = self._moments.copy()
+        return other
 
     def get_state(self) -> tuple[Vector, int]:
         """Return a copy of the buffers in use, and the number of steps."""
-        moments = np.empty(0, np.float32) if self._moments is None else self._moments
-        num_used = len(moments) if self._workload.optimiser in ADAPTIVE_OPTIMISERS else len(moments) // 2
-        return moments[:num_used].copy(), self.steps
+        if self._moments is None:
+            return np.empty(0, np.float32), self.steps
+        return self._moments[: self._num_buffers].flatten(), self.steps
 
     def set_state(self, buffers: Vector, steps: int) -> None:
         """Replace the state with a result of `get_state`."""
-        unused = 0 if self._workload.optimiser in ADAPTIVE_OPTIMISERS else len(buffers)
-        self._moments, self.steps = np.pad(buffers, (0, unused)) if len(buffers) else None, steps
+        self.steps = steps
+        self._moments = None
+        if len(buffers):
+            rows = np.reshape(buffers, (self._num_buffers, -1))
+            self._get_moments(rows[0])[: len(rows)] = rows
+
+    @property
+    def _num_buffers(self) -> int:
+        return 2 if self._workload.optimiser in ADAPTIVE_OPTIMISERS else 1
 
     @property
     def max_norm(self) -> float | None:
@@ -81,12 +92,17 @@ class Optimiser:
             return gradient * np.float32(scale * self.max_norm / norm)
         return gradient
 
-    def regularise(self, model: Vector, gradient: Vector) -> Vector:
-        """Return the gradient plus the L2 penalty."""
+    def regularise(self, model: Vector, gradient: Vector, *, in_place: bool = False) -> Vector:
+        """Return the gradient plus the L2 penalty. With `in_place`, the result overwrites `gradient`."""
         if not self._l2:
             return gradient
-        regularised = gradient + np.float32(self._l2) * model
-        for part in self._list_unused(gradient):
+        unused = self._list_unused(gradient)
+        regularised: Vector
+        if in_place:
+            regularised = add_scaled(gradient, model, np.float32(self._l2))
+        else:
+            regularised = gradient + np.float32(self._l2) * model
+        for part in unused:
             regularised[part] = 0
         return regularised
 
@@ -146,19 +162,22 @@ class Optimiser:
         workload = self._workload
         self.steps += 1
         if workload.optimiser in ADAPTIVE_OPTIMISERS:
-            if workload.optimiser == "adamw":
-                model *= self.decay_factor(lr)
-            direction = self._compute_adam_update(model, gradient)
-        elif workload.optimiser == "adaptive_momentum":
-            direction = self._compute_adaptive_velocity(model, gradient)
+            moments = self._get_moments(model)
+            apply_in_blocks(self._apply_adam, model, gradient, lr, moments[0], moments[1])
+        elif workload.optimiser == "adaptive_momentum":  # it needs the norms of whole vectors
+            model -= np.float32(lr) * self._compute_adaptive_velocity(model, gradient)
         elif workload.momentum:
-            velocity = self._get_moments(model)[0]
-            velocity *= np.float32(workload.momentum)
-            velocity += gradient
-            nesterov = workload.optimiser == "nesterov"
-            direction = gradient + np.float32(workload.momentum) * velocity if nesterov else velocity
+            apply_in_blocks(self._apply_momentum, model, gradient, lr, self._get_moments(model)[0])
         else:
-            direction = gradient
+            add_scaled(model, gradient, np.float32(-lr))
+
+    def _apply_momentum(self, model: Vector, gradient: Vector, lr: float, velocity: Vector) -> None:
+        momentum = np.float32(self._workload.momentum)
+        velocity *= momentum
+        velocity += gradient
+        direction = velocity
+        if self._workload.optimiser == "nesterov":
+            direction = gradient + momentum * velocity
         model -= np.float32(lr) * direction
 
     def _compute_adaptive_velocity(self, model: Vector, gradient: Vector) -> Vector:
@@ -170,16 +189,21 @@ class Optimiser:
         previous[:] = gradient
         return np.asarray(velocity)
 
-    def _compute_adam_update(self, model: Vector, gradient: Vector) -> Vector:
-        (exp_avg, exp_avg_sq), (b1, b2) = self._get_moments(model), self._workload.betas
+    def _apply_adam(self, model: Vector, gradient: Vector, lr: float, exp_avg: Vector, exp_avg_sq: Vector) -> None:
+        if self._workload.optimiser == "adamw":
+            model *= self.decay_factor(lr)
+        b1, b2 = self._workload.betas
         exp_avg += np.float32(1 - b1) * (gradient - exp_avg)
         exp_avg_sq += np.float32(1 - b2) * (np.square(gradient) - exp_avg_sq)
         rms = np.sqrt(exp_avg_sq / np.float32(1 - b2**self.steps))
-        direction: Vector = exp_avg / np.float32(1 - b1**self.steps) / (rms + np.float32(EPSILON))
-        return direction
+        direction = exp_avg / np.float32(1 - b1**self.steps) / (rms + np.float32(EPSILON))
+        model -= np.float32(lr) * direction
 
     def _get_moments(self, model: Vector) -> Vector:
-        """Return the state as two rows, allocating it on first use."""
+        """Return the state with a row for each vector, allocating it on first use."""
         if self._moments is None:
-            self._moments = np.zeros(2 * len(model), model.dtype)
-        return self._moments.reshape(2, -1)
+            num_rows = self._num_buffers
+            if self._workload.optimiser == "adaptive_momentum":
+                num_rows += 1  # the previous gradient
+            self._moments = np.zeros((num_rows, len(model)), model.dtype)
+        return self._moments

@@ -134,6 +134,7 @@ class TorchBackend:
                 module.flatten_parameters()  # or cuDNN would warn about the layout at every step
         self._mark_used = mark_used
         self.initial: Vector = self._flat.cpu().numpy().copy()
+        tune_malloc(self.initial.nbytes)
         is_pretrained = bool(checkpoint) or all(norm.num_batches_tracked for norm in self.buffers.norms)
         self._initial_stats = self.buffers.get_statistics() if is_pretrained else []
 

@@ -96,3 +96,18 @@ def test_every_fifth_and_last_evaluation_is_per_worker() -> None:
 def test_last_evaluation_is_at_horizon() -> None:
     """In floating point, 3 * 0.4 > 1.2."""
     assert list(Horizon(1.2, 0.4, 0.8).iter_eval_times()) == [0.4, 0.8, 1.2]
+
+
+def test_only_identical_models_share_an_evaluation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The models differ in one value, which their hashes omit. It stands in for the loss."""
+    evaluated = []
+
+    def evaluate_all(_: Objective, snapshots: list[Snapshot]) -> list[Evaluation]:
+        evaluated.extend(snapshots)
+        return [Evaluation("", 0, 0, 0, float(item.model[1]), 0) for item in snapshots]
+
+    monkeypatch.setattr("testbed.compute.replicas.evaluate_all", evaluate_all)
+    models = np.zeros((3, 10_000), np.float32)
+    models[1, 1] = 3
+    assert [row.loss for row in evaluate_rows(make_replicas(*models))] == [1, 0, 3, 0]
+    assert len(evaluated) == 3

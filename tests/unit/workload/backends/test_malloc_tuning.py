@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import resource
+import subprocess
+import sys
 
 import torch
 
@@ -19,3 +21,20 @@ def test_reallocation_causes_no_new_page_faults() -> None:
         blocks = [torch.ones(PAGES_PER_BLOCK * 1024) for _ in range(NUM_BLOCKS)]
         blocks.clear()
     assert resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before < 3 * NUM_BLOCKS * PAGES_PER_BLOCK
+
+
+def test_freed_copy_of_a_large_model_stays_in_memory() -> None:
+    """The child has no free blocks from other tests, and its model has 45 MB."""
+    code = """
+from pathlib import Path
+from testbed.workload.backends.pytorch import TorchBackend
+from testbed.workload.datasets.registry import get_dataset_info
+
+model = TorchBackend("resnet18", get_dataset_info("cifar10"), 0).initial
+copies = [model.copy() for _ in range(6)]
+print(Path("/proc/self/statm").read_text().split()[1])
+copies.clear()
+print(Path("/proc/self/statm").read_text().split()[1])
+"""
+    before, after = map(int, subprocess.check_output([sys.executable, "-c", code], timeout=120).split())
+    assert (before - after) * resource.getpagesize() < 20e6
