@@ -47,6 +47,10 @@ CUSTOM_LOSS_BATCH_SIZE = 100
 """Maximum batch size for a custom loss on a subsample, whose error is estimated from the losses of the batches."""
 MAX_DISAGREEMENT = 0.2
 """Difference between the accuracies of a step's predictions and of its cross-entropy above which both are recorded."""
+_OUT_OF_DEVICE_MEMORY = (
+    "the GPU has no memory for the optimiser's state, so local steps update the model on the CPU; "
+    "to speed them up, lower workload.batch_size or torch.processes"
+)
 
 
 class NonFiniteError(Exception):
@@ -75,6 +79,7 @@ class Objective:
             locations: Host and site name of each worker, for placing data that is named after them.
         """
         self.workload, self._seed, self._device = workload, seed, device
+        self._trains_on_device = device != "cpu"
         partition_info = get_partition_info(workload.data, workload.partition)
         dataset = partition_info.load()
         if workload.validation:
@@ -160,16 +165,25 @@ class Objective:
         Raises:
             NonFiniteError: If the loss is NaN or infinite.
         """
-        workload, batch = self.workload, self.reader.read_train(indices)
-        if flipped:
-            batch = flip_labels(*batch, self._info, workload.ignore_index)
-        gradient, loss = self._net.compute_gradient(model, *batch)
-        if not math.isfinite(loss):
-            raise NonFiniteError(f"the loss is {loss}; a smaller lr than {workload.lr} may help")
+        gradient, loss = self._net.compute_gradient(model, *self._read_batch(indices, flipped=flipped))
+        self._check_loss(loss)
         if raw:
             return gradient, loss
-        optimiser = Optimiser(workload, tensors=self.tensors)
+        optimiser = Optimiser(self.workload, tensors=self.tensors)
         return optimiser.regularise(model, optimiser.clip(gradient), in_place=True), loss
+
+    def _read_batch(self, indices: Indices, *, flipped: bool) -> tuple[Any, Any]:
+        batch = self.reader.read_train(indices)
+        if flipped:
+            return flip_labels(*batch, self._info, self.workload.ignore_index)
+        return batch
+
+    def _flips_labels(self, rank: int) -> bool:
+        return rank >= len(self.parts) - self.workload.flip_labels
+
+    def _check_loss(self, loss: float) -> None:
+        if not math.isfinite(loss):
+            raise NonFiniteError(f"the loss is {loss}; a smaller lr than {self.workload.lr} may help")
 
     def raw_gradient(self, model: Vector, rank: int, start: int, batch_size: int) -> tuple[Vector, float]:
         """Compute `gradient` without clipping or the L2 penalty."""
@@ -178,7 +192,7 @@ class Objective:
     def _compute_worker_gradient(
         self, model: Vector, rank: int, start: int, batch_size: int, **flags: bool
     ) -> tuple[Vector, float]:
-        if rank >= len(self.parts) - self.workload.flip_labels:
+        if self._flips_labels(rank):
             flags["flipped"] = True
         with self._seed_step(rank, start):
             return self.compute_gradient(model, self._batches[rank].take(start, batch_size), **flags)
@@ -218,10 +232,38 @@ class Objective:
         size, rate = batch_size or self.workload.batch_size, self.workload.lr if lr is None else lr
         rates = [rate] * steps if isinstance(rate, float) else rate
         optimiser = optimiser or Optimiser(self.workload, tensors=self.tensors)
+        if self._trains_on_device and steps > 1 and optimiser.matches_torch(self.workload):
+            from testbed.workload.device_training import is_out_of_memory
+
+            try:
+                return self._train_on_device(model, rank, start, size, optimiser, rates[:steps])
+            except Exception as error:
+                if not is_out_of_memory(error):
+                    raise
+                self._trains_on_device = False
+                warnings.warn(_OUT_OF_DEVICE_MEMORY, stacklevel=1)
         updated, loss = model.copy(), 0.0
         for step in range(steps):
             gradient, loss = self.gradient(updated, rank, start + step * size, size)
             optimiser.step(updated, gradient, rates[step])
+        return updated, loss
+
+    def _train_on_device(
+        self, model: Vector, rank: int, start: int, size: int, optimiser: Optimiser, rates: Sequence[float]
+    ) -> tuple[Vector, float]:
+        from testbed.workload.device_training import DeviceTraining
+
+        training = DeviceTraining(self._torch_net, self.workload, model, optimiser, self._device)
+        for step, rate in enumerate(rates):
+            offset = start + step * size
+            with self._seed_step(rank, offset):
+                batch = self._read_batch(self._batches[rank].take(offset, size), flipped=self._flips_labels(rank))
+                loss = training.compute_gradient(*batch)
+            if not math.isfinite(loss):
+                break
+            training.step(rate)
+        updated = training.finish()  # the optimiser keeps the steps before a divergence
+        self._check_loss(loss)
         return updated, loss
 
     def warm_up(self) -> None:

@@ -77,6 +77,18 @@ class Optimiser:
             rows = np.reshape(buffers, (self._num_buffers, -1))
             self._get_moments(rows[0])[: len(rows)] = rows
 
+    def list_buffers(self, model: Vector) -> list[Vector]:
+        """Return writable views of the buffers in use."""
+        if not self._workload.has_state:
+            return []
+        return list(self._get_moments(model)[: self._num_buffers])
+
+    def matches_torch(self, workload: Workload) -> bool:
+        """Return whether `torch.optim`, with the settings of `workload`, may take this optimiser's steps."""
+        if workload != self._workload or self._on_step is not None:
+            return False
+        return workload.optimiser in ("sgd", "adam", "adamw") and workload.clip is None
+
     @property
     def _num_buffers(self) -> int:
         return 2 if self._workload.optimiser in ADAPTIVE_OPTIMISERS else 1

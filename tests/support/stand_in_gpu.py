@@ -44,6 +44,8 @@ class StandInGpu(TorchFunctionMode):
         super().__init__()
         self.is_started = False
         self.seeds: list[int] = []
+        self.num_transferred = 0
+        """Number of values that have been copied between the host and the device."""
 
     def start(self) -> None:
         self.is_started = True
@@ -65,6 +67,8 @@ class StandInGpu(TorchFunctionMode):
             if tensor is not args[0]:
                 tensor.untyped_storage().on_gpu = _is_on_gpu(args[0])
             self.is_started |= on_gpu
+            if on_gpu != _is_on_gpu(tensor):
+                self.num_transferred += tensor.size().numel()  # a lazy parameter has no numel
             return _move(tensor, on_gpu)
         if kwargs.get("device") is not None:
             on_gpu = torch.device(kwargs["device"]).type == "cuda"
@@ -74,6 +78,8 @@ class StandInGpu(TorchFunctionMode):
         is_mixed = on_gpu and any(not _is_on_gpu(tensor) and tensor.ndim for tensor in tensors)
         if is_mixed and name not in _MAY_MIX and not (name in _INDEXING and _is_on_gpu(args[0])):
             raise RuntimeError(f"{name}: expected all tensors to be on the same device, but found cuda:0 and cpu")
+        if is_mixed and name == "copy_":
+            self.num_transferred += args[0].numel()
         result = func(*args, **kwargs)
         if on_gpu and name not in _MAY_MIX:
             with torch._C.DisableTorchFunction():

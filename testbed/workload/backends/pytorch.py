@@ -122,11 +122,7 @@ class TorchBackend:
         check_parameters(model, self.module, initialised=True)
         self._flat = torch.cat([p.detach().reshape(-1) for p in self.parameters.values()])
         self._grad = torch.zeros_like(self._flat)
-        sizes = [p.numel() for p in self.parameters.values()]
-        parts = zip(
-            self.parameters.values(), torch.split(self._flat, sizes), torch.split(self._grad, sizes), strict=True
-        )
-        self._views = [(p, values.view_as(p), grad.view_as(p)) for p, values, grad in parts]
+        self._views = list(zip(self.parameters.values(), self.split(self._flat), self.split(self._grad), strict=True))
         for p, values, _ in self._views:
             p.data = values
         for module in self.module.modules():
@@ -203,15 +199,25 @@ class TorchBackend:
         self.buffers.reset()
         return self.step.run(*convert_batch(self._info, (inputs, labels)))
 
+    def split(self, vector: torch.Tensor) -> list[torch.Tensor]:
+        """Return views of a flat tensor in the shapes of the parameters."""
+        parameters = self.parameters.values()
+        parts = torch.split(vector, [p.numel() for p in parameters])
+        return [part.view_as(p) for part, p in zip(parts, parameters, strict=True)]
+
     def _load(self, model: Vector) -> None:
+        self._load_tensor(torch.from_numpy(model))
+
+    def _load_tensor(self, model: torch.Tensor) -> None:
         """Set the parameters, including any that have moved, as an RNN's do in `flatten_parameters` on a GPU."""
-        self._flat.copy_(torch.from_numpy(model))
+        self._flat.copy_(model)
         for p, values, _ in self._views:
             p.grad = None
             if p.data_ptr() != values.data_ptr():
                 p.detach().copy_(values)
 
-    def _gather_gradient(self) -> Vector:
+    def _gather_gradient(self) -> list[int]:
+        """Fill the flat gradient, and return the offsets of the tensors that the forward pass used."""
         used, start = [], 0
         for p, _, view in self._views:
             if (grad := p.grad) is None:
@@ -220,17 +226,32 @@ class TorchBackend:
                 view.copy_(grad.to_dense() if grad.is_sparse else grad)
                 used.append(start)
             start += view.numel()
-        gradient: Vector = self._grad.cpu().numpy()
-        if self._mark_used:
-            gradient[used] = np.where(gradient[used], gradient[used], USED_MARK)
-        return gradient
+        return used
 
-    def compute_gradient(self, model: Vector, inputs: Any, labels: Any) -> tuple[Vector, float]:
-        self._load(model)
+    def _backpropagate(self, inputs: Any, labels: Any) -> torch.Tensor:
         loss = self.step.compute_loss(self.forward(inputs, labels))
         with self.step.attribute_errors():
             loss.backward()  # type: ignore[no-untyped-call]
-        return self._gather_gradient(), float(loss.detach())
+        return loss.detach()
+
+    def compute_gradient(self, model: Vector, inputs: Any, labels: Any) -> tuple[Vector, float]:
+        self._load(model)
+        loss = self._backpropagate(inputs, labels)
+        used = self._gather_gradient()
+        gradient: Vector = self._grad.cpu().numpy()
+        if self._mark_used:
+            gradient[used] = np.where(gradient[used], gradient[used], USED_MARK)
+        return gradient, float(loss)
+
+    def compute_device_gradient(
+        self, model: torch.Tensor, inputs: Any, labels: Any
+    ) -> tuple[list[torch.Tensor | None], float]:
+        """Like `compute_gradient`, with a tensor on the device per parameter. `mark_used` makes unused ones None."""
+        self._load_tensor(model)
+        loss = self._backpropagate(inputs, labels)
+        self._gather_gradient()
+        gradients = [None if self._mark_used and p.grad is None else view for p, _, view in self._views]
+        return gradients, float(loss)
 
     def get_eval_batch_size(self, num_samples: int) -> int:
         """Return the number of samples to evaluate at a time, for a dataset of arrays."""

@@ -23,6 +23,7 @@ from testbed.spec.metric import MetricConfig
 from testbed.spec.run import TorchConfig, Workload
 from testbed.workload.checks import check_on_device, check_workload
 from testbed.workload.objective import Objective
+from testbed.workload.optimiser import Optimiser
 from tests.support.small_runs import make_small_run
 from tests.support.stand_in_gpu import use_stand_in_gpu
 
@@ -111,6 +112,20 @@ def test_training_and_evaluation_match_the_cpu(code: Path, model: str, loss: str
     (expected, expected_loss), (update, actual_loss) = results
     assert np.linalg.norm(update - expected) < 0.02 * np.linalg.norm(expected)  # TF32 has ten bits of precision
     assert actual_loss == pytest.approx(expected_loss, rel=0.01)
+
+
+@pytest.mark.usefixtures("gpu")
+@pytest.mark.parametrize(("name", "momentum"), [("sgd", 0.9), ("adam", 0), ("adamw", 0)])
+def test_steps_on_the_device_match_single_steps(name: str, momentum: float) -> None:
+    workload = Workload("digits", "mlp", 16, 0.001, optimiser=name, momentum=momentum, weight_decay=0.01)
+    objective = Objective(workload, 2, 1, device="cuda")
+    models = []
+    for steps in (1, 10):
+        model, optimiser = objective.initial, Optimiser(workload)
+        for first in range(0, 20, steps):
+            model, _ = objective.train(model, 0, 16 * first, steps, optimiser=optimiser)
+        models.append(model)
+    np.testing.assert_allclose(*models, rtol=0, atol=1e-5)
 
 
 @pytest.mark.usefixtures("gpu")
