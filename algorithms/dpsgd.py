@@ -22,6 +22,7 @@ reconstructed. `quasi-global` follows Lin et al. 2021 (arXiv:2102.04761), `decen
 `workload`, `heavy-ball` and `tracking` overlap communication with computation; the other rules run them sequentially.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Annotated, Literal
@@ -36,6 +37,7 @@ from testbed.api import (
     GraphChoice,
     GraphOptions,
     Node,
+    RunSettings,
     Task,
     Traits,
     UpdateRuleOptions,
@@ -57,7 +59,7 @@ class Hyper(GraphOptions, UpdateRuleOptions, EpochOptions):
     graph: GraphChoice = "ring"
     """Communication graph: a topology, a ring ordered by `measured` link times, or edges such as [[w1, w2]]."""
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 1
-    """K: steps per gossip round, for `momentum: local`."""
+    """K: steps between two exchanges, for `momentum: local`. `horizon.rounds` counts every step as a round."""
     nesterov: Annotated[float, Ge(0)] = 0.0
     """s: 0 for heavy-ball and 1 for Nesterov momentum, for `momentum: local`."""
     shared: Annotated[float, Ge(0), Le(1)] = 0.5
@@ -68,6 +70,12 @@ class Hyper(GraphOptions, UpdateRuleOptions, EpochOptions):
             raise ValueError("local_steps and nesterov need momentum: local")
         if self.momentum != "local" and self.local_epochs:
             raise ValueError("local_epochs needs momentum: local")
+
+    def iter_warnings(self, run: RunSettings) -> Iterator[str]:
+        yield from super().iter_warnings(run)
+        if run.max_rounds and (self.local_steps > 1 or self.local_epochs):
+            problem = f"horizon.rounds counts each local step as a round, so it stops after {run.max_rounds} steps"
+            yield f"{problem}; for equal work, use horizon.epochs or horizon.samples"
 
     def replaces_optimiser(self) -> bool:
         return self.momentum != "workload"

@@ -57,8 +57,10 @@ from testbed.analysis.measures.run_status import (
 from testbed.analysis.measures.run_times import (
     compute_completion_times,
     get_common_horizon,
+    get_duration,
     get_early_ends,
     get_end_times,
+    get_lead_resolution,
     get_time_limits,
     get_time_resolution,
 )
@@ -450,7 +452,8 @@ class Comparison:
             if time == math.inf:
                 missed[seed] = early_ends.get((label, seed), horizon.time)
         first_end = min([horizon.time, *missed.values()])
-        sustain_time = (horizon.sustain - 1) * horizon.evaluate_every
+        sustain_time = (horizon.sustain - 1) * horizon.get_interval(first_end)
+        latest = max(filter(math.isfinite, times.values()), default=first_end)
 
         return AlgorithmSummary(
             algorithm=label,
@@ -470,7 +473,7 @@ class Comparison:
             lacks_metrics=label in list_silent_programs(results) or (results.lacks_dataset and timing is None),
             censored_at=max(0.0, first_end - sustain_time),
             censored=compute_lower_bounds(steps, missed, horizon.target, METRICS[horizon.metric]),
-            resolution=get_time_resolution(results, label),
+            resolution=get_time_resolution(results, label, latest),
             sequential=self._sequential,
             stopped_by=self._find_limit(label, missed),
             speedup=None,
@@ -494,7 +497,7 @@ class Comparison:
             last = metrics.loc[metrics["seed"] == seed, ["version", "samples"]].max()
             if run.max_rounds and last["version"] / run.max_rounds > last["samples"] / run.max_samples:
                 return "horizon.rounds"
-            return "horizon.samples"
+            return run.horizon.samples_key
         return ""
 
     def _add_details(self) -> tuple[AlgorithmSummary, ...]:
@@ -578,8 +581,8 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
         experiment=results.experiment,
         metric=get_metric(results),
         target=horizon.target,
-        horizon=horizon.time,
-        resolution=max(get_time_resolution(results, label) for label, _ in results.specs),
+        horizon=get_duration(results),
+        resolution=get_lead_resolution(results, [row for row in algorithms if row.is_ranked]),
         baseline=comparison.baseline,
         algorithms=algorithms,
         excluded=tuple(describe_excluded_runs(results)),

@@ -220,6 +220,8 @@ def _format_reached(row: ResultRow, layout: ResultLayout) -> Cell | None:
 
 
 def _format_speedup(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    if not row.summary.shows_speedups:
+        return None
     speedup = row.result.speedup
     if layout.view is View.PAPER:
         if row.result.is_control:
@@ -241,6 +243,8 @@ def _format_speedup(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
 
 
 def _format_speedup_interval(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    if not row.summary.shows_speedups:
+        return None
     speedup = row.result.speedup
     if row.result.algorithm == row.summary.baseline or not (speedup and speedup.interval):
         return None

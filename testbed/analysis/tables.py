@@ -16,6 +16,7 @@ from testbed.analysis.quantities import (
     format_time,
 )
 from testbed.analysis.text.formatting import capitalise
+from testbed.spec.horizon import OPEN_TIME
 from testbed.spec.metric import Metric
 
 FORMATS: dict[str, tuple[str, Callable[[float], str]]] = {
@@ -101,6 +102,8 @@ def format_cell(value: float | None, formatter: Callable[[float], str]) -> Cell 
 
 def format_time_cell(time: float, limit: float) -> Cell:
     """Return the cell of a time to target, which is infinite if the target was not reached within `limit` seconds."""
+    if time > limit == OPEN_TIME:
+        return Cell("not reached", time)
     return Cell(format_time(time, limit), time)
 
 

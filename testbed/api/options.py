@@ -32,6 +32,8 @@ class RunSettings:
     """Names of the workers, in rank order."""
     count_layers: Callable[[], int] = lambda: 1
     """Function that returns the number of the model's layers, or raises `ValueError` if they are unknown."""
+    max_rounds: int | None = None
+    """The value of `horizon.rounds`. Only `iter_warnings` receives it."""
 
 
 @cache  # every node validates its hyperparameters

@@ -92,6 +92,8 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
     if min(counts) < max(counts):
         workers = f"{min(counts):,} to {workers}"
     length = f"{times} {unit} each"
+    if any(run.horizon.open_end for run in runs):
+        length = " or ".join(dict.fromkeys(limit for run in runs for limit in run.horizon.format_limits())) + " each"
     if experiment.workload.parameters and experiment.horizon.rounds:
         length = "timed without a dataset"
     echo(

@@ -29,6 +29,9 @@ class ComputeBackend(Protocol):
     def add_samples_of(self, rank: int, samples: int) -> None:
         """Count the samples of a worker on which `compute_for` has trained."""
 
+    def report_round(self, version: int) -> None:
+        """Note the version of the node's latest model, for the progress display."""
+
     def add_busy_time(self, seconds: float) -> None:
         """Count compute time without a job, for the progress display."""
 

@@ -158,6 +158,9 @@ class SlotBackend:
             if slot.header[Slot.RANK] == rank and not slot.header[Slot.FIRST_COUNT]:
                 slot.header[Slot.FIRST_COUNT] = self.num_processed
 
+    def report_round(self, version: int) -> None:
+        self._jobs.slot.header[Slot.ROUND] = version
+
     def add_busy_time(self, seconds: float) -> None:
         self._jobs.slot.floats[Slot.BUSY_TIME] += seconds
 

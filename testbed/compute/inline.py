@@ -82,6 +82,9 @@ class InlineBackend:
             self._counter.trained += (rank,)
             self._counter.first_counts.append(self._counter.samples)
 
+    def report_round(self, version: int) -> None:
+        pass
+
     def add_busy_time(self, seconds: float) -> None:
         """Do nothing, since only `MonitoredBackend` reports it."""
 

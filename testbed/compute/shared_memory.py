@@ -115,6 +115,8 @@ class Slot:
     """Integer: samples processed by all workers when the job was submitted."""
     FIRST_COUNT = 30
     """Integer: samples processed by all workers when this worker finished its first job; 0 until then."""
+    ROUND = 31
+    """Integer: version of the node's latest model."""
     PORTS, UTILISATION = slice(16, 19), slice(16, 19)
     """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 

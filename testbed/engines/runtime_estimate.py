@@ -52,19 +52,22 @@ def estimate_runtime(run: RunSpec) -> float:
     duration = run.horizon.time
     if run.stops_at_target and not run.algorithm.is_control:
         duration *= TARGET_FRACTION
-    steps = sum(duration / (max(run.compute.step, 1e-3) * factor) for factor in slowdowns)
+    step_rate = sum(1 / (max(run.compute.step, 1e-3) * factor) for factor in slowdowns)
+    steps = duration * step_rate
     rounds = math.inf
     if run.max_rounds is not None:
         rounds = run.max_rounds * num_workers
         steps = min(steps, rounds * run.algorithm.hyper.get("local_steps", 1))
     steps = min(steps, (run.max_samples or math.inf) / workload.batch)
-    num_evals = duration / run.horizon.evaluate_every
-    samples = workload.batch * steps + EVAL_COST * num_evals * (1 if get_dataset_info(workload.data).classes else 0.1)
     local_steps = run.algorithm.hyper.get("local_steps")
     if isinstance(local_steps, int) and local_steps > 1:  # a custom algorithm may give it any type
         rounds = min(rounds, steps / local_steps)
     exchanges = 0 if run.algorithm.is_control else min(steps, rounds)
     demand = 2 * exchanges * (size + workload.get_padding(size, size))
+    if run.max_rounds or run.max_samples:
+        duration = min(duration, steps / step_rate + _estimate_transfer_time(run, demand))
+    num_evals = max(1.0, run.horizon.count_intervals(duration))
+    samples = workload.batch * steps + EVAL_COST * num_evals * (1 if get_dataset_info(workload.data).classes else 0.1)
     time_per_param = MODEL_TIMES.get(workload.model.removesuffix("-bn"), TIME_PER_PARAM)
     seconds = STARTUP_TIME + steps * TIME_PER_STEP + samples * size / 4 * time_per_param
     if ENGINES[run.engine].real_time:
@@ -72,9 +75,18 @@ def estimate_runtime(run: RunSpec) -> float:
     return seconds + _estimate_network_time(run, demand, duration)
 
 
+def _list_byte_rates(run: RunSpec) -> list[float]:
+    return [(channel.rate or 1e9) / 8 for link in run.network.links for channel in (link.forward, link.backward)]
+
+
+def _estimate_transfer_time(run: RunSpec, demand: float) -> float:
+    """Return the virtual seconds that the links need for `demand` bytes."""
+    return demand / (UTILISATION * sum(_list_byte_rates(run)) or math.inf)
+
+
 def _estimate_network_time(run: RunSpec, demand: float, duration: float) -> float:
     """Return the CPU seconds for sending `demand` bytes, or as many as the links carry in `duration` seconds."""
-    byte_rates = [(channel.rate or 1e9) / 8 for link in run.network.links for channel in (link.forward, link.backward)]
+    byte_rates = _list_byte_rates(run)
     if not byte_rates:
         return 0.0
     sent = min(demand, UTILISATION * sum(byte_rates) * duration)

@@ -59,6 +59,7 @@ class Snapshots:
         self, model: Vector, version: int, average: Average | None, now: float, on_divergence: Callable[[float], None]
     ) -> None:
         """Record the arguments of `Node.snapshot`. `on_divergence` gets the time of an average that is not finite."""
+        self._backend.report_round(version)
         if self._is_worker and version:
             self._backend.set_replica(self._name, now, version, model)
             return
@@ -75,13 +76,13 @@ class Snapshots:
         if is_due or version:
             self._pending = _Version(now, version, model, self._backend.num_processed, get_average)
         if is_due:
-            interval = self._run.horizon.evaluate_every
+            interval = self._run.horizon.get_interval(now)
             self._next_time = (now // interval + 1) * interval
             self.flush(on_divergence)
 
     def _waited_for_outage(self, since: float, now: float) -> bool:
         """Return whether an outage ended during a model's wait, or overlaps a wait of more than one interval."""
-        is_long = now - since > self._run.horizon.evaluate_every
+        is_long = now - since > self._run.horizon.get_interval(since)
         return any(is_long or end <= now for start, end in self._outages if start < now and since < end)
 
     def flush(self, on_divergence: Callable[[float], None]) -> None:

@@ -58,6 +58,7 @@ KINDS = {
     # Runs
     "excluded": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "evaluation": CaveatKind(Consequence.VERDICT),
+    "few evaluations": CaveatKind(Consequence.VERDICT, Merge.BY_SEVERITY),
     "delivery": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "snapshot": CaveatKind(Consequence.VERDICT),
     "version": CaveatKind(Consequence.VERDICT, affects_training=True),

@@ -16,7 +16,7 @@ def extend_horizon(stored: RunSpec, run_dir: Path, time: float) -> RunSpec:
 
     The run keeps the times at which it sampled link counters and scored single workers' models.
     """
-    if time <= stored.horizon.time or not _has_stopped_early(stored, run_dir):
+    if time <= stored.horizon.time or stored.horizon.open_end or not _has_stopped_early(stored, run_dir):
         return stored
     longer = replace(stored, horizon=replace(stored.horizon, time=time))
     if _depends_on_horizon(stored, longer):

@@ -41,3 +41,5 @@ class Progress:
     """Time and cause of a finished run's stall, such as "at 12 s waiting for w3"; empty if it did not stall."""
     scale: float = 1.0
     """Factor by which `workload.scale` shrinks the messages that `sent_bytes` counts."""
+    fraction: float | None = None
+    """Fraction of the run that is complete, if rounds or samples can end it."""

@@ -112,6 +112,12 @@ def read_report(path: Path) -> Report | None:
     return report if report.metric in METRICS and report.horizon > 0 else None
 
 
+def estimate_last_end(reports: Sequence[Report]) -> float:
+    """Return the virtual time at which the longest of some runs should end."""
+    started = [report.progress for report in reports if report.progress.time]
+    return max((item.time / item.fraction for item in started if item.fraction), default=reports[0].horizon)
+
+
 def find_reports(root: Path) -> Iterator[tuple[Path, Report]]:
     """Yield the directory and report of every run under `root` that has a readable report."""
     for path in find_run_dirs(root, reruns=True):

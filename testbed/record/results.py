@@ -158,7 +158,10 @@ class Results(RestoresDefaults):
         end_times = _find_last_times(self.links, "time")
         if early - end_times.keys():  # a single-site network may have no monitored port
             end_times = _find_last_times(self.metrics, "time") | _find_last_times(self.spans, "end") | end_times
-        end_times |= {run: self.specs[run].horizon.time for run in self.divergences}  # more time would not have helped
+        last_end = max(end_times.values(), default=0.0)
+        for run in self.divergences:  # more time would not have helped
+            horizon = self.specs[run].horizon
+            end_times[run] = last_end if horizon.open_end else horizon.time
         return {run: time for run, time in end_times.items() if run in early}
 
     @property

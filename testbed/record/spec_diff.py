@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.hidden_values import mask_differences
+from testbed.spec.horizon import GROWING, OPEN_TIME
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
@@ -81,6 +82,8 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     before, after = (serialise_settings(_normalise(run)) for run in (old, new))
     for spec, run in ((before, old), (after, new)):
         spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
+    for horizon in (before["horizon"], after["horizon"]):
+        _hide_derived_keys(horizon)
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
         del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]
@@ -89,6 +92,15 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     elif old.network.hosts != new.network.hosts:
         before["network"], after["network"] = ({"hosts": list(run.network.hosts)} for run in (old, new))
     return list(dict.fromkeys(_compare(before, after, ())))
+
+
+def _hide_derived_keys(horizon: dict[str, Any]) -> None:
+    """Remove the keys of a serialised horizon that its file omits, as they follow from other settings."""
+    open_end = horizon.pop("open_end", "")
+    if open_end and horizon["time"] == OPEN_TIME:
+        del horizon["time"]
+    if open_end == GROWING:
+        del horizon["evaluate_every"]
 
 
 def diff_site_names(old: RunSpec, new: RunSpec) -> list[str]:
@@ -141,7 +153,7 @@ def _normalise(run: RunSpec) -> RunSpec:
         algorithm=replace(run.algorithm, lr=None, sgd_momentum=None, copied_from="", stored_traits=None),
         network=replace(run.network, name="", script=script, controller=controller),
         compute=replace(run.compute, profile=""),
-        horizon=replace(horizon, sampled_for=""),
+        horizon=replace(horizon, sampled_for="", epochs=None),
         failures=run.failure_model.scheduled if run.failure_model else run.failures,
         failure_model=FailureModel(churn=run.failure_model.churn if run.failure_model else ()),
         torch=replace(run.torch, processes=None, arithmetic=""),  # the arithmetic is part of the provenance

@@ -84,7 +84,7 @@ class EtaEstimator:
             key = progress.label, progress.seed
             ended = progress.state in ("done", "failed")
             if key in self._unfinished and (ended or not self._unfinished[key].algorithm.programs):
-                self._progress[key] = 1.0 if ended else _estimate_progress(self._unfinished[key], progress.time)
+                self._progress[key] = 1.0 if ended else _estimate_progress(self._unfinished[key], progress)
             if self._training_start is None and progress.time > 0:
                 self._training_start = self._clock()
             if ended:
@@ -120,11 +120,11 @@ class EtaEstimator:
         return training_time * (len(fractions) / done - 1) + startup_time * ceil(num_queued / self._jobs)
 
 
-def _estimate_progress(run: RunSpec, now: float) -> float:
-    """Return the fraction of a run that is complete at the virtual time `now`."""
+def _estimate_progress(run: RunSpec, progress: Progress) -> float:
+    """Return the fraction of a run that is complete."""
     from testbed.engines.runtime_estimate import TARGET_FRACTION
 
-    fraction = min(1.0, now / run.horizon.time)
+    fraction = progress.fraction or min(1.0, progress.time / run.horizon.time)
     if run.stops_at_target and not run.algorithm.is_control:
         return max(fraction, min(fraction / TARGET_FRACTION, MAX_PROGRESS_TO_TARGET))
     return fraction

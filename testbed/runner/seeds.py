@@ -104,6 +104,7 @@ def _restore_seeds(experiment: Experiment, root: Path) -> Experiment:
 def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Experiment:
     from testbed.analysis.comparison import Comparison
     from testbed.analysis.measures.inference.contenders import choose_seed_counts
+    from testbed.analysis.measures.run_times import get_lead_resolution
     from testbed.runner.reporting.stored_runs import load_runs
     from testbed.runner.staleness import find_missing_or_stale
     from testbed.spec.loader.expand import expand
@@ -121,7 +122,7 @@ def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Expe
         return experiment
     ranked = [row for row in Comparison(records).ranking.values() if row.is_ranked]
     limits = {entry.label: entry.max_seeds for entry in experiment.algorithms if entry.max_seeds}
-    resolution = max((row.resolution for row in ranked), default=0.0)
+    resolution = get_lead_resolution(records, ranked)
     return _set_seeds(experiment, experiment.seeds, counts | choose_seed_counts(ranked, resolution, limits))
 
 

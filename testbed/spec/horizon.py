@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+
+from testbed.listing import format_count
 
 STOP_GRACE_PERIOD = 0.01
 """Seconds allowed for notifying all nodes after the last round or sample; sufficient in virtual time."""
@@ -15,6 +18,13 @@ AVERAGE = "average"
 SCORES = {CONSENSUS: "score of the consensus (averaged) model", WORKERS: "mean score of the workers' own models"}
 """Descriptions of the scoring modes for decentralised methods."""
 FULL, ADAPTIVE = "full", "adaptive"
+MAX_EVALUATIONS = 10_000_000
+"""Maximum number of evaluations per run; more would take days."""
+FIXED, GROWING = "fixed", "growing"
+OPEN_TIME = 1e7
+"""Time limit in seconds of a run that is meant to end after its rounds or samples."""
+DOUBLING_PERIOD = 20
+"""Number of evaluations after which a growing interval doubles. The first interval applies twice as often."""
 
 
 @dataclass(frozen=True)
@@ -24,7 +34,7 @@ class Horizon:
     time: float
     """Maximum duration in seconds of virtual time."""
     evaluate_every: float
-    """Evaluation interval in seconds."""
+    """Evaluation interval in seconds, or the first one if it grows. See `get_interval`."""
     target: float
     """Target value of the metric; accuracies are fractions in [0, 1]."""
     metric: str = "accuracy"
@@ -43,6 +53,37 @@ class Horizon:
     """`full` for the whole test set, or `adaptive` for a subsample far from the target."""
     sampled_for: str = field(default="", compare=False, metadata={"omit_default": True})
     """Metric and target that adaptive evaluation used, such as "accuracy 0.8", if they were changed after the run."""
+    open_end: str = field(default="", metadata={"omit_default": True})
+    """Empty if the file gives `time`. Otherwise, whether the evaluation interval is `FIXED` or `GROWING`."""
+    epochs: float | None = field(default=None, compare=False, metadata={"omit_default": True})
+    """The number of epochs from which `samples` was computed, for messages."""
+
+    @property
+    def samples_key(self) -> str:
+        """The key of the file that limits the samples."""
+        return "horizon.epochs" if self.epochs else "horizon.samples"
+
+    def format_samples(self) -> str:
+        """Format the limit on samples as the file states it."""
+        if self.epochs:
+            return "1 epoch" if self.epochs == 1 else f"{self.epochs:g} epochs"
+        return f"{self.samples:,} samples"
+
+    def format_limits(self) -> Iterator[str]:
+        """Yield each limit that the file states."""
+        if not self.open_end:
+            yield f"{self.time:g} s"
+        if self.rounds:
+            yield format_count(self.rounds, "round")
+        if self.samples:
+            yield self.format_samples()
+
+    def get_progress(self, time: float, samples: int, rounds: int) -> float | None:
+        """Return the fraction of the nearest limit that a run has used, or None if `time` is the only one."""
+        if not (self.samples or self.rounds):
+            return None
+        fractions = time / self.time, samples / (self.samples or math.inf), rounds / (self.rounds or math.inf)
+        return min(1.0, max(fractions))
 
     def retarget(self, metric: str, target: float) -> Horizon:
         """Return the horizon with which to analyse a finished run for another target."""
@@ -50,13 +91,34 @@ class Horizon:
         differs = self.evaluation == ADAPTIVE and original != f"{metric} {target!r}"
         return replace(self, metric=metric, target=target, sampled_for=original if differs else "")
 
+    def get_interval(self, time: float) -> float:
+        """Return the seconds between two evaluations at `time`. They take place at the multiples of this interval."""
+        return math.ldexp(self.evaluate_every, self._count_doublings(time))
+
+    def _count_doublings(self, time: float) -> int:
+        periods = min(time, self.time) / (DOUBLING_PERIOD * self.evaluate_every)
+        if self.open_end != GROWING or periods < 1:
+            return 0
+        return int(math.log2(periods))
+
+    def count_intervals(self, time: float) -> float:
+        """Return the number of evaluation intervals up to `time`."""
+        return DOUBLING_PERIOD * self._count_doublings(time) + time / self.get_interval(time)
+
     def iter_eval_times(self) -> Iterator[float]:
-        """Yield the evaluation times: positive multiples of `evaluate_every`, up to and including `time`."""
+        """Yield the end of each evaluation interval, up to and including `time`."""
         index = 1
         while (time := index * self.evaluate_every) <= self.time * (1 + TIME_RTOL):
             yield min(time, self.time)
-            index += 1
+            index += 2 ** self._count_doublings(time)
+
+    def list_sample_times(self, num_intervals: int) -> list[float]:
+        """Return evenly spaced times from 0 to `time`. If the end is unknown, their interval grows instead."""
+        if not self.open_end:
+            return [self.time * index / num_intervals for index in range(num_intervals + 1)]
+        growing = replace(self, open_end=GROWING)
+        return sorted({0.0, *growing.iter_eval_times(), self.time})
 
     def evaluates_each_worker(self, time: float) -> bool:
         """Return whether the workers' local models are evaluated at `time`: every fifth evaluation and the last."""
-        return round(time / self.evaluate_every) % 5 == 0 or time + self.evaluate_every > self.time
+        return round(self.count_intervals(time)) % 5 == 0 or time + self.get_interval(time) > self.time

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from rich.box import SIMPLE_HEAD
 from rich.table import Table
 from rich.text import Text
@@ -91,6 +93,8 @@ def _has_epochs(summary: Summary) -> bool:
 
 def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     """Return one algorithm's cells, in the order of the headings."""
+    if not summary.shows_speedups:
+        row = replace(row, speedup=None)
     metric, final = summary.metric, row.final
     scores = [MISSING]
     if final:

@@ -21,6 +21,7 @@ from testbed.analysis.measures.run_status import get_display_status
 from testbed.analysis.quantities import format_duration
 from testbed.engines.host.suspension import DISPLAYS
 from testbed.record.progress import Progress
+from testbed.spec.horizon import OPEN_TIME
 from testbed.spec.metric import ACCURACY, STEP_TIME, Metric
 
 log = logging.getLogger(__name__)
@@ -39,6 +40,8 @@ RESERVED_LINES = 6 + MAX_FAILURES
 
 def format_elapsed(progress: Progress, horizon: float) -> str:
     """Format the elapsed time of a run and its fraction of the horizon, such as "23.4 s (20%)"."""
+    if progress.fraction is not None:
+        return f"{progress.time:.1f} s ({progress.fraction:.0%})"
     return f"{progress.time:.1f} s ({100 * progress.time / horizon:.0f}%)" if horizon > 0 else "-"
 
 
@@ -63,6 +66,8 @@ def format_progress(progress: Progress, horizon: float, metric: Metric = ACCURAC
     """Format the progress of a run on one line, under its display `name`."""
     state, detail = _get_status(progress)
     limit = "" if progress.state in FINAL_STATES or metric == STEP_TIME else f" of {horizon:g} s"
+    if limit and (progress.fraction is not None or horizon == OPEN_TIME):
+        limit = f" ({progress.fraction or 0:.0%})"
     fields = [f"{name or progress.label} seed {progress.seed}: {state}", f"trained for {progress.time:.1f} s{limit}"]
     fields += [] if progress.score is None else [f"{metric.name} {format_latest_score(progress, metric)}"]
     fields.append(f"{progress.machine_seconds:.1f} s wall-clock")

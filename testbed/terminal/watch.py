@@ -17,7 +17,7 @@ from rich.text import Text
 
 from testbed.analysis.quantities import format_duration
 from testbed.record.progress import Progress
-from testbed.record.progress_file import BatchProcess, Report, find_reports
+from testbed.record.progress_file import BatchProcess, Report, estimate_last_end, find_reports
 from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS
 from testbed.terminal.activity import NUM_LINES, render_activity
@@ -110,7 +110,7 @@ class CommandStatus:
         lines = []
         for label, curves in by_label.items():
             text = Text(f"{label:<{label_width}} ", no_wrap=True, overflow="ellipsis")
-            sparkline = render_sparkline(curves, self.reports[0].horizon, CURVE_WIDTH, low, high)
+            sparkline = render_sparkline(curves, estimate_last_end(self.reports), CURVE_WIDTH, low, high)
             text.append(sparkline, style=COLOURS["training"])
             last_time = max(curve[-1][0] for curve in curves)
             latest = [curve[-1][1] for curve in curves if curve[-1][0] == last_time]

@@ -52,7 +52,7 @@ EFFECTIVE = {
     "compute.aggregation": "10 MB/s", "horizon.time": "1 s", "horizon.evaluate_every": "1 s", "horizon.rounds": 1,
     "horizon.samples": 100, "network.tcp.congestion": "bbr", "network.tcp.slow_start_after_idle": False,
     "network.tcp.buffer": "32 kB", "network.tcp.streams": 2, "network.tcp.ring_pacing": True, "sim.slow_start": False,
-    "sim.model": "flow", "relax": {"bandwidth": 2}, "heartbeats": True,
+    "sim.model": "flow", "relax": {"bandwidth": 2}, "heartbeats": True, "horizon.epochs": 0.1,
 }  # fmt: skip
 """A value of each key that changes the messages or the models."""
 CONTEXTS = {

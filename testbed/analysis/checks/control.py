@@ -119,7 +119,7 @@ def _find_common_time(results: Results, alone: pd.DataFrame, label: str) -> floa
     own_ends = {seed: end for (name, seed), end in ends.items() if name == label}
     for seed in alone["seed"].unique():
         own_end = own_ends.get(seed, min(own_ends.values()))
-        if ends[control, seed] + horizon.evaluate_every <= own_end:
+        if ends[control, seed] + horizon.get_interval(own_end) <= own_end:
             return None
     num_seeds = alone.groupby("time")["seed"].nunique()
     times = num_seeds.index[num_seeds == alone["seed"].nunique()]
@@ -129,9 +129,16 @@ def _find_common_time(results: Results, alone: pd.DataFrame, label: str) -> floa
 
 def _describe_unequal_runs(run: RunSpec, name: str) -> Iterator[Caveat]:
     """Say which limits prevent a comparison of the sites with an algorithm."""
-    limits = {"until_target": run.stops_at_target, "rounds": run.max_rounds, "samples": run.max_samples}
-    if keys := [f"horizon.{key}" for key, is_set in limits.items() if is_set]:
+    limits = {
+        "horizon.until_target": run.stops_at_target,
+        "horizon.rounds": run.max_rounds,
+        run.horizon.samples_key: run.max_samples,
+    }
+    if keys := [key for key, is_set in limits.items() if is_set]:
         text = (
             f"The scores of the sites training alone are omitted, because the control and {name} ran for unequal times"
         )
-        yield Caveat("sites", "note", text, action=f"to get them in the report, remove {join_names(keys)}")
+        action = f"to get them in the report, remove {join_names(keys)}"
+        if run.horizon.open_end:
+            action += ", and set horizon.time"
+        yield Caveat("sites", "note", text, action=action)

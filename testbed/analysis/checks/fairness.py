@@ -78,11 +78,12 @@ def check_limits(comparison: Checked) -> Iterator[Caveat]:
         return
     rows = [row for row in comparison.ranking.values() if row.is_ranked]
     latest = max((row.time.value for row in rows if math.isfinite(row.time.value)), default=0.0)
+    verb = "raise" if comparison.results.horizon.open_end else "raise or remove"
     for row in rows:
         if row.is_stopped_before(latest):
             name = comparison.display_names[row.algorithm]
             text = f"The rank of {name} is unknown, because {row.stopped_by} stopped it before a rival met the target"
-            yield Caveat("limit", "warning", text, (row.algorithm,), f"raise or remove {row.stopped_by}")
+            yield Caveat("limit", "warning", text, (row.algorithm,), f"{verb} {row.stopped_by}")
 
 
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:
@@ -109,7 +110,7 @@ def check_handicap(comparison: Scored) -> Iterator[Caveat]:
         if not scores or not scores[WORKERS].has_server:
             continue
         own_time = scores[WORKERS].time  # infinite if it missed the target
-        tolerated_time = max(MIN_HANDICAP * own_time, own_time + results.horizon.evaluate_every)
+        tolerated_time = max(MIN_HANDICAP * own_time, own_time + results.horizon.get_interval(own_time))
         if scores[CONSENSUS].time > tolerated_time:
             subject = f"The server's model of {comparison.display_names.get(label, label)}"
             text = f"{subject} reaches the target in {format_time(own_time)}, before the average that is ranked"

@@ -10,6 +10,7 @@ from testbed.analysis.measures.failures.outages import get_host
 from testbed.analysis.measures.peer_selection import PLAN_METRIC, POLICY_METRIC, WAIT_METRIC
 from testbed.analysis.measures.retarget import find_subsampled
 from testbed.analysis.measures.run_status import describe_degraded_runs, describe_excluded_runs, get_display_status
+from testbed.analysis.measures.run_times import get_duration
 from testbed.analysis.measures.validity.delivery import (
     estimate_transfer_time,
     find_undelivered,
@@ -99,7 +100,9 @@ def check_delivery(comparison: Checked) -> Iterator[Caveat]:
 
 def _describe_undelivered(comparison: Checked, labels: tuple[str, ...]) -> Caveat:
     run = next(iter(comparison.results.specs.values()))
-    text = f"No model was delivered within {run.horizon.time:g} s ({name_algorithms(comparison, *labels)})"
+    text = (
+        f"No model was delivered within {get_duration(comparison.results):g} s ({name_algorithms(comparison, *labels)})"
+    )
     if size := get_model_size(comparison.results):
         time = estimate_transfer_time(run, size)
         if time >= 1:

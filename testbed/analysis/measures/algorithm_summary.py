@@ -104,7 +104,7 @@ class AlgorithmSummary(RestoresDefaults):
     cost: JobCost | None = field(default=None, metadata={"omit_default": True})
     """Median cost to the target or of the total steps; None if the experiment has neither prices nor total steps."""
     stopped_by: str = field(default="", metadata={"omit_default": True})
-    """The key, `horizon.rounds` or `horizon.samples`, that ended a run before it met the target; otherwise empty."""
+    """The key, such as `horizon.rounds`, that ended a run before it met the target; otherwise empty."""
     identical_to: str = field(default="", metadata={"omit_default": True})
     """Label of the first better-ranked algorithm that has the same evaluations in every seed; otherwise empty."""
 

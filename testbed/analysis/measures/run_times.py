@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Sequence
+
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.curves import (
     RUN_KEY,
 )
@@ -33,12 +37,26 @@ def get_time_limits(results: Results, horizon: float) -> dict[str, float]:
     return {label: early_ends.get(label, horizon) for label in results.algorithms}
 
 
-def get_time_resolution(results: Results, label: str) -> float:
-    """Return an algorithm's evaluation interval in seconds; 0 for programs, which report their own times."""
+def get_time_resolution(results: Results, label: str, time: float = 0.0) -> float:
+    """Return an algorithm's evaluation interval at `time`; 0 for programs, which report their own times."""
     if results.lacks_dataset:  # nothing is evaluated
         return 0.0
     runs = (run for (name, _), run in results.specs.items() if name == label and not run.algorithm.programs)
-    return max((run.horizon.evaluate_every for run in runs), default=0.0)
+    return max((run.horizon.get_interval(time) for run in runs), default=0.0)
+
+
+def get_lead_resolution(results: Results, ranked: Sequence[AlgorithmSummary]) -> float:
+    """Return the interval that a lead must exceed. One that grows is taken where the two fastest meet the target."""
+    time = max((row.time.value for row in ranked[:2] if math.isfinite(row.time.value)), default=0.0)
+    return max((get_time_resolution(results, label, time) for label, _ in results.specs), default=0.0)
+
+
+def get_duration(results: Results) -> float:
+    """Return the time limit in seconds, or the end of the last run if the file gives none."""
+    horizon = results.horizon
+    if horizon.open_end:
+        return max(results.ends.values(), default=horizon.time)
+    return horizon.time
 
 
 def compute_completion_times(results: Results) -> dict[str, float]:

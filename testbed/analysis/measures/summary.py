@@ -319,6 +319,11 @@ class Summary(RestoresDefaults):
         return any(caveat.kind == "untuned" for caveat in self.caveats)
 
     @property
+    def shows_speedups(self) -> bool:
+        """Whether outputs state speedups. They do not if a time to target may only be the end of its run."""
+        return not any(caveat.kind == "few evaluations" for caveat in self.caveats)
+
+    @property
     def learned_nothing(self) -> bool:
         """Whether no algorithm ends better than a trivial model, so that their order means nothing."""
         return any(caveat.kind == "learning" for caveat in self.caveats)

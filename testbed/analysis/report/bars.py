@@ -11,7 +11,7 @@ from testbed.analysis.measures.inference.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.measures.waiting.phases import PHASE_LABELS, PHASES
-from testbed.analysis.quantities import format_factor
+from testbed.analysis.quantities import format_factor, format_time
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, escape, get_line_styles
 from testbed.analysis.text.outcomes import format_speedup
 from testbed.record.results import Results
@@ -22,6 +22,8 @@ PHASE_OPACITY = dict(zip(PHASES, (1.0, 0.5, 0.15), strict=True))
 
 def plot_speedups(results: Results, summary: Summary) -> Chart | None:
     """Plot speedups with confidence intervals, fastest first. Return None if there is nothing to compare."""
+    if not summary.shows_speedups:
+        return None
     speedups = {row.algorithm: row.speedup for row in summary.ranked if row.speedup and row.speedup.bound != "<"}
     if not speedups.keys() - {summary.baseline} or not all(0 < item.factor < math.inf for item in speedups.values()):
         return None
@@ -43,7 +45,8 @@ def plot_speedups(results: Results, summary: Summary) -> Chart | None:
     if any(speedup.bound for speedup in speedups.values()):
         note += " Pale bars are lower bounds, because the baseline missed the target."
     if omitted := [names[result.algorithm] for result in summary.ranked if result.algorithm not in speedups]:
-        note += f" Not shown, as most seeds miss {summary.goal} within {summary.horizon:g} s: {', '.join(omitted)}."
+        limit = format_time(summary.horizon)
+        note += f" Not shown, as most seeds miss {summary.goal} within {limit}: {', '.join(omitted)}."
     return Chart("speedup", f"Speedup over {names[summary.baseline]} in time to {summary.goal}", figure, note)
 
 

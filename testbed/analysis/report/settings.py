@@ -20,6 +20,7 @@ from testbed.analysis.text.tuning import Trial, describe_tuning, read_trials
 from testbed.analysis.text.workload import describe_training
 from testbed.network.scaling import scale_event, scale_network
 from testbed.record.results import Results
+from testbed.spec.horizon import DOUBLING_PERIOD, GROWING
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 from testbed.spec.search_space import format_values
@@ -97,7 +98,10 @@ def _describe_horizon(run: RunSpec) -> Iterable[str]:
         yield f"at most {format_time(horizon.time)}"
         return
     interval = "" if run.algorithm.programs else f", evaluated every {format_time(horizon.evaluate_every)}"
-    yield f"target {METRICS[horizon.metric].format_target(horizon.target)} within {format_time(horizon.time)}{interval}"
+    if horizon.open_end == GROWING:
+        interval += f" at first, and later at up to {1 / DOUBLING_PERIOD:.0%} of the elapsed time"
+    limit = "" if horizon.open_end else f" within {format_time(horizon.time)}"
+    yield f"target {METRICS[horizon.metric].format_target(horizon.target)}{limit}{interval}"
     if horizon.evaluation == "adaptive":
         yield "adaptive evaluation: scores far from the target use a subsample of the test set"
     if horizon.sustain > 1:
@@ -107,7 +111,7 @@ def _describe_horizon(run: RunSpec) -> Iterable[str]:
     if run.max_rounds:
         yield f"runs end after round {run.max_rounds}"
     if run.max_samples:
-        yield f"runs end after {run.max_samples:,} samples"
+        yield f"runs end after {horizon.format_samples()}"
 
 
 def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric) -> Table:

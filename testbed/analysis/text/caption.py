@@ -260,7 +260,7 @@ def _list_rules(results: Results) -> list[str]:
     if run.max_rounds and not run.workload.parameters:
         rules["rounds"] = f"runs end after round {run.max_rounds}"
     if run.max_samples:
-        rules["samples"] = f"runs end after {run.max_samples:,} samples"
+        rules["samples"] = f"runs end after {run.horizon.format_samples()}"
     return list(rules.values())
 
 

@@ -214,7 +214,7 @@ def explain_speedup(results: Results | Comparison, leader: str, other: str) -> s
     """
     comparison = Comparison.of(results)
     costs, names = comparison.costs, comparison.display_names
-    if not {leader, other} <= costs.keys():
+    if not {leader, other} <= costs.keys() or not comparison.summary.shows_speedups:
         return ""
     time, other_time, samples, other_samples = (
         costs[label][quantity].value for quantity in ("time", "samples") for label in (leader, other)

@@ -203,7 +203,8 @@ def _describe_winners(summary: Summary) -> list[str]:
         return sentences
     if not followers:
         return []
-    follower = _describe_follower(followers[0], summary.winners[0], summary.is_untuned)
+    leader = summary.winners[0] if summary.shows_speedups else None
+    follower = _describe_follower(followers[0], leader, summary.is_untuned)
     return [follower, _describe_certainty(summary), _describe_interval(summary)]
 
 

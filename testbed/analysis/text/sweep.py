@@ -114,7 +114,9 @@ def format_sweep_rows(sweep: SweepSummary, winners_only: bool = False) -> list[l
         best = summary.winning_control or summary.algorithms[0]
         cells = [times.get(label, MISSING) for label in labels or [best.algorithm]]
         fastest = format_verdict(summary, MAX_TIED if sweep.winners_only else 0)
-        speedup = compute_speedup(*summary.ranked[:2]) if summary.winners and summary.ranked[1:] else None
+        speedup = None
+        if summary.winners and summary.ranked[1:] and summary.shows_speedups:
+            speedup = compute_speedup(*summary.ranked[:2])
         factor = f"{speedup.bound} {format_factor(speedup.factor, speedup.bound)}".strip() if speedup else MISSING
         interval = format_speedup_interval(*speedup.interval).strip() if speedup and speedup.interval else ""
         rows.append([*values.values(), *cells, fastest, factor, interval or MISSING])
@@ -222,7 +224,8 @@ def _list_lead_variants(summary: Summary) -> list[str]:
     if not slower or math.isinf(slower[0].time.value):
         variants = ["others rarely reach it" if slower else "others miss the target"]
     else:
-        lead = f"{format_time_ratio(fastest[0], slower[0])} ahead".lstrip()
+        ratio = format_time_ratio(fastest[0], slower[0]) if summary.shows_speedups else ""
+        lead = f"{ratio} ahead".lstrip()
         variants = [f"{lead} of {slower[0].algorithm}", lead]
     if summary.verdict is Verdict.UNCERTAIN and not summary.has_one_seed:  # the headline covers a single seed
         return [*(f"{text} (uncertain)" for text in variants), "uncertain"]

@@ -21,9 +21,8 @@ MIN_SAMPLES = 40
 
 
 def get_sample_times(horizon: Horizon) -> list[float]:
-    """Return evenly spaced sampling times from 0 to the horizon, at most one second apart."""
-    num_intervals = max(MIN_SAMPLES, math.ceil(horizon.time))
-    return [horizon.time * i / num_intervals for i in range(num_intervals + 1)]
+    """Return sampling times from 0 to the horizon. If the file gives `time`, they are at most one second apart."""
+    return horizon.list_sample_times(max(MIN_SAMPLES, math.ceil(horizon.time)))
 
 
 class UtilisationMeter:

@@ -19,7 +19,7 @@ from testbed.engines.emulated.status import report_status
 from testbed.network.model import Link
 from testbed.network.plan import Plan
 from testbed.node.process.journal import Journal
-from testbed.node.process.participant import LIMIT_REACHED
+from testbed.node.process.participant import LIMIT_REACHED, RETURNED
 from testbed.node.process.supervisor import get_isolation_margin
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import STOP_GRACE_PERIOD
@@ -29,6 +29,8 @@ HEARTBEATS_PER_RUN = 200
 """Minimum number of heartbeats, which distinguish a slow run from a hung one."""
 STOP_DELAY = 1.0
 """Seconds between announcing an early stop and stopping."""
+MAX_IDLE_TIME = 2.0
+"""Seconds without traffic after which no message is taken to be in flight."""
 HEARTBEAT_INTERVAL = 30.0
 """Maximum seconds between heartbeats of a real-time run."""
 
@@ -44,6 +46,9 @@ class RunSchedule:
         self._start, self._journal, self._tick = start, journal, tick
         self._end, self._real_time = run.horizon.time, ENGINES[run.engine].real_time
         self._last_capture_time = 0.0
+        self._num_training = len(run.network.workers)
+        self._last_activity = 0.0
+        self._idle_time = 0.0
         self._ports = PortRecorder(net, plan, journal, self.now)
 
     def now(self) -> float:
@@ -67,6 +72,7 @@ class RunSchedule:
                 self._sample(self._end)
                 break
             action(when)
+            self._stop_if_idle(participants, when)
         self._poll_until(participants, math.inf, STAGE_TIMEOUT)
         self._ports.require_shaping()
         if running := [child.name for child in participants.children if not child.finished]:
@@ -87,7 +93,7 @@ class RunSchedule:
         samples = zip(get_sample_times(horizon), repeat(self._sample))
         min_heartbeats = math.ceil(horizon.time / HEARTBEAT_INTERVAL) if self._real_time else 0
         num_heartbeats = max(HEARTBEATS_PER_RUN, min_heartbeats)
-        heartbeats = ((horizon.time * i / num_heartbeats, self._send_heartbeat) for i in range(num_heartbeats + 1))
+        heartbeats = zip(horizon.list_sample_times(num_heartbeats), repeat(self._send_heartbeat))
         return merge(changes, self._list_isolations(), snapshots, checks, samples, heartbeats, key=itemgetter(0))
 
     def _list_isolations(self) -> list[tuple[float, Callable[[float], None]]]:
@@ -113,6 +119,12 @@ class RunSchedule:
         if self._can_stop_at(end) and self._monitor.is_target_reached():
             self._schedule_stop(end, participants)
 
+    def _stop_if_idle(self, participants: Participants, when: float) -> None:
+        """End a run without a time limit once all workers have returned, and their last messages have arrived."""
+        end = when + STOP_GRACE_PERIOD
+        if self._idle_time > MAX_IDLE_TIME and self._can_stop_at(end):
+            self._schedule_stop(end, participants)
+
     def _can_stop_at(self, end: float) -> bool:
         """Return whether `end` precedes the horizon and no early stop is scheduled yet."""
         return end < self._end == self._run.horizon.time
@@ -133,6 +145,7 @@ class RunSchedule:
             if all_finished and deadline > self._end:
                 return
             reports = participants.read_reports(self._start + deadline)
+            self._num_training -= sum(report["state"] == RETURNED for report in reports)
             if any(report["state"] == LIMIT_REACHED for report in reports):
                 end = self.now() + (STOP_DELAY if self._real_time else STOP_GRACE_PERIOD)
                 if self._can_stop_at(end):
@@ -146,5 +159,9 @@ class RunSchedule:
 
     def _sample(self, when: float) -> None:
         lag = self.now() - when
+        sent_before = self.sent_bytes
         self._monitor.report_busiest_ports(self._ports.sample(when))
+        if self._num_training or self.sent_bytes != sent_before:
+            self._last_activity = when
+        self._idle_time = when - self._last_activity
         self._tick(lag)

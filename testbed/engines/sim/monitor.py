@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from testbed.api import Vector
@@ -24,6 +24,9 @@ class MonitoredBackend(InlineBackend):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self.num_samples = 0
+        self.round = 0
+        self.on_job: Callable[[], None] = lambda: None
+        """Called after each job."""
         self.busy_time = 0.0
         """Total virtual seconds of completed jobs."""
         self._job_start = 0.0
@@ -33,6 +36,9 @@ class MonitoredBackend(InlineBackend):
         self._job_start = self._loop.time()
         super().submit(job, model, offset, batch_size, steps, reset, lr)
 
+    def report_round(self, version: int) -> None:
+        self.round = version
+
     def add_busy_time(self, seconds: float) -> None:
         self.busy_time += seconds
 
@@ -40,6 +46,7 @@ class MonitoredBackend(InlineBackend):
         super().add_samples(samples)
         self.num_samples += samples
         self.busy_time += self._loop.time() - self._job_start
+        self.on_job()
 
 
 class PortMonitor:

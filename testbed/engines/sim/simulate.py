@@ -10,6 +10,7 @@ from functools import partial
 from heapq import merge
 from itertools import chain, repeat
 from operator import itemgetter
+from time import monotonic
 from typing import Any
 
 from testbed.api import Algorithm
@@ -35,6 +36,8 @@ from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import PAUSE, RunSpec
 from testbed.workload.objective import Objective
 
+REPORT_INTERVAL = 2.0
+"""Wall-clock seconds after which a finished job is reported, even if no sample is due."""
 SAMPLES_PER_RUN = 40
 """Number of intervals at which port counters are sampled and progress is reported."""
 MAX_IDLE_PORTS = 2000
@@ -57,7 +60,7 @@ class SimulationResult:
     """Total wire bytes sent over WAN links."""
     num_events: int = 0
     """Number of message arrivals."""
-    activity: dict[str, dict[str, Any]] = field(default_factory=dict)
+    activity: dict[str, Any] = field(default_factory=dict)
     """Worker and link activity, as fields of `testbed.record.progress.Progress`."""
     end_time: float = 0.0
     """The time at which the run ended, in seconds."""
@@ -98,7 +101,7 @@ def simulate(
         make_algorithm: Factory called for each node.
         objective: Model and data to train.
         on_snapshot: Callback for each model submitted for evaluation.
-        on_progress: Callback invoked at regular intervals of virtual time.
+        on_progress: Callback invoked at regular intervals of virtual time, and between them in a slow run.
         evaluate: Callback that evaluates the replicas, given the time and the total number of samples processed.
         finished: Predicate that stops the run early.
 
@@ -129,6 +132,8 @@ class _Simulation:
         """End time of the run, which early stopping may reduce."""
         self._loop = (PausableLoop if any(item.kind == PAUSE for item in run.failures) else SimLoop)(self._advance)
         self._workers: dict[str, MonitoredBackend] = {}
+        self._backends: list[MonitoredBackend] = []
+        self._next_report = 0.0
         self._recorded_ports: set[int] = set()
         self._sample_times: list[float] = []
         self._network: NetworkModel
@@ -164,6 +169,8 @@ class _Simulation:
             backend = MonitoredBackend(
                 self._objective, rank, self._counter, self._on_snapshot, self._run.compute.measured
             )
+            backend.on_job = self._report_if_due
+            self._backends.append(backend)
             if spec.role == "worker":
                 self._workers[spec.name] = backend
             node = NodeImpl(self._run, spec, participants, backend, self._results)
@@ -192,7 +199,7 @@ class _Simulation:
         if evaluate is not None:
             action = repeat(lambda due: evaluate(due, self._counter.samples))
             evaluations = zip(horizon.iter_eval_times(), action, strict=False)
-        times = (horizon.time * i / SAMPLES_PER_RUN for i in range(SAMPLES_PER_RUN + 1))
+        times = horizon.list_sample_times(SAMPLES_PER_RUN)
         sentinel = math.inf, self._sample
         return chain(merge(evaluations, zip(times, repeat(self._sample), strict=False), key=itemgetter(0)), [sentinel])
 
@@ -213,6 +220,9 @@ class _Simulation:
         if when is None:
             if not self._network.busy and self._is_deadlocked():
                 raise DeadlockError(self._format_deadlock())
+            if not self._network.busy and self._run.horizon.open_end:  # all workers have returned
+                self._request_stop()
+                horizon = self._end_time
             when = horizon
         elif when > horizon:
             when = horizon
@@ -268,11 +278,21 @@ class _Simulation:
         self._sample_times.append(now)
         self._results.sent_bytes = round(sum(sent[: 2 * len(self._run.network.links)]))
         self._results.num_events = sum(transport.num_received for transport in self._transports.values())
+        self._results.activity["fullest"] = self._network.sample_busiest_ports(now)
+        self._report(now)
+
+    def _report_if_due(self) -> None:
+        if monotonic() >= self._next_report and self._sample_times:
+            self._report(self._loop.time())
+
+    def _report(self, now: float) -> None:
+        self._next_report = monotonic() + REPORT_INTERVAL
         workers = self._workers.items()
-        self._results.activity = {
+        rounds = max(backend.round for backend in self._backends)
+        self._results.activity |= {
             "samples": {name: worker.num_samples for name, worker in workers},
             "computing": {name: round(worker.busy_time / now, 3) if now else 0.0 for name, worker in workers},
-            "fullest": self._network.sample_busiest_ports(now),
+            "fraction": self._run.horizon.get_progress(now, self._counter.samples, rounds),
         }
         self._on_progress(now, self._results)
 

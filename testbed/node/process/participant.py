@@ -34,6 +34,8 @@ from testbed.spec.run import RunSpec
 
 LIMIT_REACHED = "limit_reached"
 """State reported when the run reaches its round or sample limit."""
+RETURNED = "returned"
+"""State reported when a worker's role returns in a run without a time limit."""
 
 
 @dataclass(frozen=True)
@@ -127,6 +129,8 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes,
         await asyncio.sleep(node.start_time - loop.time())
         output.locate = lambda: Origin(placement.name, node.now())
         supervisor = NodeSupervisor(context.run, placement, node, make_transport, pipes.from_parent)
+        if context.run.horizon.open_end and placement.role == "worker":
+            supervisor.on_return = lambda: _report(pipes, placement, RETURNED)
         await supervisor.run()
         totals: dict[str, TcpStats] = {}
         for peer, stats in (item for transport in transports for item in transport.get_stats().items()):

@@ -43,6 +43,8 @@ class NodeSupervisor:
     ) -> None:  # fmt: skip
         self.node = node
         """The latest incarnation."""
+        self.on_return: Callable[[], None] = lambda: None
+        """Called when the node's role returns."""
         self._run, self._make_transport = run, make_transport
         self._outages = run.get_outages(placement.host)
         self._algorithm = make_algorithm(run.algorithm)
@@ -127,6 +129,7 @@ class NodeSupervisor:
 
     def _on_main_done(self, task: asyncio.Task[None]) -> None:
         self._fail(get_task_error(task))
+        self.on_return()
 
     def _fail(self, error: BaseException | None) -> None:
         is_shutdown = isinstance(error, PeerLostError) and self._timer.remaining < SHUTDOWN_GRACE

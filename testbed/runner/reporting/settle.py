@@ -30,6 +30,8 @@ def format_settle_advice(sweep: SweepSummary, arguments: Sequence[str], results:
     """
     if sweep.bandwidth_curves:
         return ""
+    if not all(summary.shows_speedups for _, summary in sweep.configs):  # a warning gives the interval
+        return ""
     options = []
     if value := _choose_interval(sweep):
         key = "horizon.evaluate_every"

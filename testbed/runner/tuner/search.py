@@ -229,7 +229,7 @@ def propose_grid(state: SearchState) -> Iterator[list[Trial]]:
     full = _build_grid(state, 1.0)
     ranked = {config.label for config in state.algorithms if not config.is_control}
     needed = 0 if tune.keep else min(tune.finalists or 0, len(ranked))  # kept algorithms need the whole horizon
-    fractions = HORIZON_FRACTIONS[:-1] if needed else ()
+    fractions = HORIZON_FRACTIONS[:-1] if needed and not horizon.is_open_ended else ()
     is_complete = bool(fractions) and not find_pending_trials(_list_runs(full), results)
     for fraction in (item for item in fractions if item * horizon.time >= MIN_EVALUATIONS * horizon.evaluate_every):
         runs = _list_runs(stage := _build_grid(state, fraction))
@@ -387,13 +387,13 @@ def _find_time_limits(state: SearchState) -> dict[str, float]:
     last_finalist = ranked[tune.finalists - 1] if tune.finalists and tune.finalists <= len(ranked) else math.inf
     factor = 1.0 if len(tune.seeds) % 2 else 2.0  # the median of an even number of times is the mean of two
     factor *= 1 if horizon.sustain == 1 else CONFIRMATION_FACTOR
-    margin = (horizon.sustain + 1) * horizon.evaluate_every
     limits = {}
     for label, time in best.items():
         if label not in experiment.always_advancing and time > last_finalist:
             time = last_finalist
         elif not state.uses_earlier_rule:
             time = _find_slowest_repeated(state.outcomes[label].values())
+        margin = (horizon.sustain + 1) * horizon.to_horizon().get_interval(factor * time)
         limits[label] = min(float(f"{factor * time + margin:.4g}"), horizon.time)
     return limits
 

@@ -61,6 +61,7 @@ def parse_experiment(
     name = {} if "name" in content else {"name": derive_name(path)}
     experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
     _report_issues(document, _iter_device_issues(experiment, engine or experiment.engine))
+    _report_issues(document, _iter_open_end_issues(experiment, engine or experiment.engine))
     _report_issues(document, without_dataset.iter_token_issues(experiment.compute, lacks_dataset))
     if not programs_only and not lacks_dataset:
         validate_document(document, lambda: _PROGRAM_SETTINGS.validate_python(experiment))
@@ -90,6 +91,24 @@ def _iter_device_issues(experiment: Experiment, engine: str) -> Iterator[Issue]:
     if experiment.tune or not ENGINES[engine].real_network:  # real hosts wait for the GPU, but they run no trials
         problem = "measured steps are CPU times, which omit the work of a GPU"
         yield ("compute", "step"), f"{problem}; give a duration or a device profile."
+
+
+def _iter_open_end_issues(experiment: Experiment, engine: str) -> Iterator[Issue]:
+    """Require `horizon.time` for what is scheduled up to it, or could keep a run from ending."""
+    if not experiment.horizon.is_open_ended:
+        return
+    events = experiment.network.events
+    needs_time = {
+        "programs": experiment.programs,
+        "recurring link events": any(event.kind != "moment" or "flap" in event.numbers for event in events),
+        "a link that stays down": any(event.cuts_links and "lasts" not in event.numbers for event in events),
+        "cross traffic": experiment.network.traffic,
+        "measured steps": experiment.compute and experiment.compute.step == MEASURED,
+        f"the {engine} engine": ENGINES[engine].real_time,
+        "tuning in real time": experiment.tune and ENGINES[experiment.tune.engine].real_time,
+    }
+    if causes := [cause for cause, applies in needs_time.items() if applies]:
+        yield ("horizon", "time"), f'is required with {causes[0]}; add e.g. "time: 1 h" as an upper limit.'
 
 
 def _iter_pricing_issues(experiment: Experiment) -> Iterator[Issue]:

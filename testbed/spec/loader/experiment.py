@@ -74,6 +74,8 @@ def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig
 @accepts(dict[str, FailureInput | list[FailureInput]])
 def _parse_failures(value: Any, info: ValidationInfo) -> Failures:
     topology, horizon = info.data.get("network"), info.data.get("horizon")
+    if value and horizon and horizon.is_open_ended:
+        raise field_error('they need a time limit, because a run may stall; add e.g. "time: 1 h" to horizon.')
     return parse_failures(value, Context.get(info).base_dir, topology and topology.network, horizon and horizon.time)
 
 
@@ -273,6 +275,20 @@ class Experiment(Section):
         if problem := Context.get(info).catalogue.find_metric_error(workload.to_workload(), metric):
             raise field_error(problem, "target")
         return horizon
+
+    @field_validator("horizon")
+    @classmethod
+    def _resolve_length(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+        if not {"network", "workload", "compute"} <= info.data.keys():
+            return horizon
+        if "time" in horizon.model_fields_set and not horizon.epochs:
+            return horizon
+        workers, workload = info.data["network"].network.workers, info.data["workload"]
+        epoch_size = Context.get(info).catalogue.count_samples(workload.data)
+        if horizon.epochs and not epoch_size:
+            raise field_error('the size of the dataset is unknown; use "samples".', "epochs")
+        compute = info.data["compute"].to_compute(workers, workload.batch)
+        return horizon.resolve(epoch_size, len(workers) * workload.batch, compute.step * min(compute.slowdown))
 
     @field_validator("horizon")
     @classmethod

@@ -168,7 +168,8 @@ def _check_late_schedules(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
     max_samples = max(run.horizon.samples or math.inf for run in runs)
     last_drop = max((samples for run in runs for samples, _ in run.workload.lr_drops), default=0)
     if last_drop > max_samples:
-        problem = f"the drop at {last_drop:,} samples has no effect within horizon.samples ({max_samples:,})"
+        key = runs[0].horizon.samples_key
+        problem = f"the drop at {last_drop:,} samples has no effect within {key} ({max_samples:,} samples)"
         yield _describe_unused(f"workload.lr_drops: {problem}", "make it earlier")
 
 

@@ -45,7 +45,10 @@ def find_option_caveats(runs: Iterable[RunSpec], catalogue: Catalogue) -> Iterat
 def _iter_warnings(run: RunSpec, catalogue: Catalogue) -> Iterator[str]:
     entry, num_workers = run.algorithm, len(run.network.workers)
     options = _build_options(entry, catalogue)
-    yield from options.iter_warnings(_build_settings(entry, run.workload, num_workers))
+    settings = _build_settings(entry, run.workload, num_workers)
+    if not run.is_timed:  # a timed run counts its rounds itself
+        settings = replace(settings, max_rounds=run.max_rounds)
+    yield from options.iter_warnings(settings)
     if entry.file and (cls := catalogue.lookup(entry).cls):
         yield from iter_override_warnings(cls)
     if entry.file and not issubclass(catalogue.lookup(entry).hparams, RoundOptions):

@@ -2,45 +2,49 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+import math
+from typing import Annotated, Any, Literal, Self
 
 from pydantic import (
     Field,
+    PrivateAttr,
     ValidationInfo,
     ValidatorFunctionWrapHandler,
     field_validator,
 )
+from pydantic_core import PydanticKnownError
 
-from testbed.spec.horizon import TIME_RTOL, Horizon
+from testbed.spec.horizon import FIXED, GROWING, MAX_EVALUATIONS, OPEN_TIME, TIME_RTOL, Horizon
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.sections.target import TargetKey
 
 MAX_DURATION = 9e9
 """Maximum run duration in seconds, limited by 64-bit nanosecond clocks."""
-MAX_EVALUATIONS = 10_000_000
-"""Maximum number of evaluations per run; more would take days."""
 DEFAULT_EVALUATIONS = 200
-_FROM_TIME = float("nan")
-"""Marks an omitted `evaluate_every`. A file cannot contain this object."""
+MIN_INTERVAL = 1e-3
+MAX_EPOCHS = 1_000_000
+_OMITTED = float("nan")
+"""Marks an omitted `time` or `evaluate_every`. A file cannot contain this object."""
 
 
 class HorizonSection(Section):
     """Stopping criteria and evaluation schedule."""
 
-    time: Annotated[Duration, Field(gt=0, examples=["120 s"])]
-    evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])] = Field(
-        default=_FROM_TIME, validate_default=True
-    )
-    """Interval between evaluations. Defaults to 1/200 of `time`."""
-    target: TargetKey
-    """Target test accuracy, or the target value of a named metric."""
-    until_target: bool = False
-    """Whether to stop shortly after reaching the target."""
     rounds: Annotated[int | None, Field(ge=1, examples=["3"])] = None
     """Maximum number of rounds, as counted by the algorithm."""
     samples: Annotated[int | None, Field(ge=1, examples=["600000"])] = None
     """Maximum number of samples, summed over all workers."""
+    epochs: Annotated[float | None, Field(gt=0, le=MAX_EPOCHS, examples=["64"])] = None
+    """The same limit, in multiples of the size of the training set."""
+    time: Annotated[Duration, Field(gt=0, examples=["120 s"])] = Field(default=_OMITTED, validate_default=True)
+    """Maximum duration. It is optional with `epochs`, `samples` or `rounds`."""
+    evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])] = Field(default=_OMITTED, validate_default=True)
+    """Interval between evaluations. Defaults to 1/200 of `time`, and grows with the elapsed time without it."""
+    target: TargetKey
+    """Target test accuracy, or the target value of a named metric."""
+    until_target: bool = False
+    """Whether to stop shortly after reaching the target."""
     score: Annotated[Literal["average", "consensus", "workers"], Field(examples=["average"])] = "consensus"
     """Model that is scored: the average of the workers' models for all methods, that average only for decentralised
     methods, or the models that are held."""
@@ -48,6 +52,14 @@ class HorizonSection(Section):
     """The number of consecutive evaluations that must meet the target."""
     evaluation: Annotated[Literal["full", "adaptive"], Field(examples=["adaptive"])] = "full"
     """Whether to use the whole test set every time, or only near the target and at the end."""
+    _open_end: str = PrivateAttr(default="")
+
+    @field_validator("epochs")
+    @classmethod
+    def _check_epochs(cls, epochs: float | None, info: ValidationInfo) -> float | None:
+        if epochs and info.data.get("samples"):
+            raise ValueError('cannot be combined with "samples"; remove one.')
+        return epochs
 
     @field_validator("time")
     @classmethod
@@ -56,13 +68,22 @@ class HorizonSection(Section):
             raise ValueError(f"must be at most {MAX_DURATION:g} s, got {time:g} s.")
         return time
 
+    @field_validator("time", mode="wrap")
+    @classmethod
+    def _allow_open_end(cls, value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
+        if value is not _OMITTED:
+            return handler(value)
+        if all(key in info.data and info.data[key] is None for key in ("rounds", "samples", "epochs")):
+            raise PydanticKnownError("missing")
+        return OPEN_TIME
+
     @field_validator("evaluate_every")
     @classmethod
     def _check_interval(cls, interval: float, info: ValidationInfo) -> float:
         time = info.data.get("time")
         if time is not None and interval > time:
             raise ValueError(f"must not exceed horizon.time ({time:g} s), got {interval:g} s.")
-        if time is not None and time > interval * MAX_EVALUATIONS:
+        if time is not None and time is not OPEN_TIME and time > interval * MAX_EVALUATIONS:
             problem = f"{interval:g} s gives more than {MAX_EVALUATIONS:,} evaluations in {time:g} s"
             raise ValueError(f"{problem}; use at least {time / MAX_EVALUATIONS:g} s.")
         return interval
@@ -70,7 +91,7 @@ class HorizonSection(Section):
     @field_validator("evaluate_every", mode="wrap")
     @classmethod
     def _derive_interval(cls, value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
-        if value is _FROM_TIME:
+        if value is _OMITTED:
             return info.data.get("time", 0.0) / DEFAULT_EVALUATIONS
         return handler(value)
 
@@ -83,7 +104,35 @@ class HorizonSection(Section):
             raise ValueError(f"{problem}; reduce it or evaluate_every.")
         return sustain
 
+    @property
+    def is_open_ended(self) -> bool:
+        """Whether the file omits `time`."""
+        return bool(self._open_end)
+
+    def resolve(self, epoch_size: int, step_size: int, step_time: float) -> Self:
+        """Convert `epochs` to `samples`, and choose the first evaluation interval if there is no `time`.
+
+        Args:
+            epoch_size: Number of training samples.
+            step_size: Samples in one step of all workers.
+            step_time: Seconds per step of the fastest worker.
+        """
+        section = self
+        if self.epochs:
+            section = self.model_copy(update={"samples": max(1, round(self.epochs * epoch_size))})
+        if "time" in self.model_fields_set:
+            return section
+        if "evaluate_every" in self.model_fields_set:
+            section = section.model_copy(update={"time": min(self.time, MAX_EVALUATIONS * self.evaluate_every)})
+            section._open_end = FIXED
+            return section
+        min_steps = min((section.samples or math.inf) / step_size, self.rounds or math.inf)
+        interval = max(MIN_INTERVAL, step_time, min_steps * step_time / DEFAULT_EVALUATIONS)
+        section = section.model_copy(update={"evaluate_every": min(self.evaluate_every, float(f"{interval:.2g}"))})
+        section._open_end = GROWING
+        return section
+
     def to_horizon(self) -> Horizon:
         """Convert the section to a `Horizon`."""
         metric, target = self.target
-        return Horizon(**{**dict(self), "metric": metric, "target": target})
+        return Horizon(**{**dict(self), "metric": metric, "target": target, "open_end": self._open_end})

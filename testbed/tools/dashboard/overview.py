@@ -22,6 +22,7 @@ from testbed.errors import UserError
 from testbed.listing import format_count
 from testbed.network.scaling import scale_network
 from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.progress_file import estimate_last_end
 from testbed.record.symlinks import SWEEP_FILES, is_inside
 from testbed.runner.reporting.axis_values import find_axis_values
 from testbed.runner.tuner.tuning_trials import TRIALS_DIR
@@ -369,7 +370,8 @@ def plot_thumbnail(title: str, runs: list[Run], data: PageData | None, labels: I
         start = find_log_start(summary, end)
     else:
         report = next(run.report for run in runs if run.report is not None)
-        metric, end, start = METRICS[report.metric], report.horizon, 0.0
+        metric, start = METRICS[report.metric], 0.0
+        end = estimate_last_end([run.report for run in runs if run.report is not None])
         targets = [spec.horizon.target] if (spec := read_first_spec(runs)) is not None else []
         metric = metric.as_reported() if spec and spec.algorithm.programs else metric
     title = ", ".join(filter(None, [capitalise(metric.label), title]))

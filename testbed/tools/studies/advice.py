@@ -244,6 +244,8 @@ def _plan(
     if stored is not None:  # runs that were stored with other defaults must resume
         earlier = read_spec_yaml(stored.with_name("spec.yaml").read_text()).horizon
         defaults |= {"evaluation": earlier.evaluation, "score": earlier.score}
+    if "epochs" in sections["horizon"]:
+        del defaults["samples"]
     horizon = {**defaults, **sections["horizon"], "until_target": True}
     common = {**sections, "tune": {**DEFAULT_TUNE, **sections.get("tune", {})}, "horizon": horizon, "seeds": SEEDS[:1]}
     untuned = {key: value for key, value in common.items() if key != "tune"}
@@ -326,11 +328,11 @@ def advise(
     for index, fraction in enumerate(HORIZON_FRACTIONS):
         progress.start_round(index)
         screening, fastest = compare(f"race-{index + 1}", {**untuned, "engine": "sim"}, candidates, fraction)
-        if len(fastest) >= min(SHORTLIST_SIZE, len(candidates)):
+        if len(fastest) >= min(SHORTLIST_SIZE, len(candidates)) or "time" not in untuned["horizon"]:
             break
     target = screening.summary.goal
     if not fastest:
-        raise UserError(f"no algorithm reaches {target} within the horizon; increase horizon.time")
+        raise UserError(f"no algorithm reaches {target} within the horizon; increase horizon.time or its other limits")
     best = fastest[:SHORTLIST_SIZE]
     announce(TUNING, best)
     _, fastest = compare("steps", {**common, "engine": "sim"}, best)
@@ -357,6 +359,8 @@ def _shorten_horizon(sweep: Sweep, fraction: float) -> Sweep:
     """Shorten the horizon of a single-experiment sweep, keeping at least ten evaluations."""
     (config,) = sweep.configs
     horizon = config.experiment.horizon
+    if horizon.is_open_ended:  # candidates are compared over equal times, and the length of this one is unknown
+        return sweep
     time = fraction * horizon.time
     interval = min(horizon.evaluate_every, time / 10)
     shorter = horizon.model_copy(update={"time": float(f"{time:.6g}"), "evaluate_every": float(f"{interval:.6g}")})

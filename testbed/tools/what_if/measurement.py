@@ -109,7 +109,7 @@ def shorten(experiment: Experiment, baseline: Results) -> Experiment:
     samples = math.ceil(fraction * metrics["samples"].to_numpy().max(initial=0))
     samples = max(samples, 2 * len(run.network.workers) * run.workload.batch_size)
     time = float(min(MAX_DURATION, max(run.horizon.time, math.ceil(MAX_SLOWDOWN * fraction * duration))))
-    limits = {"samples": samples, "time": time, "rounds": None, "until_target": False}
+    limits = {"samples": samples, "time": time, "rounds": None, "epochs": None, "until_target": False}
     horizon = experiment.horizon.model_copy(update={**limits, "evaluate_every": time, "sustain": 1})
     return experiment.model_copy(update={"horizon": horizon, "seeds": experiment.seeds[:1]})
 

@@ -32,7 +32,7 @@ def plot_speedups(results: Results | Comparison, baseline: str = "", width: floa
     comparison = Comparison.of(results, baseline)
     base, styles = comparison.baseline, get_styles(comparison.results)
     rows = [row for row in comparison.ranking.values() if not row.is_control or row.algorithm == base]
-    if len(rows) < 2 or all(math.isinf(row.time.value) for row in rows):
+    if len(rows) < 2 or all(math.isinf(row.time.value) for row in rows) or not comparison.summary.shows_speedups:
         return None
     factors = {row.algorithm: row.speedup for row in rows if row.algorithm != base}
     others, num_seeds = list(factors), max(row.num_seeds for row in rows)
