@@ -64,6 +64,8 @@ DIVERGENCE_PATTERN = re.compile(r"the loss is (nan|inf)|(numbers|values) that ar
 class Objective:
     """Loss function of a workload whose data is partitioned across workers."""
 
+    _trains_on_device = False
+
     def __init__(
         self, workload: Workload, workers: int, seed: int, sites: Sequence[int] = (), device: str = "cpu",
         locations: Locations = (),

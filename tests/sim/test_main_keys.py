@@ -37,7 +37,7 @@ SETTINGS = {
     "algorithms.sgd_momentum": ["algorithms.fedavg.sgd_momentum=0.5"],
     "algorithms.local_steps": ["algorithms.fedavg.local_steps=3"],
     "algorithms.graph": ["algorithms=[netmax]", "algorithms.netmax.graph=bipartite"],
-    "algorithms.period": ["algorithms=[netmax]", EVENT, "algorithms.netmax.period=0.5"],
+    "algorithms.period": ["algorithms=[netmax]", EVENT, "horizon.time=10 s", "algorithms.netmax.period=0.5"],
     "algorithms.max_seeds": ["algorithms=[fedavg, local]", "seeds=1..2", "algorithms.local.max_seeds=1"],
     "algorithms.tuned": ["algorithms=[fedavg, ssgd]", "algorithms=[fedavg: {tuned: true}, ssgd: {tuned: true}]"],
     "seeds": ["seeds=[2]"],

@@ -104,7 +104,7 @@ def _read_any_size(name: str, source: LazySource, indices: Array) -> tuple[Any, 
         if len(indices) % 2 == 0:
             raise
     inputs, target = read_batch(name, source, np.append(indices, indices[-1]))
-    if isinstance(target, list | tuple) or getattr(target, "ndim", 0):
+    if isinstance(target, list | tuple) or getattr(target, "ndim", 0) > 0:
         return inputs, target[:-1]
     return batch or (inputs, target)
 
