@@ -5,6 +5,7 @@ The file is replaced atomically about once per second, and retains the final sta
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import time
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 FILE = "progress.json"
 REPORT_INTERVAL = 1.0
 """Wall-clock seconds between reports while the state is unchanged."""
+DEAD_AFTER = 180.0
+"""Seconds without a report after which a process on another machine is presumed dead."""
 MAX_POINTS = 64
 """Maximum length of a curve. Longer curves are downsampled by a factor of two."""
 
@@ -47,15 +50,40 @@ class BatchProcess:
     """Unix time at which the batch started."""
     num_runs: int = field(metadata={"alias": "runs"})
     """Number of runs in the batch."""
+    namespace: str = ""
+    """Digest of the machine and the container in which `pid` is valid. Earlier versions recorded none."""
 
     @classmethod
     def from_pid(cls, pid: int, runs: int) -> BatchProcess:
         """Create the record for a process that is starting a batch now."""
-        return cls(pid, _read_start_ticks(pid), time.time(), runs)
+        return cls(pid, _read_start_ticks(pid), time.time(), runs, _identify_namespace())
 
     @property
     def is_alive(self) -> bool:
+        """Whether the process is seen to run on this machine."""
+        if self.namespace and not self.is_local:
+            return False
         return _read_start_ticks(self.pid) == self.start_ticks != -1
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the process is known to have started on this machine, and in this container."""
+        return self.namespace == _identify_namespace()
+
+    def may_be_running(self, last_report: float) -> bool:
+        """Return whether the process is alive. On another machine, the Unix time of its last report decides."""
+        if self.is_local:
+            return self.is_alive
+        return self.is_alive or time.time() - last_report < DEAD_AFTER
+
+
+def _identify_namespace() -> str:
+    """Return a digest that is equal for processes that see the same process IDs."""
+    try:
+        identity = Path("/proc/sys/kernel/random/boot_id").read_text() + os.readlink("/proc/self/ns/pid")
+    except OSError:  # macOS has no /proc
+        identity = os.uname().nodename
+    return hashlib.sha256(identity.encode()).hexdigest()[:16]
 
 
 def _read_start_ticks(pid: int) -> int:

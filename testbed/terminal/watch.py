@@ -127,7 +127,7 @@ def scan_commands(root: Path) -> list[CommandStatus]:
     for command, runs in by_command.items():
         # The configurations of a sweep are subdirectories of the experiment directory.
         experiment = Path(os.path.commonpath([run.path.parents[1] for _, run in runs]))
-        alive = command.is_alive
+        alive = command.may_be_running(max(report.updated_at for report, _ in runs))
         orphaned = [not alive and report.progress.state not in FINAL_STATES and not run.done for report, run in runs]
         reports = [_mark_killed(report) if dead else report for (report, _), dead in zip(runs, orphaned, strict=True)]
         all_ended = sum(report.progress.state in FINAL_STATES for report in reports) == command.num_runs
@@ -139,4 +139,7 @@ def scan_commands(root: Path) -> list[CommandStatus]:
 
 def _mark_killed(report: Report) -> Report:
     detail = f"killed: process {report.owner.pid} no longer exists"
+    if not report.owner.is_local:
+        silence = format_duration(time.time() - report.updated_at)
+        detail = f"presumably killed: no report for {silence}, and its process is not on this machine"
     return replace(report, progress=replace(report.progress, state="failed", detail=detail))

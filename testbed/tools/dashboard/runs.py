@@ -14,7 +14,7 @@ from testbed.analysis.measures.run_status import get_display_status
 from testbed.analysis.quantities import format_duration
 from testbed.errors import UserError
 from testbed.record.annotations.selection import read_selection
-from testbed.record.progress_file import FILE, BatchProcess, Report, read_report
+from testbed.record.progress_file import DEAD_AFTER, FILE, BatchProcess, Report, read_report
 from testbed.record.run_dir import RunDir, find_run_dirs
 from testbed.record.superseded import get_rerun_path
 from testbed.record.symlinks import ExternalLinkError, check_symlinks
@@ -25,8 +25,6 @@ from testbed.terminal.watch import CommandStatus
 
 STALE_AFTER = 10.0
 """Seconds without a progress report after which the time of the last update is shown."""
-DEAD_AFTER = 180.0
-"""Seconds without a progress report after which a run is presumed dead, as its engine would have stopped it."""
 _STAGE_NAME = re.compile(r"(advice-.+)-(race|steps|proof)(?:-(\d+))?(?:-sim)?")
 _STAGES = {"race": "screening", "steps": "tuning", "proof": "validation"}
 
@@ -244,8 +242,7 @@ def describe_active_commands(runs: Collection[Run]) -> Iterator[str]:
         is_followed = any(other.started_at > command.started_at for other in reports)
         if is_followed and all(report.progress.state in FINAL_STATES for report in group):
             continue  # its other runs have been replaced
-        report_age = time.time() - max(report.updated_at for report in group)
-        alive = command.is_alive or report_age < DEAD_AFTER
+        alive = command.may_be_running(max(report.updated_at for report in group))
         status = CommandStatus("", command, tuple(group), alive, time.time() - command.started_at)
         if status.active:
             yield status.describe()

@@ -69,6 +69,7 @@ def test_final_evaluation_replaces_point_at_same_time(tmp_path: Path) -> None:
 def test_stored_keys_are_stable(tmp_path: Path) -> None:
     report = Report(Progress("fedavg", 1, "done", dead=[]), [], 60.0, "accuracy", BatchProcess(1, 2, 3.0, 4), 5.0, 6.0)
     stored = serialise(report)
+    assert stored["command"].pop("namespace") == ""  # earlier versions did not write it
     assert stored["command"] == {"process": 1, "born": 2, "began": 3.0, "runs": 4}
     assert (stored["written"], stored["left"]) == (5.0, 6.0)
     (tmp_path / FILE).write_text(json.dumps(stored))

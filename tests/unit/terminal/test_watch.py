@@ -118,6 +118,16 @@ def test_detects_killed_command(tmp_path: Path) -> None:
     assert line.startswith("demo: ssgd seed 2: failed") and f"process {process.pid} no longer exists" in line
 
 
+@pytest.mark.parametrize(("age", "state"), [(5, "training"), (600, "failed")])
+@pytest.mark.parametrize("pid", [1, 2**22 + 1])  # this machine has the first, and cannot have the second
+def test_age_of_report_decides_for_another_machine(tmp_path: Path, pid: int, age: int, state: str) -> None:
+    command = replace(BatchProcess.from_pid(pid, runs=1), namespace="another machine")
+    report = Report(Progress("ssgd", 1, "training"), [], 120.0, "accuracy", command, time.time() - age)
+    (start_run(tmp_path).path / FILE).write_text(json.dumps(serialise(report)))
+    (status,) = scan_commands(tmp_path)
+    assert [run.state for run in status.progress] == [state]
+
+
 def test_waits_for_first_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The run starts between the first two polls and is then interrupted, which does not count as a failure."""
     directory = start_run(tmp_path)

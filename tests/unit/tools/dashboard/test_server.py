@@ -89,7 +89,7 @@ def test_shows_live_progress_then_report(results: Path, base_url: str) -> None:
 
 def test_marks_killed_run_as_not_responding(results: Path, base_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     folders = [start_run(results, Progress("ssgd", 1, "training")), start_run(results, Progress("fedavg", 1, "done"))]
-    monkeypatch.setattr(BatchProcess, "is_alive", False)  # as for a process in another container
+    monkeypatch.setattr(BatchProcess, "is_local", False)  # as for a process in another container
     assert "not responding" not in read(base_url)
     for directory in folders:
         report = json.loads((directory.path / FILE).read_text())
