@@ -11,15 +11,16 @@ import os
 import re
 import shutil
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
 from testbed.atomic_write import write_atomically
-from testbed.locks import lock_file
+from testbed.locks import acquire_lock, lock_file
 from testbed.paths import get_cache_dir
 
 _leases: dict[Path, IO[bytes]] = {}
-"""A shared lock on each mirror that this process uses, which lasts until it exits."""
+"""A shared lock on each mirror that this process uses, which lasts until `release_mirrors`."""
 
 
 class Mirror:
@@ -49,16 +50,22 @@ class Mirror:
                 _update_entry(entry, links.get(entry), is_idle)
 
     def _acquire_lease(self) -> bool:
-        """Mark the mirror as in use, and return whether no other process is using it."""
+        """Mark the mirror as in use, and return whether it is certain that no other process is using it."""
         if self._root not in _leases:
             _leases[self._root] = self._root.with_suffix(".lease").open("a+b")
         try:
-            fcntl.flock(_leases[self._root], fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return acquire_lock(_leases[self._root], fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             return False
         finally:
-            fcntl.flock(_leases[self._root], fcntl.LOCK_SH)
-        return True
+            acquire_lock(_leases[self._root], fcntl.LOCK_SH)
+
+
+def release_mirrors() -> None:
+    """Mark the mirrors as no longer used by this process."""
+    for lease in _leases.values():
+        lease.close()
+    _leases.clear()
 
 
 def _update_entry(entry: Path, target: Path | None, is_idle: bool) -> None:
@@ -66,7 +73,7 @@ def _update_entry(entry: Path, target: Path | None, is_idle: bool) -> None:
     has_copy = target is not None and os.path.exists(target)
     if entry.is_symlink():
         if not has_copy:
-            entry.unlink()
+            entry.unlink(missing_ok=True)
         return
     if entry.exists():  # a run wrote it
         is_download = target is not None and not has_copy
@@ -77,7 +84,8 @@ def _update_entry(entry: Path, target: Path | None, is_idle: bool) -> None:
         else:
             entry.unlink()
     if target is not None and has_copy:
-        entry.symlink_to(target)
+        with suppress(FileExistsError):  # without locks, another worker may have been faster
+            entry.symlink_to(target)
 
 
 def restore_client_paths(text: str) -> str:

@@ -64,12 +64,16 @@ def _find_orphans() -> Iterator[Orphan]:
 def _find_superseded(results: Path) -> Iterator[Orphan]:
     """Yield superseded runs and unfinished reruns while holding the corresponding experiment lock."""
     from testbed.engines.host.cleanup import Orphan
+    from testbed.locks import supports_locks
     from testbed.record.run_dir import DirectoryLockedError, RunDir, find_run_dirs, lock_experiment
     from testbed.record.superseded import find_superseded, is_rerun
 
     if not results.is_dir():
         raise UserError(f"{results}: no such directory; specify the results directory with --results")
     for path in [*find_superseded(results), *filter(is_rerun, find_run_dirs(results, reruns=True))]:
+        if is_rerun(path) and not supports_locks(path.parent):
+            typer.echo(f"skipped {path}: it may be running, and its file system does not support locks", err=True)
+            continue
         with ExitStack() as locks:
             try:
                 if experiment := next((root for root in path.resolve().parents if (root / ".lock").is_file()), None):

@@ -14,7 +14,7 @@ from testbed.api import Vector
 from testbed.atomic_write import replace_atomically, write_atomically
 from testbed.compute.replicas import Replicas
 from testbed.compute.snapshot import Snapshot
-from testbed.locks import lock_file
+from testbed.locks import lock_run_file
 from testbed.record.json_file import read_json
 from testbed.record.saved_model import MODEL_FILE, MODEL_INFO_FILE
 from testbed.record.tables import MEAN
@@ -54,7 +54,7 @@ class FinalModel:
         import torch
 
         (node, time, version), model, trained = self._latest
-        with lock_file(self._run_dir / "spec.yaml"):
+        with lock_run_file(self._run_dir / "spec.yaml"):
             stored = read_json(self._run_dir / MODEL_INFO_FILE)
             if stored and _rank(stored["node"], stored["time"], stored["version"]) >= _rank(node, time, version):
                 return

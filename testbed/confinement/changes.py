@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from testbed.locks import lock_file
+from testbed.locks import lock_file, supports_locks
 
 _STORAGE_PREFIX = "testbed-overlay-"
 _LOCK = "lock"
@@ -84,7 +84,8 @@ def create_storage() -> Iterator[Path]:
             (scratch / "new").rename(scratch / _LOCK)  # so that no other command finds it unlocked
             for lock in scratch.parent.glob(f"{_STORAGE_PREFIX}*/{_LOCK}"):
                 with suppress(OSError):  # in use
-                    if lock.parent != scratch and lock.parent.lstat().st_uid == os.geteuid():
+                    is_own = lock.parent.lstat().st_uid == os.geteuid()
+                    if lock.parent != scratch and is_own and supports_locks(scratch):
                         lock_file(lock, blocking=False).close()
                         remove_storage(lock.parent)
             yield scratch

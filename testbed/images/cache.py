@@ -21,7 +21,7 @@ from typing import IO
 from testbed.images.archive import ImageArchive
 from testbed.images.errors import ImageError
 from testbed.images.layers import CHUNK_SIZE, Readable, apply_layer
-from testbed.locks import lock_file
+from testbed.locks import lock_file, supports_locks
 from testbed.paths import get_cache_dir
 
 ProgressCallback = Callable[[float], None]
@@ -67,6 +67,8 @@ def unpack(image: ImageArchive, name: str, progress: ProgressCallback) -> None:
 def find_partial_images() -> Iterator[Path]:
     """Yield orphaned staging directories. Each directory stays locked until the iterator advances."""
     for staging in (get_cache_dir() / "images").glob("*.part"):
+        if not supports_locks(staging.parent):  # it may be in use
+            return
         with suppress(BlockingIOError), lock_file(staging.with_suffix(".lock"), blocking=False):
             yield staging
 

@@ -65,6 +65,7 @@ from testbed.record.revisions import FLOW_MODEL, PARSER
 from testbed.record.stored_spec import StoredSpec, hash_spec
 from testbed.record.superseded import is_rerun, supersede
 from testbed.record.tables import TABLES
+from testbed.slurm import EXAMPLE_COMMAND, is_in_job
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.spec.user_files import build_manifest
@@ -97,6 +98,8 @@ def lock_experiment(root: Path) -> Iterator[None]:
         lock = lock_file(root / LOCK_FILE, blocking=False)
     except BlockingIOError:
         hint = "wait for it, or use another --results directory"
+        if is_in_job():
+            hint += f". Slurm tasks cannot share an experiment, but one command can use them all: {EXAMPLE_COMMAND}"
         raise DirectoryLockedError(f"{root} is in use by another command; {hint}") from None
     except OSError as error:
         if error.errno in DISK_FULL:

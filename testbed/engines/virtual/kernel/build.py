@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeAlias
+from typing import IO, TypeAlias
 
 from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
@@ -36,6 +36,7 @@ from testbed.engines.virtual.kernel.recipe import (
     require_platform,
     require_tools,
 )
+from testbed.locks import acquire_lock
 from testbed.paths import SETUP_COMMAND, get_cache_dir
 
 # Arguments: stage, objects compiled, objects expected (the number varies slightly between releases).
@@ -141,7 +142,7 @@ def lock_build(progress: ProgressCallback) -> Iterator[int]:
         raise KernelError(cause, "set XDG_CACHE_HOME to another directory") from None
     with lock:
         deadline = time.monotonic() + LOCK_TIMEOUT
-        while not _try_lock(lock.fileno()):
+        while not _try_lock(lock):
             if time.monotonic() > deadline:
                 raise KernelError(f"another kernel build has held {path} for {LOCK_TIMEOUT:g} s", "stop it and retry")
             progress("waiting for another build", 0, EXPECTED_OBJECTS)
@@ -149,9 +150,9 @@ def lock_build(progress: ProgressCallback) -> Iterator[int]:
         yield lock.fileno()
 
 
-def _try_lock(fd: int) -> bool:
+def _try_lock(file: IO[str]) -> bool:
     with suppress(BlockingIOError):
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        acquire_lock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         return True
     return False
 
