@@ -53,8 +53,11 @@ class Launch:
         token = os.fsencode(os.environ.get(TOKEN_VARIABLE, ""))
         tls_dir = _read_tls_dir()
         if not token and tls_dir is None:
-            hint = 'set it to the same secret on every machine, such as the output of "openssl rand -hex 16"'
-            raise UserError(f"the hosts engine needs {TOKEN_VARIABLE} in the environment; {hint}")
+            raise UserError(
+                f"the hosts engine needs {TLS_VARIABLE} or {TOKEN_VARIABLE} in the environment, as on the other hosts; "
+                f"set {TLS_VARIABLE} to the directory of the certificates ({GUIDE}), or, for clear text, "
+                f'{TOKEN_VARIABLE} to the same secret on every machine, such as the output of "openssl rand -hex 16"'
+            )
         world_size = _read_integer("WORLD_SIZE", 1, 10_000)
         rank = _read_integer("RANK", 0, world_size - 1)
         port = _read_integer("MASTER_PORT", 1, 65_534) + 1

@@ -11,10 +11,12 @@ import socket
 import struct
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from pathlib import Path
 
 from testbed.engines.hosts.profile import Profile
 from testbed.network.model import Tcp
 from testbed.node.wire.tcp_transport import SocketOptionError, configure_socket
+from testbed.slurm import is_in_job
 
 PROBE_TIMEOUT = 10.0
 """Seconds for all connections to one host. They allow for three lost SYN packets."""
@@ -30,13 +32,25 @@ def open_ports(profile: Profile, address: str, sockets: ExitStack) -> str:
             with socket.socket() as sock:
                 configure_socket(sock, Tcp(congestion))
     except SocketOptionError as error:
-        return f"{error}; add it to net.ipv4.tcp_allowed_congestion_control, or change network.tcp.congestion"
+        return f"{error}; {_suggest_congestion_control()}"
     for port in profile.ports:
         try:
             sockets.enter_context(socket.create_server((address, port), backlog=socket.SOMAXCONN))
         except OSError as error:
-            return f"it cannot listen on port {port} ({os.strerror(error.errno or 0)}); free that port"
+            action = "free that port"
+            if is_in_job():
+                action += ", or keep other jobs off these nodes with sbatch --exclusive"
+            return f"it cannot listen on port {port} ({os.strerror(error.errno or 0)}); {action}"
     return ""
+
+
+def _suggest_congestion_control() -> str:
+    try:
+        allowed = Path("/proc/sys/net/ipv4/tcp_allowed_congestion_control").read_text().split()
+    except OSError:
+        allowed = ["reno"]  # every user may choose it
+    as_root = "have root load it and add it to net.ipv4.tcp_allowed_congestion_control"
+    return f"set network.tcp.congestion to {' or '.join(allowed)}, or {as_root}"
 
 
 def probe_hosts(targets: Mapping[str, tuple[str, Sequence[int]]]) -> dict[str, float | str]:

@@ -73,7 +73,7 @@ class Credentials:
             context.rank = peer
             path = self._directory / f"{peer}.crt"
             try:
-                context.certificate = ssl.PEM_cert_to_DER_cert(path.read_text().strip())
+                context.certificate = _read_certificate(path)
                 context.load_verify_locations(cadata=context.certificate)
             except (OSError, ValueError):
                 raise UserError(f"{TLS_VARIABLE}: {path} is not a readable PEM certificate; copy it again") from None
@@ -136,6 +136,14 @@ class Credentials:
             raise TlsError(f"it does not use TLS; set {TLS_VARIABLE} on every machine") from None
         sock.settimeout(HANDSHAKE_TIMEOUT)
         return self._listener.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
+
+
+def _read_certificate(path: Path) -> bytes:
+    """Return the first certificate of a PEM file in DER format. Text may precede it, and its issuers may follow."""
+    text = path.read_text(errors="replace")
+    start = text.index(ssl.PEM_HEADER)
+    end = text.index(ssl.PEM_FOOTER, start) + len(ssl.PEM_FOOTER)
+    return ssl.PEM_cert_to_DER_cert(text[start:end])
 
 
 def load_credentials(launch: Launch) -> Credentials | None:

@@ -53,6 +53,8 @@ def configure_socket(sock: socket.socket, tcp: Tcp) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_SYNCNT, MAX_SYN_RETRIES)  # also applies to SYN-ACKs of a listener
     try:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, requested)
+    except PermissionError as error:
+        raise SocketOptionError(f"congestion control {tcp.congestion!r} is not allowed for ordinary users") from error
     except OSError as error:
         raise SocketOptionError(f"the kernel does not support congestion control {tcp.congestion!r}") from error
     actual = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0")

@@ -99,7 +99,7 @@ def test_launch_is_read_from_the_environment(environment):
 @pytest.mark.parametrize("name", [*LAUNCHER_VARIABLES, "TESTBED_TOKEN"])
 def test_missing_variable_is_named(environment, name):
     environment.delenv(name)
-    with pytest.raises(UserError, match=f"needs {name} in the environment"):
+    with pytest.raises(UserError, match=f"needs (TESTBED_TLS or )?{name} in the environment"):
         Launch.from_environment()
 
 

@@ -19,7 +19,7 @@ from testbed.engines.hosts.tls import Credentials, load_credentials
 from testbed.errors import UserError
 from testbed.network.model import Tcp
 from testbed.node.wire.wire_format import pack
-from tests.support.certificates import create_certificates, create_pair, expire
+from tests.support.certificates import create_certificates, create_pair, expire, run_openssl
 from tests.support.host_lab import wait_until
 
 pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
@@ -59,6 +59,23 @@ def listen(directory):
 def join(coordinator, directory):
     launch = Launch(1, 3, "127.0.0.1", coordinator._listener.getsockname()[1], b"secret", directory)
     return connect(launch, AgentConfig(Profile("one"), "", 0, 30.0, 60.0), load_credentials(launch))
+
+
+def test_certificate_may_have_a_header_and_a_chain(directories):
+    own = directories[1]
+    run_openssl(own, "req -x509 -newkey ed25519 -nodes -subj /CN=authority -keyout ca.key -out ca.crt")
+    run_openssl(own, "req -new -key 1.key -subj /CN=rank1 -out request")
+    run_openssl(own, "x509 -req -in request -CA ca.crt -CAkey ca.key -set_serial 1 -text -out leaf")
+    for directory in directories:
+        (directory / "1.crt").write_text("Zürich\n" + (own / "leaf").read_text() + (own / "ca.crt").read_text())
+    with listen(directories[0]) as coordinator, closing(join(coordinator, own)) as link:
+        assert link._socket.version() == "TLSv1.3"
+
+
+def test_host_without_credentials_hears_of_both_kinds(monkeypatch):
+    monkeypatch.setattr("os.environ", {"RANK": "1", "WORLD_SIZE": "2", "MASTER_ADDR": "localhost", "MASTER_PORT": "1"})
+    with pytest.raises(UserError, match="needs TESTBED_TLS or TESTBED_TOKEN"):
+        Launch.from_environment()
 
 
 def test_agent_joins_at_the_second_address_and_sends_a_large_message(directories, monkeypatch):

@@ -23,3 +23,13 @@ def test_the_requested_congestion_control_is_used_or_refused():
         assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, 16).rstrip(b"\0") == b"reno"
         with pytest.raises(SocketOptionError, match="does not support congestion control 'absent'"):
             configure_socket(sock, Tcp("absent"))
+
+
+def test_forbidden_congestion_control_is_not_called_unsupported() -> None:
+    class Unprivileged(socket.socket):
+        def setsockopt(self, level, option, value):
+            if option == socket.TCP_CONGESTION:
+                raise PermissionError
+
+    with Unprivileged() as sock, pytest.raises(SocketOptionError, match="'cubic' is not allowed for ordinary users"):
+        configure_socket(sock, Tcp("cubic"))
