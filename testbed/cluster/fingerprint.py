@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import platform
 import sys
 import sysconfig
 from collections.abc import Mapping, Sequence
@@ -13,14 +14,14 @@ from pathlib import Path
 from typing import TypeAlias
 
 from testbed.atomic_write import write_atomically
-from testbed.compute.determinism import NATIVE, PORTABLE, describe_arithmetic
-from testbed.compute.numerics_fingerprint import compute_numerics_fingerprint
-from testbed.engines.inputs import get_arithmetic
+from testbed.compute.determinism import NATIVE, PORTABLE
+from testbed.compute.numerics_fingerprint import NUMPY, compute_numerics_fingerprint
 from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.builtin_algorithms import HELPER_MODULES
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import AlgorithmConfig, RunSpec
+from testbed.workload.backends.base import needs_torch
 
 Fingerprint: TypeAlias = Mapping[str, str]
 """Versions and digests, keyed by display name."""
@@ -28,10 +29,10 @@ MISSING = "missing"
 NUMERICS_KEY = "the CPU numerics digest"
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _KERNEL = "the guest kernel"
-_NATIVE_NUMERICS = "PyTorch's arithmetic"
+_ARCHITECTURE = "the architecture"
 _HINTS = {
-    _NATIVE_NUMERICS: 'results would depend on the machine, so set "torch: {arithmetic: portable}"',
-    NUMERICS_KEY: "results would depend on the machine, so use machines with the same CPU type",
+    _ARCHITECTURE: "their runs cannot be pooled, so use machines with the same architecture",
+    NUMERICS_KEY: "results would depend on the machine, so use machines with the same CPU type (Slurm's --constraint)",
     _KERNEL: "build both with the same compiler, or copy one and set TESTBED_KERNEL to its path",
 }
 
@@ -54,8 +55,12 @@ class Scope:
             tuple(sorted({run.algorithm.name for run in runs if not run.algorithm.file})),
             any(ENGINES[run.engine].needs_kernel for run in runs),
             any(run.network.forwarding == "sdn" for run in runs),
-            tuple(sorted({get_arithmetic(run) for run in runs if run.torch.device == "cpu"})),
+            tuple(sorted({_get_arithmetic(run) for run in runs if run.torch.device == "cpu"})),
         )
+
+
+def _get_arithmetic(run: RunSpec) -> str:
+    return run.torch.arithmetic if needs_torch(run) else NUMPY
 
 
 def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
@@ -70,8 +75,10 @@ def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
         result["torch"] = result["torch"].partition("+")[0]  # any build of this version
     if PORTABLE in scope.cpu_arithmetic:
         result[NUMERICS_KEY] = _read_numerics(PORTABLE, software)
-    if NATIVE in scope.cpu_arithmetic:
-        result[_NATIVE_NUMERICS] = f"{describe_arithmetic(NATIVE)} ({_read_numerics(NATIVE, software)})"
+    elif NUMPY in scope.cpu_arithmetic:
+        result[NUMERICS_KEY] = _read_numerics(NUMPY, software)
+    if NATIVE in scope.cpu_arithmetic:  # such runs are pooled across types of CPU
+        result[_ARCHITECTURE] = platform.machine()
     if not scope.needs_sdn:
         del result["os-ken"]
     if scope.needs_kernel:
@@ -92,7 +99,8 @@ def _read_numerics(arithmetic: str, software: Fingerprint) -> str:
         installed_at = os.stat(sysconfig.get_path("platlib")).st_mtime_ns  # a version may have several builds
     except OSError:
         return compute_numerics_fingerprint(arithmetic)
-    key = (boot_id, sys.executable, installed_at, software, sorted(os.environ.items()), arithmetic)
+    variables = [(name, value) for name, value in sorted(os.environ.items()) if not name.startswith("SLURM")]
+    key = (boot_id, sys.executable, installed_at, software, variables, arithmetic)
     cached = get_cache_dir() / "numerics" / hashlib.sha256(repr(key).encode()).hexdigest()[:32]
     with suppress(OSError):
         return cached.read_text()

@@ -48,7 +48,7 @@ def get_instruction_set(arithmetic: str = PORTABLE) -> str:
 
 
 def describe_arithmetic(arithmetic: str) -> str:
-    """Return a name that differs between machines or settings whose results must not be pooled."""
+    """Return a name that differs between machines or settings whose results are rounded differently."""
     name = get_instruction_set(arithmetic)
     vendor = _read_cpu_field("vendor_id") or "this architecture"
     return f"native {name} on {vendor}" if arithmetic == NATIVE and platform.machine() == "x86_64" else name

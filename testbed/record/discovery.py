@@ -13,6 +13,7 @@ import pyarrow.parquet as pq
 from testbed.network.model import Network, Tcp
 from testbed.record.json_file import read_json
 from testbed.record.longer_horizon import extend_horizon
+from testbed.record.provenance.cpu_types import get_cpu_type
 from testbed.record.provenance.pooling import find_unpoolable, list_pooling_warnings
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import METRIC_TABLES, get_schema
@@ -81,6 +82,15 @@ def relabel_unpoolable(runs: Sequence[StoredRun]) -> tuple[str, ...]:
             run.label, _ = relabelled[key]
             run.spec = replace(run.spec, algorithm=replace(run.spec.algorithm, label=run.label))
     return list_pooling_warnings(finished, relabelled)
+
+
+def list_cpu_types(runs: Sequence[StoredRun]) -> tuple[str, ...]:
+    """Return the types of CPU across which finished runs are pooled."""
+    types = set()
+    for run in runs:
+        if run.done and run.spec is not None:
+            types.add(get_cpu_type(run.run_dir.read_provenance(run.spec), run.spec))
+    return tuple(sorted(types - {""}))
 
 
 def _extend_horizons(runs: Sequence[StoredRun]) -> None:

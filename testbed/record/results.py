@@ -27,7 +27,7 @@ from testbed.record.annotations.seed_plan import SeedPlan, read_seed_plan
 from testbed.record.annotations.selection import Selection, describe_omitted, read_selection
 from testbed.record.annotations.tuned_entries import mark_tuned_entries
 from testbed.record.caveat import Caveat, read_caveats
-from testbed.record.discovery import StoredRun, apply_observations, read_table, relabel_unpoolable
+from testbed.record.discovery import StoredRun, apply_observations, list_cpu_types, read_table, relabel_unpoolable
 from testbed.record.pickling import RestoresDefaults
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import check_symlinks
@@ -100,6 +100,8 @@ class Results(RestoresDefaults):
     """The user's prices and the total steps, if the experiment specifies them."""
     settings_caveats: tuple[Caveat, ...] = ()
     """What the checks of the experiment's settings found before the runs."""
+    cpu_types: tuple[str, ...] = ()
+    """The types of CPU on which runs with native arithmetic were computed."""
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -267,7 +269,8 @@ def load_results(
     return Results(
         experiment, runs, specs=specs, calibration=calibration, calibration_doubt=mismatch, unlike=warnings,
         power=read_power(root), scale_errors=read_scale_errors(root), stopping_rule=plan.rule,
-        pricing=read_pricing(root), settings_caveats=read_caveats(root), **frames,
+        pricing=read_pricing(root), settings_caveats=read_caveats(root), cpu_types=list_cpu_types(stored_runs),
+        **frames,
     )  # fmt: skip
 
 

@@ -19,6 +19,7 @@ from testbed.engines.registry import create_engine
 from testbed.errors import DISK_FULL, DiskFullError, UserError, convert_write_errors
 from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
+from testbed.record.provenance.cpu_types import accept_worker_cpus
 from testbed.record.run_dir import RunDir, find_run_dirs, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
 from testbed.runner.events import Batch, Listener, ProgressCallback
@@ -122,7 +123,7 @@ def open_executor(
     require_dask()
     from testbed.cluster.executor import connect
 
-    with connect(cluster, runs, kernel, jobs, timeout) as executor:
+    with connect(cluster, runs, kernel, jobs, timeout) as executor, accept_worker_cpus():
         yield executor
 
 

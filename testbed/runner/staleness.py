@@ -26,6 +26,7 @@ from testbed.record.provenance.collect import (
     find_changed_keys,
     hash_built_in_algorithms,
 )
+from testbed.record.provenance.cpu_types import align_cpu_type, get_cpu_type, is_from_current_cluster, log_cpu_types
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.provenance.pooling import can_keep
 from testbed.record.run_dir import RunDir
@@ -135,6 +136,7 @@ def find_missing_or_stale(
 
     for decision, paths in stale.items():
         _warn_about_stale_runs(paths, decision)
+    log_cpu_types(frozenset(checker.cpu_types))
     return [(run, run_dir) for run, run_dir in work if run_dir.path in pending]
 
 
@@ -143,7 +145,7 @@ def is_up_to_date(run: RunSpec, run_dir: RunDir) -> bool:
     if not run_dir.is_intact or not run_dir.matches_spec(run):
         return False
     stored = run_dir.read_provenance(run)
-    return not _StalenessChecker().decide(run, run_dir, stored, rerun_stale=True, can_pool=True).rerun
+    return not _StalenessChecker().decide(run, run_dir, stored, rerun_stale=False, can_pool=True).cause
 
 
 def can_keep_trials(runs: Sequence[RunSpec], results: Path) -> bool:
@@ -194,6 +196,8 @@ class _StalenessChecker:
         self._may_keep = may_keep or (lambda label: True)
         self._user_changes: dict[Path, str] = {}
         self._cache: dict[tuple[object, int], Provenance] = {}
+        self.cpu_types: set[str] = set()
+        """The CPU types of the runs that were kept although this machine has another, and this machine's."""
 
     def _get(self, compute: Callable[[RunSpec], Provenance], run: RunSpec) -> Provenance:
         """Return the cached `compute(run)`. The key is derived from the whole spec, so it cannot miss an input."""
@@ -203,7 +207,9 @@ class _StalenessChecker:
 
     def can_keep_together(self, group: WorkItems, stored: Mapping[Path, Provenance]) -> bool:
         """Return whether a group has one version and gains no new run. An edit may affect only some of its runs."""
-        if not can_keep(list(stored.values()), incomplete=len(stored) < len(group)):
+        first = next(iter(stored.values()), {})
+        aligned = [align_cpu_type(stored[run_dir.path], first, run) for run, run_dir in group if run_dir.path in stored]
+        if not can_keep(aligned, incomplete=len(stored) < len(group)):
             return False
         return not any(self._get_user_changes(run, run_dir, stored[run_dir.path]) for run, run_dir in group)
 
@@ -230,6 +236,18 @@ class _StalenessChecker:
                 return _Decision(rerun=True, cause=cause)
             hint = "if the edit changes results, use --rerun-stale or increment it in testbed/record/revisions.py"
             return _Decision(rerun=False, cause=cause, hint=hint)
+        return self._decide_by_cpu_type(run, run_dir, stored, rerun_stale)
+
+    def _decide_by_cpu_type(self, run: RunSpec, run_dir: RunDir, stored: Provenance, rerun_stale: bool) -> _Decision:
+        old = get_cpu_type(stored, run)
+        if not old:
+            return _Decision(rerun=False)
+        new = get_cpu_type(self._get(_compute_current_provenance, replace(run, seed=0)), run)
+        if old == new or is_from_current_cluster(run_dir.end_time):
+            return _Decision(rerun=False)
+        if rerun_stale:
+            return _Decision(rerun=True, cause=f"another type of CPU ({old} -> {new})")
+        self.cpu_types |= {old, new}
         return _Decision(rerun=False)
 
     def _describe_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
@@ -250,6 +268,7 @@ class _StalenessChecker:
     def _describe_upgrades(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
         """Describe what changed in the testbed or the libraries, or the files that are gone; empty if nothing."""
         current = self._get(_compute_current_provenance, replace(run, seed=0))
+        stored = align_cpu_type(stored, current, run)
         files = run_dir.read_files(run)
         if changes := [*diff_provenance(stored, files.drop_guesses(current)), *run_dir.spec.find_minor_changes(run)]:
             return f"a different version ({summarise_changes(changes)})"

@@ -21,6 +21,7 @@ from testbed.analysis.quantities import format_duration
 from testbed.analysis.text.failures import describe_incidents
 from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
+from testbed.record.provenance.cpu_types import UNIFORM_ACTION, describe_cpu_types
 from testbed.record.results import Results
 from testbed.spec.metric import METRICS
 from testbed.spec.note_names import APPLIED_LR, PEER_LOST
@@ -39,6 +40,8 @@ def check_runs(comparison: Checked) -> Iterator[Caveat]:
     yield from describe_degraded(describe_degraded_runs(results), degraded)
     for line in results.warnings:
         yield Caveat("version", "warning", line)
+    if text := describe_cpu_types(results.cpu_types):
+        yield Caveat("cpu", "note", text, action=UNIFORM_ACTION)
 
 
 def _check_excluded(comparison: Checked) -> Iterator[Caveat]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
 from testbed.record.provenance.collect import ARITHMETIC, Provenance, diff_provenance
+from testbed.record.provenance.cpu_types import align_cpu_type
 from testbed.record.spec_diff import diff_site_names, diff_specs, summarise_changes
 from testbed.spec.run import RunSpec
 
@@ -37,12 +38,12 @@ def diff_shared_code(old: FinishedRun, new: FinishedRun) -> list[str]:
     if bool(old.spec.algorithm.programs) != bool(new.spec.algorithm.programs):
         distinct.add(ARITHMETIC)  # programs choose their own numerical libraries
     shared = {key: value for key, value in old.provenance.items() if key not in distinct}
-    return diff_provenance(shared, new.provenance)
+    return diff_provenance(align_cpu_type(shared, new.provenance, old.spec), new.provenance)
 
 
 def find_pooling_conflict(old: FinishedRun, new: FinishedRun) -> str:
     """Return the reason why two runs cannot be pooled, or an empty string if they can."""
-    if code := diff_provenance(old.provenance, new.provenance):
+    if code := diff_provenance(align_cpu_type(old.provenance, new.provenance, old.spec), new.provenance):
         return f"produced by different code: {summarise_changes(code)}"
     spec = replace(new.spec, seed=old.spec.seed)
     settings = diff_specs(old.spec, spec) or diff_site_names(old.spec, spec)

@@ -15,6 +15,7 @@ from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import diff_provenance
+from testbed.record.provenance.cpu_types import align_cpu_type
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes
@@ -188,6 +189,6 @@ def _is_current(root: Path, algorithm: AlgorithmGains, run: RunSpec, run_dir: Ru
     if find_changes(baseline, aligned):
         return False
     old = baseline_dir.read_provenance(baseline)
-    new = run_dir.read_provenance(run)
+    new = align_cpu_type(run_dir.read_provenance(run), old, run)
     shared = old.keys() & new.keys()  # each engine has components of its own
     return not diff_provenance({key: old[key] for key in shared}, {key: new[key] for key in shared})
