@@ -199,7 +199,7 @@ test-containers: setup
 long-test-tools: setup
 	@TESTBED_EXTRAS=huggingface testbed/setup/environment.sh
 	@testbed/setup/programs.sh
-	@testbed/setup/packages.sh --optional browser bootstrap qemu capture measure latex
+	@testbed/setup/packages.sh --optional browser bootstrap qemu capture measure latex slurm
 
 # Builds the image ahead of the container tests. They reuse its layers only with the same variables, such as TORCH.
 test-image:

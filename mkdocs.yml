@@ -15,6 +15,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
     - "Check the answer": check-the-answer.md
     - "Measure your network": measuring.md
     - "Run on your own machines": real-hosts.md
+    - "Run a sweep on Slurm": slurm.md
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
     - "Choose a target": targets.md

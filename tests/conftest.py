@@ -27,6 +27,7 @@ LONGEST_FILES = (
     "containers/test_compose.py",
     "e2e/test_example_programs.py",
     "e2e/test_make.py",
+    "e2e/test_slurm.py",
     "e2e/test_scalability.py",
     "e2e/test_installed.py",
     "e2e/test_reruns.py",

@@ -19,7 +19,7 @@ from distributed import CancelledError, Client, Future, KilledWorker
 
 from testbed.cluster.code_bundle import pack
 from testbed.cluster.result_transfer import store_results
-from testbed.cluster.worker_pool import JOIN_TIMEOUT, WorkerPool, format_exclusion, submit_request
+from testbed.cluster.worker_pool import JOIN_TIMEOUT, WorkerPool, format_exclusion, get_topic, submit_request
 from testbed.engines.host.signals import defer_signals
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
@@ -57,11 +57,14 @@ class ClusterEngine:
     def __init__(
         self, client: Client, pool: WorkerPool, on_progress: Callable[[Progress], None], warn: Callable[[str], None], *,
         jobs: int | None = None, timeout: float = 3600.0, keep_going: bool = False,
+        preloads: Mapping[str, Any] | None = None,
     ) -> None:  # fmt: skip
         self._client, self._pool, self._on_progress, self._warn = client, pool, on_progress, warn
         self._jobs, self._timeout, self._keep_going = jobs, timeout, keep_going
-        self._topic = f"wan-testbed-{client.id}"
+        self._topic = get_topic(client)
+        self._preloads = preloads
         self._events: SimpleQueue[str] = SimpleQueue()
+        """Progress in JSON, or an empty string when a task has ended."""
         self._pending: deque[WorkItem] = deque()
         self._running: dict[tuple[str, int], _RemoteRun] = {}
         self._attempts: Counter[tuple[str, int]] = Counter()
@@ -112,12 +115,14 @@ class ClusterEngine:
         request = {
             "handler": "run", "topic": self._topic, "run": serialise(run), "timeout": self._timeout,
             "bundles": [asdict(bundle) for bundle in pack(run)], "keep_going": self._keep_going,
+            "preloads": self._preloads,
         }  # fmt: skip
         progress = Progress(run.title, run.seed, "starting")
         log.debug("dispatching %s seed %d to %s", run.title, run.seed, address)
         with defer_signals():  # a started run must end up DONE or FAILED
             run_dir.begin(run, {})
             future = submit_request(self._client, request, address)
+            future.add_done_callback(lambda _: self._events.put(""))
             self._running[run.title, run.seed] = _RemoteRun(run, run_dir, address, future, time.monotonic(), progress)
         self._on_progress(progress)
 
@@ -126,11 +131,14 @@ class ClusterEngine:
         with suppress(Empty):
             text = self._events.get(timeout=POLL_INTERVAL)
             while True:
-                progress = Progress(**json.loads(text))
-                if (remote := self._running.get((progress.label, progress.seed))) is not None:
-                    remote.progress = progress
-                    self._on_progress(progress)
+                if text:
+                    self._forward(Progress(**json.loads(text)))
                 text = self._events.get_nowait()
+
+    def _forward(self, progress: Progress) -> None:
+        if (remote := self._running.get((progress.label, progress.seed))) is not None:
+            remote.progress = progress
+            self._on_progress(progress)
 
     def _poll(self, key: tuple[str, int], remote: _RemoteRun) -> None:
         """Store a run's results if they have arrived, or handle a lost worker or a timeout."""

@@ -13,6 +13,8 @@ from typing import Any
 from testbed.cluster.code_bundle import CodeBundle, unpack
 from testbed.cluster.fingerprint import Scope, compute_fingerprint
 from testbed.cluster.mirror import restore_client_paths
+from testbed.cluster.preloads import start_preloaded_server
+from testbed.compute.determinism import NATIVE, describe_arithmetic
 from testbed.engines.host.cleanup import clean_up_orphans
 from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.workdirs import WorkDir
@@ -23,11 +25,13 @@ from testbed.engines.virtual.engine import choose_num_jobs
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.errors import UserError
 from testbed.record.progress import Progress
+from testbed.record.provenance.cpu_types import NATIVE_PREFIX
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
 from testbed.spec.user_code import is_user_code
+from testbed.usercode.workload_process import stop_child
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
 from testbed.workload.datasets.user.loader import rebuild_custom
 from testbed.workload.dry_run import run_dry
@@ -42,6 +46,8 @@ def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str
     """Return the local fingerprint and capacity, and any error that prevents the requested runs."""
     scope = deserialise(Scope, request["scope"])
     response: dict[str, Any] = {"machine": platform.node(), "fingerprint": {}, "error": "", "jobs": count_cpus()}
+    if NATIVE in scope.cpu_arithmetic:
+        response["cpu_type"] = describe_arithmetic(NATIVE).removeprefix(NATIVE_PREFIX)
     try:
         response["fingerprint"] = compute_fingerprint(scope, find_kernel() if scope.needs_kernel else None)
         for spec, bundles, data_digest in request["runs"]:
@@ -57,6 +63,7 @@ def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str
                 response["jobs"] = min(response["jobs"], choose_num_jobs([run] * count_cpus()))
     except Exception as error:  # any failure makes this worker unusable
         response["error"] = restore_client_paths(str(error)) or type(error).__name__
+    stop_child()  # it may hold a dataset and a model, whose memory the runs need
     return response
 
 
@@ -78,6 +85,8 @@ def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, 
     kernel = require_kernel([run]) if ENGINES[run.engine].needs_kernel else None
     if not run.torch.processes and run.torch.device == "cpu":  # leave the remaining cores to other tasks
         run = replace(run, torch=replace(run.torch, processes=1))
+    if ENGINES[run.engine].simulated and request.get("preloads"):
+        start_preloaded_server(run, request["preloads"])
     with clean_up_orphans():
         workdir = WorkDir()
         try:

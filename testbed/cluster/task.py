@@ -1,12 +1,14 @@
 """The Dask task that handles a request in a subprocess and forwards its events.
 
-The subprocess imports the code currently on disk, even under a long-lived worker, and dies with the worker.
+The subprocess imports the code currently on disk, even under a long-lived worker, and dies with the worker. Its
+imports take longer than a short run, so it serves further requests of the same command.
 """
 
 from __future__ import annotations
 
 import subprocess
 import sys
+import threading
 from multiprocessing import Pipe
 from typing import Any
 
@@ -19,34 +21,97 @@ POLL_INTERVAL = 0.5
 """Seconds between checks for cancellation."""
 TERMINATION_TIMEOUT = 15.0
 """Seconds to wait for the subprocess to exit after SIGTERM."""
+IDLE_TIMEOUT = 60.0
+"""Seconds after which an unused subprocess ends, in case its command was killed."""
 
 
 class TaskError(Exception):
     """The subprocess exited without a response."""
 
 
+class _TaskProcess:
+    """A `task_main` process, which serves the command with one topic."""
+
+    def __init__(self, topic: str) -> None:
+        self.topic = topic
+        self.pipe, child_end = Pipe()
+        with child_end:
+            fd = child_end.fileno()
+            command = [*KILL_WITH_PARENT, sys.executable, "-m", "testbed.cluster.task_main", str(fd)]
+            self.process = subprocess.Popen(command, pass_fds=[fd], stdin=subprocess.DEVNULL, process_group=0)
+
+    def release(self) -> None:
+        """Offer the process to the command's next request."""
+        timer = threading.Timer(IDLE_TIMEOUT, self.stop_if_idle)
+        timer.daemon = True
+        _idle[self] = timer
+        timer.start()
+
+    def claim(self) -> bool:
+        """Take the process if it is idle. Of several threads, only one succeeds."""
+        timer = _idle.pop(self, None)
+        if timer is None:
+            return False
+        timer.cancel()
+        return True
+
+    def stop_if_idle(self) -> None:
+        if self.claim():
+            self.stop()
+
+    def stop(self) -> None:
+        self.pipe.close()
+        _terminate(self.process)
+
+
+_idle: dict[_TaskProcess, threading.Timer] = {}
+"""The processes that wait for a request, with the timers that end them."""
+
+
 def run_task(request: dict[str, Any]) -> Any:
     """Pass a request to `testbed.cluster.task_main` and return the response, or None if the task is cancelled."""
     worker = get_worker()
     task = worker.get_current_task()
-    pipe, child_end = Pipe()
-    command = [*KILL_WITH_PARENT, sys.executable, "-m", "testbed.cluster.task_main", str(child_end.fileno())]
-    process = subprocess.Popen(command, pass_fds=[child_end.fileno()], stdin=subprocess.DEVNULL, process_group=0)
-    child_end.close()
+    child = _take_process(request["topic"])
+    is_reusable = False
     try:
-        pipe.send(request)
+        child.pipe.send(request)
         while _is_active(worker, task):
-            if pipe.poll(POLL_INTERVAL):
-                kind, payload = pipe.recv()
+            if child.pipe.poll(POLL_INTERVAL):
+                kind, payload = child.pipe.recv()
                 if kind == "response":
+                    is_reusable = bool(child.topic)
                     return payload
                 worker.log_event(request["topic"], payload)
     except (EOFError, OSError):
-        raise TaskError(f"task process exited with code {process.wait(TERMINATION_TIMEOUT)}") from None
+        raise TaskError(f"task process exited with code {child.process.wait(TERMINATION_TIMEOUT)}") from None
     finally:
-        pipe.close()
-        _terminate(process)
+        if is_reusable:
+            child.release()
+        else:
+            child.stop()
     return None
+
+
+def _take_process(topic: str) -> _TaskProcess:
+    """Return an idle process of the same command, or else a new one."""
+    for child in list(_idle):
+        if child.topic == topic and child.claim():
+            if child.process.poll() is None:
+                return child
+            child.stop()
+    return _TaskProcess(topic)
+
+
+def stop_idle_processes(topic: str | None = None) -> None:
+    """End the idle processes of one command, or of all."""
+    claimed = []
+    for child in list(_idle):
+        if topic in (None, child.topic) and child.claim():
+            child.pipe.close()  # so that all exit in parallel
+            claimed.append(child)
+    for child in claimed:
+        child.stop()
 
 
 def _is_active(worker: Worker, task: Any) -> bool:

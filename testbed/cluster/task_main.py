@@ -1,33 +1,52 @@
-"""Entry point of the subprocess that handles one request for a Dask worker.
+"""Entry point of the subprocess that handles the requests of one command for a Dask worker.
 
-`python -m testbed.cluster.task_main FD` reads the request from a socket, then sends any number of ("event", text)
+`python -m testbed.cluster.task_main FD` reads each request from a socket, then sends any number of ("event", text)
 messages followed by one ("response", value).
 """
 
 from __future__ import annotations
 
 import gc
+import os
 import signal
 import sys
 from contextlib import suppress
 from multiprocessing.connection import Connection
 from types import FrameType
+from typing import Any
 
 from testbed.engines.sim.gc_tuning import throttle_gc
 
 
 @throttle_gc()
 def main() -> None:
-    """Handle one request."""
-    from testbed.cluster.handlers import HANDLERS  # deferred, because child processes re-import this module
+    """Handle requests until the worker closes the socket."""
+    # Deferred, because child processes re-import this module.
+    from testbed.cluster.handlers import HANDLERS
+    from testbed.cluster.mirror import release_mirrors
 
-    signal.signal(signal.SIGTERM, _stop)
     pipe = Connection(int(sys.argv[1]))
+    variables = dict(os.environ)
     with suppress(KeyboardInterrupt, BrokenPipeError):  # the task was cancelled
-        request = pipe.recv()
-        response = HANDLERS[request["handler"]](request, lambda text: pipe.send(("event", text)))
-        signal.signal(signal.SIGTERM, signal.SIG_IGN)  # do not interrupt the response
-        pipe.send(("response", response))
+        while request := _receive(pipe):
+            signal.signal(signal.SIGTERM, _stop)
+            response = HANDLERS[request["handler"]](request, lambda text: pipe.send(("event", text)))
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)  # do not interrupt the response
+
+            # The next run must not see this one's packages and globals.
+            os.environ.clear()
+            os.environ.update(variables)
+            release_mirrors()
+            pipe.send(("response", response))
+            del response  # it may hold a model
+
+
+def _receive(pipe: Connection) -> Any:
+    """Return the next request, or None if the worker has none."""
+    try:
+        return pipe.recv()
+    except (EOFError, ConnectionResetError):
+        return None
 
 
 def _stop(signum: int, frame: FrameType | None) -> None:

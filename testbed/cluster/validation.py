@@ -8,6 +8,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
+from testbed.slurm import EXAMPLE_COMMAND, SLURM, is_in_job
 from testbed.spec.engines import ENGINES
 
 if TYPE_CHECKING:
@@ -29,6 +30,15 @@ def require_reproducible(address: str, runs: Sequence[RunSpec]) -> None:
         raise UserError(f"results of the {engine} engine depend on the machine; omit {option}, or use another engine")
     if address and any(run.compute.measured for run in runs):
         raise UserError(f"measured step times depend on the machine; omit {option}, or set compute.step to a duration")
+
+
+def require_job() -> None:
+    """Raise UserError unless this process can start workers in a Slurm job."""
+    option = f"{get_option_name(SLURM)} {SLURM}"
+    if not is_in_job():
+        raise UserError(f"{option} works only inside a Slurm job; submit one: {EXAMPLE_COMMAND}")
+    if os.environ.get("SLURM_PROCID", "0") != "0":
+        raise UserError(f"{option} starts its own tasks; run it once, without srun: {EXAMPLE_COMMAND}")
 
 
 def require_dask() -> None:

@@ -11,6 +11,7 @@ from distributed import Client, Future
 
 from testbed.cluster.fingerprint import Fingerprint, find_mismatch
 from testbed.cluster.task import run_task
+from testbed.record.provenance.cpu_types import log_cpu_types
 
 JOIN_TIMEOUT = 600.0
 """Seconds to wait for a usable worker. Batch systems may start workers late."""
@@ -38,10 +39,15 @@ class WorkerPool:
         self._probes: dict[str, Future[Any]] = {}
         self._threads: dict[str, int] = {}
         self._last_join = 0.0
+        self._cpu_types: set[str] = set()
+
+    def _list_workers(self) -> dict[str, int]:
+        """Return the number of threads of each worker that may be probed."""
+        return dict(self._client.nthreads())
 
     def update(self) -> list[str]:
         """Probe new workers, drop disconnected ones, and return an error message for each rejected worker."""
-        threads = self._client.nthreads()
+        threads = self._list_workers()
         for address in threads.keys() - self._threads.keys():
             self._probes[address] = submit_request(self._client, self._request, address)
             self._last_join = time.monotonic()
@@ -52,10 +58,11 @@ class WorkerPool:
         completed = [address for address, future in self._probes.items() if future.done()]
         return [problem for address in completed if (problem := self._admit(address, self._probes.pop(address)))]
 
-    def wait_until_ready(self) -> list[str]:
+    def wait_until_ready(self, first_probe_timeout: float = 0.0) -> list[str]:
         """Wait for one usable worker and for all pending probes, and return the errors of rejected workers.
 
-        If every worker that has joined is rejected, the wait ends with an empty pool.
+        If every worker that has joined is rejected, the wait ends with an empty pool. `first_probe_timeout`
+        replaces `PROBE_TIMEOUT` until a worker is usable.
 
         Raises:
             TimeoutError: If no worker joins or responds in time.
@@ -66,8 +73,10 @@ class WorkerPool:
             probe_deadline = min(self._last_join, join_deadline) + PROBE_TIMEOUT
             if self.slots:  # late joiners must not extend the deadline
                 deadline = min(deadline, probe_deadline)
+            elif self._probes:
+                deadline = min(self._last_join, join_deadline) + (first_probe_timeout or PROBE_TIMEOUT)
             else:
-                deadline = probe_deadline if self._probes else join_deadline
+                deadline = join_deadline
             if time.monotonic() > deadline:
                 if self.slots or errors:
                     break  # busy workers may respond later
@@ -87,12 +96,19 @@ class WorkerPool:
         if problem := find_mismatch(self._fingerprint, response["fingerprint"]) or response["error"]:
             return f"{response['machine']} ({address}): {problem}"
         self.slots[address] = min(self._threads[address], response["jobs"])
+        self._cpu_types.add(response.get("cpu_type", ""))
+        log_cpu_types(frozenset(self._cpu_types))
         return ""
 
 
 def format_exclusion(error: str) -> str:
     """Return the warning for a rejected worker."""
     return f"excluded Dask worker {error}"
+
+
+def get_topic(client: Client) -> str:
+    """Return the name that identifies a command's events and its processes on the workers."""
+    return f"wan-testbed-{client.id}"
 
 
 def submit_request(client: Client, request: Mapping[str, Any], address: str) -> Future[Any]:

@@ -82,7 +82,7 @@ Timeout = Annotated[
     float, _execution_option("--timeout", "--limit", min=1, metavar="SECONDS", help="Wall-clock limit per run.")
 ]
 Cluster = Annotated[
-    str, _execution_option(envvar="TESTBED_CLUSTER", metavar="ADDRESS", help="Dask scheduler to submit the runs to.")
+    str, _execution_option(envvar="TESTBED_CLUSTER", metavar="ADDRESS", help="Dask scheduler, or slurm within a job.")
 ]
 Only = Annotated[
     list[str] | None,

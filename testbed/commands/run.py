@@ -28,6 +28,7 @@ from testbed.heap import reuse_freed_memory
 from testbed.listing import format_count
 from testbed.runner.shared_imports import share_imports
 from testbed.scripting.sections import TOOL_SECTIONS
+from testbed.slurm import SLURM, count_tasks, list_node_cpus
 from testbed.spec.engines import ENGINES
 from testbed.terminal.console import echo, echo_unwrapped
 
@@ -180,6 +181,12 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
         echo_unwrapped(f"{format_duration(forecast.predict(run)):>8}  {run.title} seed {run.seed}")
 
     jobs = LocalExecutor(None, options.jobs, options.timeout).count_slots(sweep.first.engine)
+    uses_job = options.cluster == SLURM and bool(list_node_cpus())
+    if uses_job:
+        slots = sum(list_node_cpus())
+        if any(run.torch.device != "cpu" for run in runs):
+            slots = count_tasks()
+        jobs = min(options.jobs or slots, slots)
     total = format_duration(forecast.predict_makespan(runs, jobs))
     summary = f"{format_count(len(runs), 'run')}, about {total} with {jobs} in parallel"
     if not forecast.calibrated:
@@ -187,5 +194,5 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     echo(summary)
     if warning := format_timeout_warning(runs, forecast, options.timeout):
         echo(warning)
-    if options.cluster:
+    if options.cluster and not uses_job:
         echo(f"the estimate is for this machine; {options.cluster} was not contacted")

@@ -50,6 +50,7 @@ from testbed.runner.tuner.tuning import (
     record_tuning,
 )
 from testbed.runner.tuner.tuning_trials import run_trials
+from testbed.runner.validation.cluster_checks import check_cluster, check_job
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.engines import ENGINES
 
@@ -58,7 +59,6 @@ if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
     from testbed.runner.validation.settings_checks import Findings
     from testbed.spec.loader.sweep import Sweep
-    from testbed.spec.run import RunSpec
 
 log = logging.getLogger(__name__)
 PRELOAD_DELAY = 10.0
@@ -80,7 +80,7 @@ class ExecutionOptions:
     rerun_stale: bool = False
     """Whether to repeat finished runs that were produced by a different version of the code."""
     cluster: str = ""
-    """Address of a Dask scheduler; empty for local execution."""
+    """Address of a Dask scheduler, or "slurm"; empty for local execution."""
     command: str = ""
     """Command or Python call that reproduces an experiment without a file."""
     report: bool = True
@@ -133,7 +133,7 @@ def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> E
             raise ConflictError(f"{reason}. {error}") from None
         raise
     event_log.info("plan for %s: %d trials, %d of %d runs", sweep.name, *counts)
-    _check_cluster(options.cluster, plan.specs)
+    check_cluster(options.cluster, plan.specs)
     validate_jobs(plan.specs, options.jobs)
     if not options.cluster:
         require_memory(plan.specs, options.jobs)
@@ -150,6 +150,7 @@ def run_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, liste
     """
     from testbed.runner.selection import find_edits, record_selection
 
+    check_job(options.cluster)
     sweep = open_results(sweep, results)
     is_edited = bool(find_edits(sweep, results))  # a replacement moves the evidence aside
     plan, kernel = _prepare(sweep, results, options)
@@ -196,7 +197,7 @@ def tune_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, list
     plan = ExperimentPlan(sweep, results, options.rerun_stale)
     if trials := [run for run, _ in plan.trials]:
         require_workload(trials, check_device=not options.cluster)
-        _check_cluster(options.cluster, trials)
+        check_cluster(options.cluster, trials)
         kernel = require_engines(trials)
         run_smoke_tests(trials, format_debug_hint(sweep.arguments))
         log.info("Tuning %s", sweep.name)
@@ -207,14 +208,6 @@ def tune_experiment(sweep: Sweep, results: Path, options: ExecutionOptions, list
         ):
             plan = _tune(plan, locks, executor, options, listener)
     return apply_winners(sweep, plan.searches)
-
-
-def _check_cluster(address: str, runs: Sequence[RunSpec]) -> None:
-    """Raise UserError if a cluster is requested for runs that it cannot reproduce."""
-    if address:
-        from testbed.cluster.validation import require_reproducible
-
-        require_reproducible(address, runs)
 
 
 def _prepare(sweep: Sweep, results: Path, options: ExecutionOptions) -> tuple[ExperimentPlan, Path | None]:

@@ -51,7 +51,7 @@ def run(
         rerun_stale: Whether to repeat finished runs that were produced by a different version of the code.
         replace: Whether to move stored results with different settings to `<name>-replaced-<number>`, instead of
             raising an error. Runs that the change does not affect are reused.
-        cluster: Address of a Dask scheduler. By default, runs execute locally.
+        cluster: Address of a Dask scheduler, or "slurm" within a Slurm job. By default, runs execute locally.
         progress: Whether to display progress, or a `testbed.runner.events.Listener` that receives it.
         pdb: Whether to open the debugger at an exception in a run. This needs the "sim" engine.
         at_once: Alias of `jobs`.

@@ -85,7 +85,7 @@ def what_if(
         timeout: Wall-clock timeout per run, in seconds.
         keep_going: Whether to train even if the measured network is outside its tolerance.
         rerun_stale: Whether to repeat finished runs that were produced by a different version of the code.
-        cluster: Address of a Dask scheduler. By default, runs execute locally.
+        cluster: Address of a Dask scheduler, or "slurm" within a Slurm job. By default, runs execute locally.
         progress: Whether to display progress, or a `testbed.runner.events.Listener` that receives it.
 
     Returns:

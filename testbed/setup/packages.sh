@@ -12,6 +12,7 @@
 #   qemu         QEMU and the tools that pack its initramfs, for the test on a distribution's kernel
 #   capture      tshark, for the tests of --pcap
 #   measure      OpenSSH, iperf3 and ping, for the tests of `testbed network measure`
+#   slurm        Slurm and MUNGE, for the tests of --cluster slurm
 #   browser      Chromium, for the tests of the report
 #   latex        pdflatex, for the tests of `testbed report --paper`
 # With --optional, a machine without apt or root is not an error: later steps name whatever they lack.
@@ -40,6 +41,7 @@ list_packages() {
         kernel) echo gcc libc6-dev make flex bison bc xz-utils patch ;;
         capture) echo tshark ;;
         measure) echo openssh-server openssh-client iperf3 iputils-ping ;;
+        slurm) echo slurmctld slurmd slurm-client munge openssl iproute2 ;;
         bootstrap) echo mmdebstrap ;;
         qemu) echo qemu-system-x86 busybox-static kmod cpio ;;
         browser) command -v chromium >/dev/null || echo chromium ;;

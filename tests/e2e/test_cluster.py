@@ -184,6 +184,7 @@ def test_workers_receive_every_kind_of_dependency(cluster: DaskCluster, tmp_path
     search_path = f"{ROOT}:{root / 'src'}"  # the worker lacks this
     result = run_without_report(root, *arguments, PYTHONPATH=search_path)
     assert result.returncode == 0, result.stdout + result.stderr
+    assert wait_until(lambda: not cluster.list_tasks(), 30)  # they end with the command
     for role, values in user_project.read_values(seen, "v2", root / "results/v2-sim/main/seed=1").items():
         assert values == {name: user_project.get_value("v2", role, name) for name in user_project.DEPENDENCIES}
     result = run_without_report(root, *arguments, PYTHONPATH=search_path)

@@ -29,14 +29,16 @@ PRELOAD_MODULES = (
 """Modules to preload. Arrow imports pandas when converting a list, which takes as long as a small run."""
 
 
-def start_server(runs: Iterable[RunSpec]) -> None:
+def start_server(runs: Iterable[RunSpec], slow_imports: Iterable[str] = ()) -> None:
     """Start the fork server unless it is running. It loads in the background.
 
-    The server is the waiting copy of this process if there is one, and otherwise a new interpreter.
+    The server is the waiting copy of this process if there is one, and otherwise a new interpreter. `slow_imports`
+    are those of later runs.
     """
     enable_determinism()
     runs = list(runs)
     modules = [*PRELOAD_MODULES, "readline", *list_slow_imports(runs)]  # each run's debugger imports readline
+    modules += slow_imports
     MP_CONTEXT.set_forkserver_preload(["testbed.engines.sim.pause_gc", *modules, "testbed.engines.sim.freeze_heap"])
     resource_tracker.ensure_running()  # start it first, because doing so unblocks SIGINT
     # Children inherit a blocked SIGINT, so it cannot kill them before they ignore it.

@@ -5,10 +5,12 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from decimal import Decimal
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.record.provenance.invocation import read_command
+from testbed.slurm import SLURM, format_submission
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.summary import Summary
@@ -47,6 +49,8 @@ def format_settle_advice(sweep: SweepSummary, arguments: Sequence[str], results:
         results = results.relative_to(Path.cwd())
     directory = [] if results.resolve() == Path("results").resolve() else ["--results", str(results)]
     command = ["testbed", "run", *_remove_setting(arguments, key), *directory, "--set", f"{key}={value}", *options]
+    if ("--cluster", SLURM) in pairwise(arguments):
+        return f"To settle it: {format_submission(shlex.join(command))}"
     return f"To settle it: {shlex.join(command)}"
 
 
