@@ -80,6 +80,11 @@ def test_generous_time_gives_a_fix_instead_of_speedups(tmp_path):
     assert re.search(r"\dx", render_blocks(format_result(fixed)))
 
 
+def test_run_that_the_implicit_time_limit_stops_is_named(tmp_path):
+    project = make_project(tmp_path, {"rounds": 100}, algorithms=["ssgd"], compute={"step": "100 h"})
+    assert any("did not complete 100 rounds" in caveat.text for caveat in project.run().summary.caveats)
+
+
 def test_dpsgd_warns_that_its_local_steps_count_as_rounds(tmp_path):
     project = make_project(tmp_path, {"rounds": 20}, algorithms=[{"dpsgd": {"local_steps": 5, "momentum": "local"}}])
     assert any("stops after 20 steps" in caveat.text for caveat in project.run().summary.caveats)

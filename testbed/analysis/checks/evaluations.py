@@ -1,4 +1,4 @@
-"""Check that runs were evaluated often enough for their times to target to mean something."""
+"""Checks that runs reached their limit of rounds or samples, and were evaluated often enough until then."""
 
 from __future__ import annotations
 
@@ -13,6 +13,19 @@ from testbed.spec.horizon import GROWING, MAX_EVALUATIONS
 
 MIN_INTERVALS = 5
 ADVISED_INTERVALS = 100
+
+
+def check_open_end(comparison: Checked) -> Iterator[Caveat]:
+    """Find algorithms that only the implicit time limit stopped."""
+    results = comparison.results
+    if not results.specs or not results.horizon.open_end:
+        return
+    horizon = results.horizon
+    late = [key for key, end in results.ends.items() if end >= horizon.time and key not in results.divergences]
+    if labels := tuple(dict.fromkeys(label for label, _ in late)):
+        limits = " or ".join(horizon.format_limits())
+        text = f"{name_algorithms(comparison, *labels)} did not complete {limits} within {format_time(horizon.time)}"
+        yield Caveat("limit", "warning", text, labels, "look for a deadlock with --engine sim, or set horizon.time")
 
 
 def check_evaluations(comparison: Checked) -> Iterator[Caveat]:

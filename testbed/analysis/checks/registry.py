@@ -8,7 +8,7 @@ from testbed.analysis.checks.buffers import check_buffers
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.checks.control import check_control, check_sites
 from testbed.analysis.checks.disturbances import check_disturbances
-from testbed.analysis.checks.evaluations import check_evaluations
+from testbed.analysis.checks.evaluations import check_evaluations, check_open_end
 from testbed.analysis.checks.fairness import (
     check_contention,
     check_graphs,
@@ -54,6 +54,7 @@ CHECKS = (
     check_runs,
     check_delivery,
     check_evaluations,
+    check_open_end,
     check_incidents,
     check_replicas,
     check_subsamples,
