@@ -114,7 +114,8 @@ def _read_files(sweep: Sweep, results: Path) -> tuple[FileSelection | None, dict
     missing = [path for path in files if not os.path.isfile(os.path.normpath(root.resolve() / path))]
     if location not in files and missing:  # the file was renamed or moved
         location = next((path for path in missing if Path(path).name == sweep.source.path.name), missing[-1])
-    return files.pop(location, None), files
+    others = {path: file for path, file in files.items() if path != location and path not in missing}
+    return files.get(location), others
 
 
 def _name_runs(root: Path, runs: dict[Path, Keys]) -> set[str]:

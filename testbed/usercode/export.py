@@ -33,7 +33,6 @@ from testbed.usercode.definitions import (
 )
 from testbed.usercode.global_origins import GlobalOrigins
 from testbed.usercode.hidden_globals import MAX_BYTES, hide_global
-from testbed.usercode.loader import MODULE_PREFIX
 
 _INTERPRETER_NAMES = ("__name__", "__doc__", "__package__", "__spec__", "__loader__", "open", "exit", "quit")
 """Globals that Python or IPython defines."""
@@ -58,8 +57,7 @@ def export_definition(value: Any) -> str:
         if not issubclass(value, Algorithm):
             raise UserError(f"{value.__name__} is not a subclass of testbed.Algorithm")
         return str(_find_source_file(value) or _write_source(value))
-    is_in_package = "." in value.__module__ and not value.__module__.startswith(MODULE_PREFIX)
-    if is_in_package and _find_import(value):
+    if "." in value.__module__ and _find_import(value):
         return f"{value.__module__}:{value.__name__}"
     return f"{_find_source_file(value) or _write_source(value)}:{value.__name__}"
 

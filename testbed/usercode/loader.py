@@ -10,8 +10,8 @@ from contextlib import AbstractContextManager, chdir, contextmanager
 from functools import cache
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
-from importlib.util import module_from_spec
 from pathlib import Path
+from traceback import walk_stack
 from types import ModuleType
 from typing import Any
 
@@ -23,7 +23,7 @@ from testbed.usercode.reference import Reference
 from testbed.usercode.search import find_spec, locate_package
 
 MODULE_PREFIX = "user:"
-"""Name of the package of the modules that are imported by their paths."""
+"""Start of the name of a module that is imported by its path."""
 MAX_CHOICES = 40
 """Maximum number of a module's functions that an error message lists."""
 _function_scopes: list[Scope] = []
@@ -54,12 +54,11 @@ def import_file(path: Path) -> ModuleType:
     """
     code = _compile_file(path)
     scope = _get_scope(path, "")
-    module = ModuleType(_name_module(path))
+    module = _FileModule(_name_module(path))
     module.__file__ = str(path)
     module.__package__, _ = locate_package(path)  # for relative imports
     vars(module)["__builtins__"] = make_builtins(scope)
     sys.modules[module.__name__] = module  # required to resolve dataclass annotations and type hints
-    setattr(sys.modules[MODULE_PREFIX], module.__name__.partition(".")[2], _OpaqueModule(module.__name__))
     note_source(str(path))
     try:
         with scope.enter(), chdir("."):
@@ -70,9 +69,24 @@ def import_file(path: Path) -> ModuleType:
     return module
 
 
+class _FileModule(ModuleType):
+    """A module whose functions and classes Hugging Face's cache identifies by their code, as it does a script's.
+
+    Its fingerprints use dill, which records only the name of whatever it can find in a module. Other pickles must
+    keep using names, or process pools would copy the classes and all globals.
+    """
+
+    def __getattribute__(self, name: str) -> Any:
+        if "datasets" in sys.modules and not name.startswith("__"):
+            callers = [str(frame.f_globals.get("__name__")) for frame, _ in walk_stack(sys._getframe(1))]
+            if callers[0].startswith("dill.") and "datasets.fingerprint" in callers:
+                raise AttributeError(name)
+        return super().__getattribute__(name)
+
+
 def _name_module(path: Path) -> str:
-    """Return a name without further dots, since pickle would look for their packages."""
-    return f"{MODULE_PREFIX}." + str(path).replace("%", "%25").replace(".", "%2E")
+    """Return a name without dots, since pickle would look for a parent package."""
+    return MODULE_PREFIX + str(path).replace("%", "%25").replace(".", "%2E")
 
 
 class _FileFinder(MetaPathFinder, Loader):
@@ -82,24 +96,10 @@ class _FileFinder(MetaPathFinder, Loader):
         return ModuleSpec(fullname, self) if fullname.startswith(MODULE_PREFIX) else None
 
     def exec_module(self, module: ModuleType) -> None:
-        name = module.__name__.removeprefix(MODULE_PREFIX).removeprefix(".")  # older pickles have no dot
-        path = name.replace("%2E", ".").replace("%25", "%")
+        path = module.__name__.removeprefix(MODULE_PREFIX).replace("%2E", ".").replace("%25", "%")
         sys.modules[module.__name__] = import_file(Path(path))
 
 
-class _OpaqueModule(ModuleType):
-    """What the package shows of a module: its globals, but none of them as an attribute.
-
-    dill looks for a function through the package, and therefore treats it as a script's. It pickles the code by value,
-    so that Hugging Face's cache notices an edit, and the globals by reference, so that `num_proc` works.
-    """
-
-    @property
-    def __dict__(self) -> dict[str, Any]:  # type: ignore[override]
-        return vars(sys.modules[self.__name__])
-
-
-sys.modules[MODULE_PREFIX] = module_from_spec(ModuleSpec(MODULE_PREFIX, None, is_package=True))
 sys.meta_path.append(_FileFinder())
 
 

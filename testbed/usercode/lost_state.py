@@ -8,6 +8,7 @@ from __future__ import annotations
 import ast
 import re
 import symtable
+import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -45,16 +46,21 @@ def find_lost_seeds(loader: str, generators: Iterable[str]) -> list[str]:
     calls = []
     for generator in generators:
         found = _list_seed_calls(iter_main_texts(), generator)
-        if not found or found[0].endswith("(0)"):  # loaders get that seed
+        if not found or _sets_seed_zero(found[0]):  # loaders get that seed
             continue
         if not _list_seed_calls(map(Path.read_bytes, _list_sources([loader])), generator):
-            calls.append(found[0])
+            calls.append(ast.unparse(found[0]))
     return list(dict.fromkeys(calls))
 
 
-def _list_seed_calls(texts: Iterable[str | bytes], generator: str) -> list[str]:
+def _sets_seed_zero(call: ast.Call) -> bool:
+    script = vars(sys.modules["__main__"])
+    return any(str(script.get(text, text)) == "0" for text in map(ast.unparse, call.args))
+
+
+def _list_seed_calls(texts: Iterable[str | bytes], generator: str) -> list[ast.Call]:
     calls = (node for text in texts for node in ast.walk(_parse(text)) if isinstance(node, ast.Call))
-    return [ast.unparse(call) for call in calls if re.fullmatch(_SEED_FUNCTIONS[generator], ast.unparse(call.func))]
+    return [call for call in calls if re.fullmatch(_SEED_FUNCTIONS[generator], ast.unparse(call.func))]
 
 
 def find_global_write(loader: str, readers: list[str]) -> GlobalWrite | None:
@@ -115,13 +121,7 @@ class _Code:
     def iter_writes(self, definition: ast.stmt) -> Iterator[tuple[Variable, int]]:
         """Yield the globals that a definition changes, with their lines."""
         names = _list_global_names(definition)
-        for node in ast.walk(definition):
-            if isinstance(node, ast.Name | ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store):
-                variable = _read_variable(node)
-            elif isinstance(node, ast.Attribute) and node.attr in _MUTATING_METHODS:
-                variable = _read_variable(node.value)
-            else:
-                continue
+        for variable, node in _iter_changes(definition):
             if variable and variable[0] in names and self._strip_module(variable)[0] in self._defined:
                 yield self._strip_module(variable), node.lineno
 
@@ -129,7 +129,8 @@ class _Code:
         names = _list_global_names(definition)
         nodes = list(ast.walk(definition))
         prefixes = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript)}
-        for variable in (_read_variable(node) for node in nodes if node not in prefixes):
+        skipped = prefixes | {node for _, node in _iter_changes(definition)}
+        for variable in (_read_variable(node) for node in nodes if node not in skipped):
             if variable and variable[0] in names:
                 yield self._strip_module(variable)
 
@@ -137,6 +138,20 @@ class _Code:
         if len(variable) > 1 and variable[0] in self._modules - self._defined:
             return variable[1:]
         return variable
+
+
+def _iter_changes(definition: ast.stmt) -> Iterator[tuple[Variable, ast.expr]]:
+    """Yield each variable that a definition assigns or changes with a method, and the expression that does so."""
+    statements = {node.value for node in ast.walk(definition) if isinstance(node, ast.Expr)}
+    for node in ast.walk(definition):
+        if isinstance(node, ast.Name | ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store):
+            yield _read_variable(node), node
+        elif isinstance(node, ast.Call) and isinstance(method := node.func, ast.Attribute):
+            variable = _read_variable(method.value)
+            if method.attr == "update" and variable and not node.args:
+                yield from (((*variable, str(keyword.arg)), method) for keyword in node.keywords)
+            elif method.attr in _MUTATING_METHODS and (method.attr != "add" or node in statements):  # not Tensor.add
+                yield variable, method
 
 
 def _read_variable(node: ast.AST) -> Variable:

@@ -16,7 +16,7 @@ from testbed.spec.user_code import is_user_code
 from testbed.usercode.workload_calls import call_workload_code
 from testbed.workload.backends.base import is_customised
 from testbed.workload.batch_reader import BatchReader
-from testbed.workload.datasets.base import DatasetError, Encoding, Modality
+from testbed.workload.datasets.base import NOTE_ACTIONS, DatasetError, Encoding, Modality
 from testbed.workload.datasets.batches import split_batch
 from testbed.workload.datasets.registry import get_dataset_info, get_partition_info, load_dataset
 from testbed.workload.dry_run import DryRunReport, run_dry
@@ -228,7 +228,7 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
     workload = run.workload
     info = get_dataset_info(workload.data)
     for note in info.notes:
-        yield Caveat("input", "note", f"workload.data: {note}")
+        yield Caveat("input", "note", f"workload.data: {note}", action=NOTE_ACTIONS.get(note, ""))
     if is_user_code(workload.data) and info.kind is Modality.IMAGE and workload.normalise is None and not info.lazy:
         data = load_dataset(workload.data)
         if data.train_inputs.dtype == np.uint8 and is_user_code(workload.model):

@@ -16,6 +16,13 @@ from testbed.errors import UserError
 Array: TypeAlias = npt.NDArray[Any]
 DataCaveat: TypeAlias = tuple[str, str]
 """A property of the data that makes scores misleading, and the action that resolves it."""
+TEST_FRACTION = 0.2
+"""Fraction of each dataset that is held out if the loader returns no test set."""
+HELD_OUT = f"there is no test set, so {TEST_FRACTION:.0%} of the samples are held out"
+RANDOM_HELD_OUT = f"{HELD_OUT}; they have random transforms too, which distort the scores"
+PRIVATE_RNG = "samples depend on a private RNG or other state, so runs do not repeat"
+NOTE_ACTIONS = {RANDOM_HELD_OUT: "return a separate test set without augmentation", PRIVATE_RNG: "use the global RNGs"}
+"""What to do about some of `DatasetInfo.notes`."""
 
 
 class Modality(StrEnum):

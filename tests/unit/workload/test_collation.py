@@ -6,7 +6,7 @@ import torch
 
 from testbed.engines.inputs import CHECKED_OUTPUTS, describe_misread_outputs
 from testbed.usercode.loader import import_file
-from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, refresh_dataset
+from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_partition_info, refresh_dataset
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import make_run
 
@@ -141,6 +141,12 @@ def test_labels_that_belong_to_no_sample_are_read_as_they_come(tmp_path, finish)
     assert not get_dataset_info(name).mixed_splits
 
 
+def test_sorting_is_noticed_if_a_class_is_rare(tmp_path):
+    samples = "[(x, int(index == 7)) for index, (x, _) in enumerate(make(2000))]"
+    name = write_loader(tmp_path, f"DataLoader({samples}, collate_fn=lambda s: default_collate(sort(s))), make(32)")
+    assert np.flatnonzero(get_partition_info(name, {"classes": 1}).load().train_labels).tolist() == [7]
+
+
 def test_sorted_batches_did_not_affect_a_run_without_known_labels(tmp_path):
     write_loader(tmp_path, "loader(300, sort, plain), loader(64, sort, plain)")
     assert not describe_misread_outputs(build_run(tmp_path), {CHECKED_OUTPUTS: 3})
@@ -156,7 +162,7 @@ def test_step_with_autocast_is_scored(tmp_path):
 @pytest.mark.parametrize("rate", [0, 0.5])
 def test_note_says_whether_held_out_samples_are_augmented(tmp_path, rate):
     (note,) = get_dataset_info(write_loader(tmp_path, f"Flipped(make(100), random, {rate})")).notes
-    assert ("separate test set" in note) == bool(rate)
+    assert ("random transforms" in note) == bool(rate)
 
 
 def test_unseeded_transform_keeps_its_digest_until_the_code_or_the_data_changes(tmp_path):

@@ -1,11 +1,9 @@
 """Loaders behave as in a plain script, or a warning names the line to move."""
 
-import pickle
 import sys
 
 import pytest
 
-from testbed.usercode.loader import import_file
 from testbed.workload.datasets.registry import load_dataset, refresh_dataset
 from testbed.workload.loader_checks import find_loader_caveats
 from tests.support.custom_workload import make_run
@@ -21,11 +19,16 @@ def build():
     return torch.nn.Linear(2, 2)
 """
 MAPPED = """
+import enum
 from datasets import Dataset
 import numpy as np
 FACTOR = {factor}
 UNPICKLABLE = (x for x in "ab")
-def prepare(row):
+class Mode(enum.Enum):
+    A = 1
+MODE = Mode.A if {processes} else None
+def prepare(row, mode=MODE):
+    assert mode is MODE
     return dict(features=[FACTOR * row["x"] + {offset}, 1.0])
 def load():
     rows = Dataset.from_csv("{directory}/rows.csv", cache_dir="{directory}/hf").map(prepare, num_proc={processes})[:]
@@ -50,6 +53,9 @@ def list_actions(directory, top="", statement="pass", use="pass"):
         ("MEAN = None", "global MEAN; MEAN = 3", "float(MEAN)", False),  # the run then calls the loader
         ("MEAN = 0", "global MEAN; MEAN = 3", "load(), MEAN", False),
         ("CONFIG = {'a': 1}", "CONFIG['b'] = 3", "CONFIG['a']", False),
+        ("CONFIG = {'a': 1}", "CONFIG.update(b=3)", "CONFIG['a']", False),
+        ("STD = torch.ones(1)", "std = STD.add(1)", "STD", False),
+        ("LOG = []", "LOG.append(1)", "LOG.append(2)", False),
         ("", "np.append([1], 2)", "np.ones(2)", False),
     ],
 )
@@ -76,13 +82,6 @@ def test_seed_that_the_loader_does_not_get_is_named(tmp_path, monkeypatch, seed,
 def test_loader_from_a_notebook_can_call_display(tmp_path, capfd):
     list_actions(tmp_path, statement="display([6 * 7])")
     assert "[42]" in "".join(capfd.readouterr())
-
-
-def test_pickles_with_the_earlier_module_name_load(tmp_path):
-    file = tmp_path / "user.py"
-    file.write_text("class Sample: pass")
-    module = "user:" + str(file).replace(".", "%2E")
-    assert pickle.loads(f"c{module}\nSample\n.".encode()) is import_file(file).Sample
 
 
 @pytest.mark.exhaustive

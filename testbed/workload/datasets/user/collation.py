@@ -21,6 +21,10 @@ from testbed.workload.seeding import seed_global_rngs
 
 SCAN_BATCH_SIZE = 16
 NUM_PROBED = 256
+NUM_SEEDS = 3
+"""Number of seeds with which each batch is collated, since mixup may apply to only some batches."""
+INPUTS, LABELS = 0, -1
+"""Positions among the arrays of a batch."""
 DECIMALS = 5
 """Precision of labels. Mixing a label with itself adds a rounding error."""
 
@@ -34,37 +38,43 @@ def mixes_samples(source: LazySource, indices: Array) -> bool:
     batches = np.resize(probed, (num_batches, SCAN_BATCH_SIZE))
     try:
         with seed_global_rngs(0):
-            if all(_follows_order(source, batch, seed) for seed, batch in enumerate(batches)):
-                return False
-            return all(_has_own_label(source, row) for row in probed.reshape(-1, 1))
+            moved = {part for index, batch in enumerate(batches) for part in _iter_moved_parts(source, batch, index)}
+            return any(_belongs_to_sample(source, probed, part) for part in sorted(moved))
     except (Exception, SystemExit):  # the runs may never form such a batch
         return False
 
 
-def _follows_order(source: LazySource, indices: Array, seed: int) -> bool:
-    """Return whether shuffling the samples of a batch shuffles its labels in the same way."""
+def _iter_moved_parts(source: LazySource, indices: Array, batch_index: int) -> Iterator[int]:
+    """Shuffle the samples of a batch, and yield `LABELS` or `INPUTS` if those are not shuffled in the same way."""
     samples = source.read_samples(indices)
-    order = np.random.default_rng(seed).permutation(len(samples))
-    with seed_global_rngs(seed):
-        labels = _collate_labels(source, samples, indices)
-    with seed_global_rngs(seed):
-        shuffled = _collate_labels(source, [samples[position] for position in order], indices)
-    return _are_close(labels[order], shuffled)
+    for seed in range(NUM_SEEDS * batch_index, NUM_SEEDS * (batch_index + 1)):
+        order = np.random.default_rng(seed).permutation(len(samples))
+        with seed_global_rngs(seed):
+            original = _collate_arrays(source, samples, indices)
+        with seed_global_rngs(seed):
+            shuffled = _collate_arrays(source, [samples[position] for position in order], indices)
+        if not _are_close(original[LABELS][order], shuffled[LABELS]):
+            yield LABELS
+        # If one class dominates, only the inputs show the order.
+        expected = [row.tobytes() for row in original[INPUTS][order]]
+        actual = [row.tobytes() for row in shuffled[INPUTS]]
+        if actual != expected and sorted(actual) == sorted(expected):
+            yield INPUTS
 
 
-def _has_own_label(source: LazySource, row: Array) -> bool:
-    """Return whether two copies of a sample get one label. They do not if labels are random, or are positions."""
-    first, second = _collate_labels(source, 2 * source.read_samples(row), row)
-    return _are_close(first, second)
+def _belongs_to_sample(source: LazySource, indices: Array, part: int) -> bool:
+    """Return whether two copies of each sample get the same values. Random labels or positions do not."""
+    pairs = (_collate_arrays(source, 2 * source.read_samples(row), row)[part] for row in indices.reshape(-1, 1))
+    return all(_are_close(first, second) for first, second in pairs)
 
 
-def _collate_labels(source: LazySource, samples: list[Any], indices: Array) -> Array:
-    """Return the labels of a batch. If they are under an unknown key, its last array stands for them."""
+def _collate_arrays(source: LazySource, samples: list[Any], indices: Array) -> list[Array]:
+    """Return the arrays of a batch that have a row per sample."""
     copies = [deepcopy(sample) for sample in samples]  # the collate function may change them
     leaves: list[Any] = []
     map_leaves(leaves.append, source.collate(copies, indices))
     arrays = [array for array in map(to_array, leaves) if array is not None]
-    return [array for array in arrays if array.shape[:1] == (len(samples),)][-1]
+    return [array for array in arrays if array.shape[:1] == (len(samples),)]
 
 
 def _are_close(first: Array, second: Array) -> bool:
@@ -114,7 +124,10 @@ def read_own_labels(name: str, source: LazySource, indices: Array) -> list[Array
     labels = []
     with seed_global_rngs(0):
         for index in indices:
-            _, target = read_batch(name, source, np.array([index, index]))
+            try:
+                _, target = read_batch(name, source, np.array([index, index]))
+            except UserCodeError:  # the collate function may drop this sample, whose label then does not matter
+                _, target = read_batch(name, source, np.array([index, index, indices[0], indices[-1]]))
             labels.append(_remove_smoothing(np.asarray(to_array(target))[:1]))
     if {label.ndim for label in labels} == {1, 2}:  # mixup turned only some batches into vectors
         vectors = np.eye(max(label.size for label in labels), dtype=np.float32)

@@ -11,10 +11,21 @@ from typing import Any
 
 import numpy as np
 
+from testbed.confinement.execution import call_confined
+from testbed.errors import UserError
 from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.usercode.loader import unload
 from testbed.usercode.manifest import Manifest
-from testbed.workload.datasets.base import Array, DataCaveat, Encoding, Modality
+from testbed.workload.datasets.base import (
+    HELD_OUT,
+    PRIVATE_RNG,
+    RANDOM_HELD_OUT,
+    TEST_FRACTION,
+    Array,
+    DataCaveat,
+    Encoding,
+    Modality,
+)
 from testbed.workload.datasets.batches import map_leaves, open_objects, to_array
 from testbed.workload.datasets.labels import decode_labels, fold_name, infer_labels, merge_names
 from testbed.workload.datasets.user.checksums import compute_checksums
@@ -36,8 +47,6 @@ NUM_INSPECTED = 256
 """Number of training samples, and of test samples, from which the metadata and the digest are computed."""
 MAX_COMPARED, MAX_COMPARED_BYTES = 4096, 50_000_000
 """Bounds on the samples of each split whose content is compared, to find test samples in the training set."""
-TEST_FRACTION = 0.2
-"""Fraction of each dataset that is held out if the loader returns no test set."""
 
 
 @dataclass
@@ -110,14 +119,12 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
     with seed_global_rngs(0):
         source.caveats += _find_leaks(name, source, arrays)
     if source.parts[-1].split != "test":
-        source.notes.append(_describe_held_out(_is_random(name, splits["test"])))
+        source.notes.append(RANDOM_HELD_OUT if _is_random(name, splits["test"]) else HELD_OUT)
 
     fields["checksums"] = compute_checksums(partial(read_batch, name, source), int(source.offsets[-1]))
     if _fingerprint(first) != _fingerprint(second) or _inspect(name, splits.values()) != digest:
-        source.notes.append(
-            "samples depend on a private RNG or other state, so runs do not repeat; use the global RNGs"
-        )
-        if _inspect_again(name, splits.values()) != digest:
+        source.notes.append(PRIVATE_RNG)
+        if not _repeats(name, splits.values(), digest):
             digest = _hash_repeatable_parts(name, splits.values())
             fields |= {"has_unseeded_rng": True, "objects_digest": ""}
     metadata = Metadata(
@@ -169,13 +176,23 @@ def _count_classes(source: LazySource, arrays: dict[str, Array], fields: dict[st
         fields["class_names"] = source.class_names
 
 
-def _inspect_again(name: str, splits: Iterable[_Split]) -> str:
-    """Return the digest after another call of the loader. It is the same if the dataset's own RNG has a seed."""
+def _repeats(name: str, splits: Iterable[_Split], digest: str) -> bool:
+    """Return whether a new process computes the same digest, as it does if the dataset's own RNG has a seed."""
+    try:
+        return call_confined(_inspect_again, name, [split.indices for split in splits]) == digest
+    except (UserCodeError, UserError):  # a module that cannot be imported twice
+        return True
+
+
+def _inspect_again(name: str, splits: Iterable[Array]) -> str:
+    import torch
+
+    torch.set_num_threads(1)  # OpenMP's threads do not survive a fork
     unload()
     open_source(name)  # the first inspection also followed one call
     source = open_source(name)
     _number_string_labels(name, source)
-    return _inspect(name, [_Split(source, split.indices) for split in splits])
+    return _inspect(name, [_Split(source, indices) for indices in splits])
 
 
 def _hash_repeatable_parts(name: str, splits: Iterable[_Split]) -> str:
@@ -283,13 +300,6 @@ def _is_random(name: str, split: _Split) -> bool:
     """Return whether a split's first samples differ when they are read with another seed."""
     first, second = (next(iter_batches(name, split.source, split.indices, seed)) for seed in (0, 1))
     return _fingerprint(first) != _fingerprint(second)
-
-
-def _describe_held_out(is_random: bool) -> str:
-    text = f"there is no test set, so {TEST_FRACTION:.0%} of the samples are held out"
-    if is_random:
-        text += "; they are randomly augmented too, which distorts the scores, so return a separate test set"
-    return text
 
 
 def _add_validation(

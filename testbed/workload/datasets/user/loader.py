@@ -263,6 +263,8 @@ def _load_into_cache(name: str) -> dict[str, Any]:
     extra += metadata.encoding  # it determines the scores
     if extra := extra + "".join(f"/{group}" for group in metadata.group_names if not group.isdigit()):
         content_hash = hashlib.sha256(f"{content_hash}{extra}".encode()).hexdigest()  # names determine the placement
+    if metadata.has_unseeded_rng and not metadata.mixed_splits:
+        content_hash = _read_earlier_digest(name, source_hash) or content_hash
     record = {
         _METADATA: _store_metadata(metadata), _SOURCE_HASH: source_hash, _CONTENT_HASH: content_hash,
         "dependencies": dependencies, "format": _get_format(name), "confined": is_confined(),
@@ -270,6 +272,16 @@ def _load_into_cache(name: str) -> dict[str, Any]:
     raise_if_interrupted()
     cache.save_arrays(_make_cache_key(name), arrays, record)
     return record
+
+
+def _read_earlier_digest(name: str, source_hash: str) -> str:
+    """Return the digest that an earlier version drew for unchanged data, so that its runs stay current."""
+    record = cache.load_metadata(_make_cache_key(name)) or {}
+    if record.get(_SOURCE_HASH) != source_hash or "mixed_splits" in record[_METADATA]:
+        return ""
+    if call_outside(is_stale, record.get("dependencies", {})):
+        return ""
+    return str(record.get(_CONTENT_HASH, ""))
 
 
 def list_read_files(name: str) -> list[Path]:
