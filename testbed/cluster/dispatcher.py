@@ -25,6 +25,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
+from testbed.spec.timeout import DEFAULT_TIMEOUT, restarts_on_progress
 
 log = logging.getLogger(__name__)
 POLL_INTERVAL = 0.3
@@ -48,6 +49,7 @@ class _RemoteRun:
     address: str
     future: Future[Any]
     start_time: float
+    """Time from which the timeout counts."""
     progress: Progress
 
 
@@ -56,7 +58,7 @@ class ClusterEngine:
 
     def __init__(
         self, client: Client, pool: WorkerPool, on_progress: Callable[[Progress], None], warn: Callable[[str], None], *,
-        jobs: int | None = None, timeout: float = 3600.0, keep_going: bool = False,
+        jobs: int | None = None, timeout: float = DEFAULT_TIMEOUT, keep_going: bool = False,
         preloads: Mapping[str, Any] | None = None,
     ) -> None:  # fmt: skip
         self._client, self._pool, self._on_progress, self._warn = client, pool, on_progress, warn
@@ -115,7 +117,7 @@ class ClusterEngine:
         request = {
             "handler": "run", "topic": self._topic, "run": serialise(run), "timeout": self._timeout,
             "bundles": [asdict(bundle) for bundle in pack(run)], "keep_going": self._keep_going,
-            "preloads": self._preloads,
+            "preloads": self._preloads, "restarts_on_progress": restarts_on_progress(self._timeout, run),
         }  # fmt: skip
         progress = Progress(run.title, run.seed, "starting")
         log.debug("dispatching %s seed %d to %s", run.title, run.seed, address)
@@ -138,6 +140,8 @@ class ClusterEngine:
     def _forward(self, progress: Progress) -> None:
         if (remote := self._running.get((progress.label, progress.seed))) is not None:
             remote.progress = progress
+            if restarts_on_progress(self._timeout, remote.run):
+                remote.start_time = time.monotonic()
             self._on_progress(progress)
 
     def _poll(self, key: tuple[str, int], remote: _RemoteRun) -> None:

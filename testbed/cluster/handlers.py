@@ -30,6 +30,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
+from testbed.spec.timeout import ProgressTimeout
 from testbed.spec.user_code import is_user_code
 from testbed.usercode.workload_process import stop_child
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
@@ -81,6 +82,8 @@ def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, 
             send_event(json.dumps(asdict(progress)))
 
     run, timeout = _load_run(request["run"], request["bundles"]), request["timeout"]
+    if request.get("restarts_on_progress"):
+        timeout = ProgressTimeout(timeout)
     _store_layout(run)
     kernel = require_kernel([run]) if ENGINES[run.engine].needs_kernel else None
     if not run.torch.processes and run.torch.device == "cpu":  # leave the remaining cores to other tasks

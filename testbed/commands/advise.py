@@ -17,6 +17,7 @@ from testbed.commands.run import handle_interrupt
 from testbed.errors import UserError
 from testbed.record.provenance.invocation import choose_reproduction_dir
 from testbed.spec.catalogue import is_path
+from testbed.spec.timeout import ProgressTimeout
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
@@ -82,7 +83,9 @@ def advise(
         base_dir = file.resolve().parent
     if settings:
         sections = override_sections(sections, settings, base_dir)
-    values = {"--payload": payload, "--step-time": step_time, "--algorithms": algorithms, "--timeout": f"{timeout:g}"}
+    values = {"--payload": payload, "--step-time": step_time, "--algorithms": algorithms}
+    if not isinstance(timeout, ProgressTimeout):
+        values["--timeout"] = f"{timeout:g}"
     flags = [f"{option}={value}" for option, value in values.items() if value]
     flags += [f"--set={mask_override(setting)}" for setting in settings or ()]
     command = shlex.join(["testbed", "advise", network, *flags, "--results", choose_reproduction_dir(results)])

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from testbed.errors import UserError
+from testbed.spec.timeout import DEFAULT_TIMEOUT
 
 EXPERIMENT, EXECUTION = "Experiment options", "Execution options"
 """Help section headings for commands with many options."""
@@ -22,6 +23,14 @@ class Engine(StrEnum):
     sim = "sim"
     live = "live"
     hosts = "hosts"
+
+
+def _mark_default_timeout(context: typer.Context, seconds: float) -> float:
+    """Distinguish the default from an explicit `--timeout 3600`, which limits the total time."""
+    source = context.get_parameter_source("timeout")
+    if source is not None and source.name == "DEFAULT":
+        return DEFAULT_TIMEOUT
+    return seconds
 
 
 def _parse_engine(name: str) -> Engine:
@@ -78,9 +87,15 @@ Jobs = Annotated[
     int | None,
     _execution_option("--jobs", "-j", "--at-once", min=1, metavar="N", help="Parallel runs; default: CPU count."),
 ]
+_timeout_option = partial(_execution_option, "--timeout", "--limit", min=1, metavar="SECONDS")
 Timeout = Annotated[
-    float, _execution_option("--timeout", "--limit", min=1, metavar="SECONDS", help="Wall-clock limit per run.")
+    float,
+    _timeout_option(
+        callback=_mark_default_timeout,
+        help="Wall-clock limit per run. For algorithms on sim and virtual, the default counts only without progress.",
+    ),
 ]
+TotalTimeout = Annotated[float, _timeout_option(help="Wall-clock limit per run.")]
 Cluster = Annotated[
     str, _execution_option(envvar="TESTBED_CLUSTER", metavar="ADDRESS", help="Dask scheduler, or slurm within a job.")
 ]

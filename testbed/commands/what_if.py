@@ -21,7 +21,7 @@ from testbed.commands.options import (
     Only,
     ResultsDir,
     Settings,
-    Timeout,
+    TotalTimeout,
 )
 from testbed.commands.run import handle_interrupt
 from testbed.terminal.console import echo, echo_unwrapped, show_blocks
@@ -48,7 +48,7 @@ def what_if(
     keep_going: Annotated[bool, _option("--keep-going", help="Continue after a failed network check.")] = False,
     results: ResultsDir = Path("results"),
     jobs: Jobs = None,
-    timeout: Timeout = 3600,
+    timeout: TotalTimeout = 3600,
     cluster: Cluster = "",
 ) -> None:
     """Find the change that speeds up training most.

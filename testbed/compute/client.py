@@ -53,7 +53,9 @@ class DoorbellChannel(JobChannel):
         os.write(self._fd, self._request)
 
     def _block(self) -> None:
+        self.slot.header[Slot.IS_WAITING] = 1
         os.read(self._fd, 4)
+        self.slot.header[Slot.IS_WAITING] = 0
 
 
 def count_processed(slots: Sequence[Slot]) -> int:
@@ -106,6 +108,7 @@ class RunObserver:
         busiest = sorted(range(len(loads)), key=loads.__getitem__, reverse=True)[: len(slot.header[Slot.PORTS])]
         slot.header[Slot.PORTS][: len(busiest)] = busiest
         slot.floats[Slot.UTILISATION][: len(busiest)] = [loads[port] for port in busiest]
+        slot.floats[Slot.CLOCK] += 1
 
 
 class SlotBackend:

@@ -21,6 +21,26 @@ class LiveStatus:
         # Each node has two slots, with workers last. The observer's slot follows.
         self._workers = dict(zip(workers, slots[:-1:2][-len(workers) :], strict=True))
         self._status, self._ports = slots[-1], ports
+        self._slots = slots
+        self._clocks = self._read_clocks()
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the guest is paused for a gradient or an evaluation."""
+        return any(slot.header[Slot.IS_WAITING] for slot in self._slots)
+
+    def poll_clocks(self) -> bool:
+        """Return whether virtual time has advanced since the last call."""
+        previous = self._clocks
+        self._clocks = self._read_clocks()
+        return self._clocks != previous
+
+    def _read_clocks(self) -> list[float]:
+        return [slot.floats.item(Slot.CLOCK) for slot in self._slots[::2]]
+
+    def set_stopped(self) -> None:
+        """Tell the compute processes to abandon the run's jobs and evaluations."""
+        self._status.header[Slot.IS_STOPPED] = 1
 
     def set_evaluated(self, count: int, target_reached: bool) -> None:
         """Publish the number of evaluated models and whether any has reached the target."""

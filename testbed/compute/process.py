@@ -12,15 +12,17 @@ import importlib
 import json
 import os
 import select
+import signal
 import socket
 import struct
 import sys
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import NoReturn
+from typing import NoReturn, TypeVar
 
 from testbed.breakpoints import reject_breakpoints
 from testbed.compute.device import VISIBLE_GPUS, select_gpu
@@ -28,7 +30,7 @@ from testbed.compute.evaluator import RunEvaluator
 from testbed.compute.final_model import FinalModel
 from testbed.compute.jobs import run_job
 from testbed.compute.replicas import Replicas
-from testbed.compute.service import MAX_PACKET_BYTES, MONITOR_VARIABLE, label_workload
+from testbed.compute.service import INTERRUPT_SIGNAL, MAX_PACKET_BYTES, MONITOR_VARIABLE, label_workload
 from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim_files, consume_file
@@ -41,10 +43,19 @@ from testbed.spec.serialisation import deserialise
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.open_log import set_label
 from testbed.usercode.open_monitor import attach
+from testbed.workload.heartbeat import HEARTBEAT
 from testbed.workload.objective import Objective
 
 _EPOLLEXCLUSIVE = 1 << 28
 """See epoll_ctl(2). Python builds against old headers, such as conda's, do not define it."""
+MAX_PENDING = 8
+MAX_PENDING_BYTES = 16_000_000
+"""Size of the waiting models above which a process evaluates before it takes another job, as above `MAX_PENDING`."""
+T = TypeVar("T")
+
+
+class _RunStopped(BaseException):
+    """Raised inside the computation of a stopped run. User code that catches `Exception` lets it pass."""
 
 
 @dataclass
@@ -66,6 +77,11 @@ class Guest:
     """Virtual time of the model that this process is evaluating."""
     label: str = ""
     """Label of the files that its workload opens."""
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the main process has ended the run early."""
+        return bool(self.slots[-1].header[Slot.IS_STOPPED])
 
     def capture(self, origin: Origin) -> None:
         """Attribute to this run what the model, the loss and the metrics print and open from now on."""
@@ -107,9 +123,15 @@ class ComputeProcess:
         """Pending evaluations as (guest name, model or spool file) pairs."""
         self._current: tuple[str, Iterator[Evaluation | None]] | None = None
         self._disconnected: set[str] = set()
+        self._submission: Snapshot | Replicas | None = None
+        """The models of the current evaluation, until their first score is sent."""
+        self._computing: Guest | None = None
+        """The guest whose job or evaluation is executing."""
 
     def run(self) -> None:
         """Serve until the parent closes the socket."""
+        HEARTBEAT.listener = self._send_heartbeat
+        signal.signal(INTERRUPT_SIGNAL, self._abandon_if_stopped)
         self._send(pid=os.getpid())
         while True:
             busy = self._current is not None or bool(self._pending)
@@ -119,11 +141,40 @@ class ComputeProcess:
                 elif not self._add_guest():
                     return
             self._evaluate_chunk()
+            while self._is_queue_full():  # guests wait meanwhile, which takes no virtual time
+                self._evaluate_chunk()
             self._answer_flushes()
             self._remove_finished_guests()
 
     def _send(self, **message: object) -> None:
         self._control.sendall(json.dumps(message).encode())
+
+    def _send_heartbeat(self) -> None:
+        self._abandon_if_stopped()
+        self._send(heartbeat=self._computing and self._computing.name)
+
+    def _abandon_if_stopped(self, *_: object) -> None:
+        if self._computing is not None and self._computing.is_stopped:
+            self._computing = None
+            raise _RunStopped
+
+    def _compute_for(self, guest: Guest, function: Callable[[], T]) -> T:
+        """Call a function, but raise `_RunStopped` if the guest's run is stopped before it returns."""
+        try:
+            self._computing = guest
+            self._abandon_if_stopped()
+            return function()
+        finally:
+            self._computing = None
+
+    def _is_queue_full(self) -> bool:
+        """Return whether too many models wait in memory. Those of real-time runs wait in files."""
+        sizes = []
+        for _, item in self._pending:
+            if isinstance(item, Path):
+                return False
+            sizes.append(item.models.nbytes if isinstance(item, Replicas) else item.model.nbytes)
+        return len(sizes) > MAX_PENDING or sum(sizes) > MAX_PENDING_BYTES
 
     def _add_guest(self) -> bool:
         """Register a new guest. Return False if the control socket is closed."""
@@ -148,6 +199,7 @@ class ComputeProcess:
             os.close(request_fd)
             os.close(response_fd)
             self._send(guest=config["guest"], failed=_describe(error))
+            self._send(guest=config["guest"], finished=True)
             return True
         finally:
             os.close(memory_fd)
@@ -186,8 +238,12 @@ class ComputeProcess:
             self._flushing[guest.request_fd] = index
         else:
             guest.capture(guest.locate_job(index))
-            run_job(guest.objective, guest.slots, index, lambda snapshot: self._pending.append((guest.name, snapshot)))
-            _answer(guest, index)
+            with suppress(_RunStopped):
+                self._compute_for(guest, partial(self._run_job, guest, index))
+                _answer(guest, index)
+
+    def _run_job(self, guest: Guest, index: int) -> None:
+        run_job(guest.objective, guest.slots, index, lambda snapshot: self._pending.append((guest.name, snapshot)))
 
     def _answer_flushes(self) -> None:
         """Answer the FLUSH jobs whose evaluations are complete. Any process may have performed them."""
@@ -208,26 +264,42 @@ class ComputeProcess:
                 return  # the run failed and its spool was removed
             guest = self._guests[name]
             guest.evaluation_time = snapshot.time
-            if guest.final_model is not None:
-                guest.final_model.update(snapshot)
+            self._submission = snapshot
             assert guest.evaluator is not None
             self._current = name, guest.evaluator.evaluate(snapshot)
         if self._current is None:
             return
         name, rows = self._current
-        self._guests[name].capture(Origin(EVALUATION, self._guests[name].evaluation_time))
+        guest = self._guests[name]
+        guest.capture(Origin(EVALUATION, guest.evaluation_time))
         try:
-            row = next(rows)
+            row = self._compute_for(guest, partial(next, rows))
+        except _RunStopped:
+            self._current = self._submission = None
         except StopIteration:
             self._current = None
             self._send(guest=name, evaluated=True)
         except Exception as error:  # fail this run only
-            self._current = None
+            self._current = self._submission = None
             record_error(error)
             self._send(guest=name, failed=f"evaluation failed: {_describe(error)}")
         else:
             if row is not None:
                 self._send(guest=name, **vars(row))
+                self._complete_submission(guest, rows)
+
+    def _complete_submission(self, guest: Guest, rows: Iterator[Evaluation | None]) -> None:
+        """Send a submission's other scores, which are ready with the first, and keep its model.
+
+        A stopped run thus has only whole evaluations, and its saved model is on its curve.
+        """
+        if self._submission is None:
+            return
+        for row in filter(None, rows):
+            self._send(guest=guest.name, **vars(row))
+        if guest.final_model is not None:
+            guest.final_model.update(self._submission)
+        self._submission = None
 
     def _remove_finished_guests(self) -> None:
         """Remove disconnected guests that have no pending evaluations."""
@@ -235,7 +307,7 @@ class ComputeProcess:
             return
         for name in self._disconnected - {name for name, _ in self._pending}:
             guest = self._guests[name]
-            if (evaluator := guest.evaluator) is not None and evaluator.is_unfinished:
+            if (evaluator := guest.evaluator) is not None and evaluator.is_unfinished and not guest.is_stopped:
                 self._current = name, evaluator.finish(guest.is_last)
                 return
             self._disconnected.discard(name)

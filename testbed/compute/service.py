@@ -30,6 +30,8 @@ from testbed.usercode.search import build_child_env
 
 IDLE_PREFIX = ("chrt", "--idle", "0")
 MAX_PACKET_BYTES = 2**18
+INTERRUPT_SIGNAL = signal.SIGUSR2
+"""Signal that makes a process abandon its current batch, if that belongs to a stopped run."""
 MONITOR_VARIABLE = "TESTBED_MONITOR_FD"
 """Environment variable with the descriptor of the socket to which the processes report the files that they open."""
 
@@ -114,6 +116,12 @@ class ComputeService:
         if self._recorder is not None:
             self._recorder.close()
 
+    def interrupt_stopped_runs(self) -> None:
+        """Free the processes that still compute for a stopped run, such as one whose model never returns."""
+        for pid in self._pids.values():
+            with suppress(ProcessLookupError):
+                os.kill(pid, INTERRUPT_SIGNAL)
+
     def list_opens(self, run: RunSpec) -> list[OpenEvent]:
         """Return the opens of a run's model, loss and metrics so far."""
         if self._recorder is None or not run.workload.functions:
@@ -161,7 +169,7 @@ class ComputeService:
         return ServiceHandles(shm_path, request_write, response_read)
 
     def receive(self, sock: socket.socket) -> dict[str, Any]:
-        """Return the next message from a process: its `pid`, an evaluation, or a guest's status.
+        """Return the next message from a process: its `pid`, a `heartbeat`, an evaluation, or a guest's status.
 
         Raises:
             ComputeServiceError: If the process has exited.

@@ -113,6 +113,12 @@ class Slot:
     """Integers set by the main process in the observer slot: completed evaluations, and the target-reached flag."""
     NUM_PROCESSED = 20
     """Integer: samples processed by all workers when the job was submitted."""
+    IS_WAITING = 21
+    """Integer: whether the guest is paused until this slot's job finishes."""
+    IS_STOPPED = 22
+    """Integer set by the main process in the observer slot: whether the run's remaining jobs are to be abandoned."""
+    CLOCK = 10
+    """Float: a value that changes when the slot's owner sees virtual time advance."""
     FIRST_COUNT = 30
     """Integer: samples processed by all workers when this worker finished its first job; 0 until then."""
     ROUND = 31

@@ -16,10 +16,11 @@ from testbed.compute.device import list_gpus
 from testbed.compute.service import ComputeServiceError
 from testbed.engines.host.resources import count_cpus, get_free_memory
 from testbed.engines.host.signals import defer_signals
-from testbed.engines.host.suspension import SuspensionDetector
+from testbed.engines.host.suspension import SuspensionDetector, format_timeout
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec, TorchConfig
+from testbed.spec.timeout import restarts_on_progress
 
 log = logging.getLogger(__name__)
 
@@ -27,6 +28,10 @@ POLL_INTERVAL = 0.1
 """Maximum seconds between two polls of a run."""
 PROCESS_BYTES = 250_000_000
 """Memory reserved for a process that computes gradients, excluding the run's copies of the model."""
+SAVE_TIMEOUT = 120.0
+"""Seconds without a heartbeat after which the model of a stopped run is no longer awaited."""
+MAX_UPDATE_INTERVAL = 30.0
+"""Seconds after which a run that advances repeats its progress update, which the client of a cluster relies on."""
 
 WorkItem = tuple[RunSpec, RunDir]
 ProgressCallback = Callable[[Progress], None]
@@ -49,6 +54,8 @@ class RunHandle(ABC):
         self.fd = -1
         """Descriptor that becomes readable when the run needs polling, or -1."""
         self.start_time = time.monotonic()
+        self.last_progress = 0.0
+        """Value of `elapsed` when virtual time, a gradient or an evaluation last advanced."""
         self.updates: deque[Progress] = deque()
         """Progress not yet passed to the callback. Queueing keeps callback errors separate from run errors."""
 
@@ -56,6 +63,23 @@ class RunHandle(ABC):
     def elapsed(self) -> float:
         """Wall-clock seconds since the start, excluding time during which the scheduler was suspended."""
         return time.monotonic() - self.start_time
+
+    def is_overdue(self, timeout: float) -> bool:
+        """Return whether the run has exceeded its timeout."""
+        if restarts_on_progress(timeout, self.run):
+            return self.elapsed - self.last_progress > timeout
+        return self.elapsed > timeout
+
+    def describe_timeout(self, timeout: float) -> str:
+        """Return the failure message of an overdue run."""
+        if not restarts_on_progress(timeout, self.run):
+            return format_timeout(timeout)
+        cause = f"timed out after {timeout:g} s without progress in virtual time, gradients or evaluations"
+        return f"{cause}; look for code that never returns, or limit the total time instead with --timeout"
+
+    def stop(self, reason: str) -> None:
+        """Like `fail`, but keep the curve and the latest model if the engine can."""
+        self.fail(reason)
 
     @abstractmethod
     def start(self) -> None:
@@ -104,7 +128,7 @@ def schedule_runs(
         create: Handle factory. Its last argument holds the active runs.
         on_progress: Callback for progress updates.
         jobs: Maximum number of parallel runs.
-        timeout: Wall-clock seconds allowed per run.
+        timeout: Wall-clock seconds allowed per run; see `testbed.spec.timeout`.
         wait: Replacement for `wait_for_runs`, for engines with additional event sources.
 
     Returns:
@@ -124,9 +148,9 @@ def schedule_runs(
                 _exclude_suspension(suspension, running)
                 with _supervise(handle, running, on_progress):
                     handle.poll(handle.fd in readable)
-                    if handle.elapsed > timeout:
+                    if handle.is_overdue(timeout):
                         _exclude_suspension(suspension, running)  # polling may have served a debugger
-                    if not handle.finished and handle.elapsed > timeout:
+                    if not handle.finished and handle.is_overdue(timeout):
                         handle.time_out(timeout)
     except ComputeServiceError as error:
         reason = f"the compute service died: {error}"
@@ -171,12 +195,12 @@ def _flush(handle: RunHandle, on_progress: ProgressCallback) -> None:
 
 
 def _abort(running: Sequence[RunHandle], on_progress: ProgressCallback, reason: str) -> None:
-    """Fail and close all active runs, even if Ctrl-C is pressed again or one of them raises."""
+    """Stop and close all active runs, even if Ctrl-C is pressed again or one of them raises."""
     with defer_signals(), ExitStack() as stack:
         for handle in running:
             stack.callback(handle.close)
             if not handle.finished:
-                stack.callback(handle.fail, reason)
+                stack.callback(handle.stop, reason)
     for handle in running:
         with suppress(Exception):  # the callback may have caused the abort
             _flush(handle, on_progress)

@@ -53,6 +53,7 @@ from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.runner.validation.cluster_checks import check_cluster, check_job
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.engines import ENGINES
+from testbed.spec.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder
@@ -73,8 +74,8 @@ class ExecutionOptions:
 
     jobs: int | None = None
     """Maximum number of parallel runs; None for one per CPU core."""
-    timeout: float = 3600.0
-    """Wall-clock timeout per run, in seconds."""
+    timeout: float = DEFAULT_TIMEOUT
+    """Wall-clock timeout per run, in seconds. The default does not stop an algorithm that advances."""
     keep_going: bool = False
     """Whether to train even if the measured network is outside its tolerance."""
     rerun_stale: bool = False
@@ -369,7 +370,7 @@ def _add_options(sweep: Sweep, options: ExecutionOptions) -> Sweep:
     arguments = list(sweep.arguments)
     if options.keep_going:
         arguments.append("--keep-going")
-    if options.timeout != ExecutionOptions.timeout:
+    if not isinstance(options.timeout, ProgressTimeout):
         arguments += ["--timeout", f"{options.timeout:g}"]
     if options.cluster:
         arguments += ["--cluster", options.cluster]

@@ -12,6 +12,7 @@ from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.spec.timeout import restarts_on_progress
 
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import RuntimePredictor
@@ -44,7 +45,8 @@ def format_timeout_warning(runs: Sequence[RunSpec], forecast: RuntimePredictor, 
     """
     from testbed.analysis.quantities import format_duration
 
-    overruns = [eta for run in runs if not ENGINES[run.engine].real_time and (eta := forecast.predict(run)) > timeout]
+    limited = [run for run in runs if not ENGINES[run.engine].real_time and not restarts_on_progress(timeout, run)]
+    overruns = [eta for run in limited if (eta := forecast.predict(run)) > timeout]
     if not overruns:
         return ""
     subject = f"{len(overruns)} of {len(runs)} runs" if len(runs) > 1 else "the run"

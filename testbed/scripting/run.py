@@ -14,6 +14,7 @@ from testbed.record.annotations.selection import describe_omitted
 from testbed.scripting.experiment import Experiment, build_document, parse_experiment
 from testbed.scripting.results import Results
 from testbed.scripting.sections import TOOL_SECTIONS
+from testbed.spec.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener
@@ -35,7 +36,7 @@ def run(
     progress: bool | Listener = True,
     pdb: bool = False,
     at_once: int | None = None,
-    limit: float = 3600.0,
+    limit: float = DEFAULT_TIMEOUT,
     again: bool = False,
 ) -> Results:
     """Execute the missing runs of an experiment and compare its algorithms, like `testbed run`.
@@ -46,7 +47,8 @@ def run(
             an override, a machine that cannot emulate falls back to "sim" with a warning.
         results: Root directory of all results.
         jobs: Maximum number of parallel runs. Defaults to one per CPU core.
-        timeout: Wall-clock timeout per run, in seconds. Defaults to 3600.
+        timeout: Wall-clock timeout per run, in seconds. Defaults to 3600, which for algorithms on "sim" and
+            "virtual" counts only while a run makes no progress.
         keep_going: Whether to train even if the measured network is outside its tolerance.
         rerun_stale: Whether to repeat finished runs that were produced by a different version of the code.
         replace: Whether to move stored results with different settings to `<name>-replaced-<number>`, instead of
@@ -85,6 +87,8 @@ def run(
     )
     if not isinstance(experiment, (str, Path)):
         document = experiment.document() if isinstance(experiment, Experiment) else build_document(experiment)
+        if isinstance(timeout, ProgressTimeout):
+            timeout = None
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"
         options = dataclasses.replace(options, command=f"testbed.run({document.value!r}, {settings})")
     with allow_import_changes():

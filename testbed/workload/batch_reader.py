@@ -13,6 +13,7 @@ import numpy as np
 
 from testbed.spec.run import Workload
 from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Modality
+from testbed.workload.heartbeat import HEARTBEAT
 
 MAX_CACHE_BYTES = 100_000_000
 """Maximum size of the preprocessed test inputs that are cached between evaluations."""
@@ -70,6 +71,7 @@ class BatchReader:
 
     def read_train(self, indices: Array) -> tuple[Any, Any]:
         """Return the batch of the given training samples."""
+        HEARTBEAT.send()
         data = self._data
         if data.read is not None:
             return data.read(data.train_inputs[indices], **self._options)
@@ -115,6 +117,7 @@ class BatchReader:
 
     def read_test_rows(self, rows: slice | Array, *, copy: bool = True) -> tuple[Any, Any]:
         """Like `read_test`, for a slice or an array of indices."""
+        HEARTBEAT.send()
         data, raw = self._data, self._data.test_inputs
         if self._read_evaluation is not None:
             return self._read_evaluation(raw[rows], **self._options)

@@ -10,20 +10,22 @@ from functools import partial
 
 from testbed.compute.service import ComputeService
 from testbed.engines.emulated.run_process import RunProcess
+from testbed.engines.emulated.service_router import ServiceRouter
 from testbed.engines.emulated.supervisor import SupervisedRun
 from testbed.engines.host.cleanup import Orphan, clean_up_orphans
-from testbed.engines.scheduler import ProgressCallback, WorkItem, schedule_runs, wait_for_runs
+from testbed.engines.scheduler import ProgressCallback, WorkItem, schedule_runs
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
+from testbed.spec.timeout import DEFAULT_TIMEOUT
 
 
 @dataclass(frozen=True)
 class Timeouts:
     """Wall-clock timeouts of a run, in seconds."""
 
-    total: float = 3600.0
+    total: float = DEFAULT_TIMEOUT
     idle: float = 600.0
-    """Maximum time without output. A guest prints nothing during local steps, which can take minutes."""
+    """Maximum time without output or progress, unless the guest waits for a gradient or an evaluation."""
 
 
 DEFAULT_TIMEOUTS = Timeouts()
@@ -59,6 +61,7 @@ class EmulationEngine(ABC):
         jobs = self._get_max_jobs(runs)
         names = Counter[str]()
         with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs) as service:
+            router = ServiceRouter(service)
 
             def create(run: RunSpec, run_dir: RunDir, running: Sequence[SupervisedRun]) -> SupervisedRun:
                 name = f"{run.title}-{run.seed}"
@@ -66,16 +69,11 @@ class EmulationEngine(ABC):
                 if names[name] > 1:  # the compute service identifies a run by this name
                     name += f".{names[name]}"
                 process = self._create_process(name, [handle.process for handle in running])
-                return SupervisedRun(process, run, run_dir, service, self._limits.idle, self._keep_going)
+                handle = SupervisedRun(process, run, run_dir, service, self._limits.idle, self._keep_going)
+                router.add(handle)
+                return handle
 
-            return schedule_runs(work, create, self._on_progress, jobs, self._limits.total, partial(_wait, service))
-
-
-def _wait(service: ComputeService, running: Sequence[SupervisedRun]) -> Sequence[object]:
-    """Wait for events, route compute service messages to their runs, and return the readable descriptors."""
-    readable = wait_for_runs(running, [sock.fileno() for sock in service.sockets])
-    handles = {handle.process.name: handle for handle in running}
-    for message in (service.receive(sock) for sock in service.sockets if sock.fileno() in readable):
-        if handle := handles.get(message.pop("guest", "")):
-            handle.inbox.append(message)
-    return readable
+            try:
+                return schedule_runs(work, create, self._on_progress, jobs, self._limits.total, router.wait)
+            finally:
+                router.wait_for_models()

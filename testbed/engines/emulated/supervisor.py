@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 from contextlib import suppress
 from functools import cached_property
@@ -14,9 +15,8 @@ from testbed.compute.service import ComputeService
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.byte_accounting import reconcile
 from testbed.engines.emulated.run_process import RunProcess
-from testbed.engines.host.suspension import format_timeout
 from testbed.engines.inputs import describe_inputs
-from testbed.engines.scheduler import RunHandle
+from testbed.engines.scheduler import MAX_UPDATE_INTERVAL, POLL_INTERVAL, RunHandle
 from testbed.network.plan import Plan
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.node.placement import NodePlacement, place_nodes
@@ -64,11 +64,31 @@ class SupervisedRun(RunHandle):
         self._state: State = "booting"
         self._time, self._sent_bytes, self._last_output = 0.0, 0, 0.0
         self._live_status: LiveStatus | None = None
-        self._activity: dict[str, dict[str, Any]] = {}
+        self._activity: dict[str, Any] = {}
         self._evaluations, self._num_evaluated = Evaluations(run), 0
         self._timestamps: list[dict[str, Any]] = []
-        self._num_evaluators = len(service.sockets)
+        self._num_evaluators = 0
         self._preparing = self._done_reported = False
+        self._keeps_results = False
+        self._last_check = 0.0
+        self._last_update = 0.0
+
+    @property
+    def is_released(self) -> bool:
+        """Whether no compute process holds anything of this run."""
+        return self._num_evaluators == 0
+
+    @property
+    def is_saving(self) -> bool:
+        """Whether the run was stopped, and its latest model has yet to be saved."""
+        return self._keeps_results and bool(self.run.workload.save_model) and not self.is_released
+
+    @property
+    def _is_waiting(self) -> bool:
+        """Whether the run cannot continue until the compute service has finished something."""
+        if self._done_reported and self.fd < 0:
+            return True
+        return self._live_status is not None and self._live_status.is_waiting
 
     @cached_property
     def _plan(self) -> Plan:
@@ -94,6 +114,7 @@ class SupervisedRun(RunHandle):
         slots = SlotLayout(len(self._placements), layout[-1].stop, run.workload.has_state)
         shm_path, plan = self.process.workdir / "slots", self._plan
         handles = self._service.add_guest(self.process.name, run, shm_path, slots, self.process.spool, run_dir.path)
+        self._num_evaluators = len(self._service.sockets)
         try:
             self._live_status = LiveStatus(shm_path, slots, run.network.workers, [port.name for port in plan.ports])
             config = {
@@ -117,8 +138,18 @@ class SupervisedRun(RunHandle):
         self.fd = self.process.open_pidfd()
         self._show_progress()
 
+    def receive_heartbeat(self, guest: str | None) -> None:
+        """Note that a compute process advances for a guest. A run may have to wait behind another's jobs."""
+        if guest == self.process.name or self._is_waiting:
+            self._record_progress()
+
+    def _record_progress(self) -> None:
+        self.last_progress = self._last_output = self.elapsed
+        if self.elapsed - self._last_update > MAX_UPDATE_INTERVAL and not self.finished:
+            self._show_progress()
+
     def _handle_message(self, message: dict[str, Any]) -> None:
-        self._last_output = self.elapsed  # a guest may block until its models are evaluated
+        self._record_progress()
         if "failed" in message:
             self.fail(f"compute service: {message['failed']}")
         elif "finished" in message:
@@ -144,16 +175,51 @@ class SupervisedRun(RunHandle):
             self._launch()
         elif self.fd < 0:
             self._handle_exit()
+        elif self.elapsed - self._last_check >= POLL_INTERVAL:
+            self._check_liveness()
+
+    def _check_liveness(self) -> None:
+        self._last_check = self.elapsed
+        if self._live_status is not None and self._live_status.poll_clocks():
+            self._record_progress()
+        elif self._is_waiting:
+            self._last_output = self.elapsed
         elif self.elapsed - self._last_output > self._idle_timeout:
-            self.fail(f"no output from {self.process.display_name} for {self._idle_timeout:g} s; killed as hung")
+            self.stop(f"no output from {self.process.display_name} for {self._idle_timeout:g} s; killed as hung")
 
     def time_out(self, timeout: float) -> None:
-        self.process.kill()
-        self._write_tables()
-        self.fail(format_timeout(timeout))
+        self.stop(self.describe_timeout(timeout))
+
+    def stop(self, reason: str) -> None:
+        if self.finished:
+            return
+        self._keeps_results = self._live_status is not None
+        self.fail(reason)
+        if self._keeps_results:
+            with suppress(OSError, ValueError):  # a full disk, or a record that was cut off
+                self._write_tables()
+        self.read_late_messages()
+
+    def read_late_messages(self) -> None:
+        """Process the messages that arrive after the end, and add their scores to the curve of a stopped run."""
+        has_scores = False
+        while self.inbox:
+            message = self.inbox.pop(0)
+            if "finished" in message:
+                self._num_evaluators -= 1
+            elif "failed" in message:
+                if self.is_saving:
+                    logging.getLogger(__name__).warning("%s: %s", self.run_dir.path, message["failed"])
+            elif "evaluated" not in message:
+                self._evaluations.add(message)
+                has_scores = True
+        if has_scores and self._keeps_results:
+            with suppress(OSError):
+                self._write_scores()
 
     def _handle_line(self, line: dict[str, Any]) -> None:
-        state, self._last_output = line["state"], self.elapsed
+        state = line["state"]
+        self._record_progress()
         if state == "failed":
             self.fail(f"{line['reason']}\n{line.get('trace', '')}")
         if self.finished:
@@ -172,7 +238,7 @@ class SupervisedRun(RunHandle):
     def _handle_exit(self) -> None:
         """Fail the run if its process exited prematurely; otherwise finish it once evaluation is complete."""
         if not self._done_reported:
-            self.fail(self.process.describe_exit())
+            self.stop(self.process.describe_exit())
         elif self._num_evaluators == 0 and not self.finished:
             self._write_results()
             self._add_other_opens()
@@ -190,10 +256,14 @@ class SupervisedRun(RunHandle):
             # The Docker daemon starts these workers. They can open only the discovered files, which therefore stay.
             recorder.add_events([OpenEvent("", MISSED)])
 
+    def _write_scores(self) -> None:
+        for name, rows in self._evaluations.tables.items():
+            write_rows(self.run_dir.table_path(name), name, rows, self._evaluations.metric_names)
+
     def _write_tables(self) -> list[str]:
         """Convert the JSONL records to Parquet and return the tables whose last line was truncated."""
-        for name, rows in {**self._evaluations.tables, "classes": count_classes(self.run)}.items():
-            write_rows(self.run_dir.table_path(name), name, rows, self._evaluations.metric_names)
+        self._write_scores()
+        write_rows(self.run_dir.table_path("classes"), "classes", count_classes(self.run))
         return [table for table in TABLES if jsonl_to_parquet(self.run_dir.path, table).num_dropped]
 
     def _write_results(self) -> None:
@@ -221,6 +291,8 @@ class SupervisedRun(RunHandle):
         """Kill this run and mark it FAILED. Only the first reason is kept."""
         if self.finished:
             return
+        if self._live_status is not None:
+            self._live_status.set_stopped()
         self.process.kill()
         with suppress(OSError):  # a full disk
             self._add_other_opens()
@@ -246,3 +318,4 @@ class SupervisedRun(RunHandle):
             scale=run.workload.scale, **self._activity,
         )  # fmt: skip
         self.updates.append(progress)
+        self._last_update = self.elapsed

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 import time
@@ -15,10 +16,13 @@ from typing import Any
 from testbed.compute.device import list_gpus
 from testbed.engines.host.resources import get_free_memory
 from testbed.engines.host.signals import defer_signals
-from testbed.engines.host.suspension import format_timeout, pause_for_user
+from testbed.engines.host.suspension import pause_for_user
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import (
+    MAX_UPDATE_INTERVAL,
+    POLL_INTERVAL,
     PROCESS_BYTES,
+    SAVE_TIMEOUT,
     ProgressCallback,
     RunHandle,
     WorkItem,
@@ -34,6 +38,7 @@ from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
+from testbed.spec.timeout import DEFAULT_TIMEOUT
 from testbed.usercode.open_log import OpenRecorder
 from testbed.workload.layout import get_model_bytes
 
@@ -47,7 +52,12 @@ class SimEngine:
     """Engine that executes runs on a model of the network."""
 
     def __init__(
-        self, on_progress: ProgressCallback, *, jobs: int | None = None, timeout: float = 3600.0, pdb: bool = False
+        self,
+        on_progress: ProgressCallback,
+        *,
+        jobs: int | None = None,
+        timeout: float = DEFAULT_TIMEOUT,
+        pdb: bool = False,
     ) -> None:
         self._pdb = pdb
         self._on_progress, self._jobs, self._timeout = on_progress, jobs, timeout
@@ -98,11 +108,13 @@ class _SimRun(RunHandle):
         self._reader, self._writer = MP_CONTEXT.Pipe(duplex=False)
         self._grant_reader, self._grant_writer = MP_CONTEXT.Pipe(duplex=False)
         self._answer_reader, self._answer_writer = MP_CONTEXT.Pipe(duplex=False)
+        self._heartbeat_reader, self._heartbeat_writer = MP_CONTEXT.Pipe(duplex=False)
         self.process_indices = [allocation.index]
         """Indices of the compute processes that this run may use."""
         args = run, run_dir, self._writer, replace(allocation, grants=self._grant_reader), self._answer_reader, pdb
         self._args = (*args, dict(os.environ))
-        self._process = MP_CONTEXT.Process(target=execute_run, args=self._args, daemon=True)
+        self._target = partial(execute_run, heartbeats=self._heartbeat_writer)
+        self._process = MP_CONTEXT.Process(target=self._target, args=self._args, daemon=True)
         self._recorder: OpenRecorder | None = None
         self._progress = Progress(run.title, run.seed, "starting", scale=run.workload.scale)
 
@@ -113,7 +125,7 @@ class _SimRun(RunHandle):
             self.run_dir.begin(self.run, provenance)
             self._recorder = self.run_dir.start_recorder()
             if self._recorder is not None:
-                target = partial(execute_run, monitor=self._recorder.socket)
+                target = partial(self._target, monitor=self._recorder.socket)
                 self._process = MP_CONTEXT.Process(target=target, args=self._args, daemon=True)
             with _hide_main_module():
                 self._process.start()
@@ -126,6 +138,10 @@ class _SimRun(RunHandle):
         self._grant_writer.send(index)
 
     def poll(self, readable: bool) -> None:
+        if self._read_heartbeats():
+            self.last_progress = self.elapsed
+            if self.elapsed - self._progress.machine_seconds > MAX_UPDATE_INTERVAL:
+                self._update()
         try:
             if not readable:
                 return
@@ -139,6 +155,13 @@ class _SimRun(RunHandle):
             self._process.join(GRACE_PERIOD)
             self.fail(f"the run's process exited with code {self._process.exitcode}")
 
+    def _read_heartbeats(self) -> bool:
+        """Return whether virtual time, a gradient or an evaluation has advanced since the last call."""
+        if not self._heartbeat_reader.poll():
+            return False
+        os.read(self._heartbeat_reader.fileno(), 2**16)
+        return True
+
     def _serve_debugger(self, message: object) -> None:
         """Relay prompts until the user continues the run."""
         while True:
@@ -149,9 +172,26 @@ class _SimRun(RunHandle):
             message = self._reader.recv()
 
     def time_out(self, timeout: float) -> None:
-        self._process.terminate()  # the SIGTERM handler writes the partial results
-        self._process.join(GRACE_PERIOD)
-        self.fail(format_timeout(timeout))
+        self.stop(self.describe_timeout(timeout))
+
+    def stop(self, reason: str) -> None:
+        if self._process.pid is not None and not self.run_dir.failure:
+            self._process.terminate()  # the SIGTERM handler writes the partial results
+            self._wait_for_exit()
+        self.fail(reason)
+
+    def _wait_for_exit(self) -> None:
+        """Wait for a terminated process. Saving a model recomputes its BatchNorm statistics, which can take minutes."""
+        timeout = GRACE_PERIOD
+        if self.run.workload.save_model:
+            logging.getLogger(__name__).info("saving the latest model in %s", self.run_dir.path)
+            timeout = SAVE_TIMEOUT
+        deadline = time.monotonic() + timeout
+        while self._process.is_alive() and time.monotonic() < deadline:
+            self._process.join(POLL_INTERVAL)
+            has_tables = not self.run_dir.records_dir.exists()  # otherwise, heartbeats are not those of saving
+            if self._read_heartbeats() and has_tables:
+                deadline = time.monotonic() + timeout
 
     def fail(self, reason: str) -> None:
         """Kill the process and mark the run FAILED, unless the process has already recorded an outcome."""
@@ -168,6 +208,8 @@ class _SimRun(RunHandle):
             connection.close()
         self._answer_reader.close()
         self._answer_writer.close()
+        self._heartbeat_reader.close()
+        self._heartbeat_writer.close()
         if self._recorder is not None:
             self._recorder.close()
 

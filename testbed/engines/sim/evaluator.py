@@ -47,8 +47,8 @@ class Evaluator:
         self._record(self._evaluator.finish())
 
     def _evaluate(self, models: Snapshot | Replicas) -> None:
-        self._final_model.update(models)
         self._record(self._evaluator.evaluate(models))
+        self._final_model.update(models)  # last, so that a stopped run's model is on its curve
 
     def _record(self, rows: Iterable[Evaluation | None]) -> None:
         for row in rows:

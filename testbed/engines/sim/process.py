@@ -5,16 +5,14 @@ from __future__ import annotations
 import importlib
 import os
 import resource
-import select
 import signal
 import socket
 import traceback
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import chdir, suppress
 from dataclasses import dataclass
 from functools import partial
 from multiprocessing.connection import Connection
-from threading import Thread
 from typing import TYPE_CHECKING
 
 from testbed.breakpoints import BreakpointError, set_breakpoint_hook
@@ -24,6 +22,7 @@ from testbed.engines.host.resources import get_free_memory
 from testbed.engines.sim.debugger import Debugger
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.engines.sim.libraries import LIBRARY_VARIABLES
+from testbed.engines.sim.termination import Termination
 from testbed.node.debugging import NodeLocator
 from testbed.node.tasks import format_task_error
 from testbed.record.output import OutputLog, capture_output
@@ -32,6 +31,7 @@ from testbed.record.tables import TABLES, write_columns, write_rows
 from testbed.spec.run import RunSpec
 from testbed.usercode.open_monitor import attach
 from testbed.workload.backends.base import list_slow_imports
+from testbed.workload.heartbeat import HEARTBEAT
 
 if TYPE_CHECKING:
     from testbed.compute.pool import ComputePool
@@ -66,12 +66,13 @@ class Allocation:
 def execute_run(
     run: RunSpec, run_dir: RunDir, pipe: Connection, allocation: Allocation | None = None,
     answers: Connection | None = None, post_mortem: bool = False, variables: Mapping[str, str] | None = None,
-    monitor: socket.socket | None = None,
+    monitor: socket.socket | None = None, heartbeats: Connection | None = None,
 ) -> None:  # fmt: skip
     """Execute a run, send its progress through `pipe`, and mark its directory DONE or FAILED.
 
     `answers` supplies the input of the debugger, which `post_mortem` also opens at an exception. `variables` replace
     the environment, which dates from the start of the fork server. `monitor` records the files that it opens.
+    `heartbeats` receives bytes from all the run's processes, while time, gradients or evaluations advance.
     """
     if variables is not None:
         os.environ.clear()
@@ -89,9 +90,11 @@ def execute_run(
         if answers is not None:
             debugger = Debugger(f"{run.title} seed {run.seed}", output, pipe, answers)
             set_breakpoint_hook(debugger.stop_at_caller)
+        if heartbeats is not None:
+            os.set_blocking(heartbeats.fileno(), False)
+            HEARTBEAT.listener = partial(_send_heartbeat, heartbeats)
         pool = _open_pool(run, allocation, pipe)
         select_gpu(allocation.gpus, allocation.index)
-        Thread(target=_exit_with_parent, args=(pipe,), daemon=True).start()
         _simulate_and_write(run, run_dir, pipe, pool, output)
         run_dir.finish()
     except BaseException as error:  # every failure must be recorded
@@ -124,25 +127,15 @@ def _open_pool(run: RunSpec, allocation: Allocation, pipe: Connection) -> Comput
     return None
 
 
-def _exit_with_parent(pipe: Connection) -> None:
-    """Exit when the other end of `pipe` is closed, which means that the parent has died."""
-    poll = select.poll()
-    poll.register(pipe.fileno(), select.POLLHUP)  # macOS ignores a descriptor with an empty mask
-    poll.poll()
-    os._exit(1)
-
-
-def _handle_sigterm(write: Callable[[], None], *_: object) -> None:
-    """Write the partial results and exit. The parent records the reason."""
-    try:
-        write()
-    finally:
-        os._exit(1)
+def _send_heartbeat(heartbeats: Connection) -> None:
+    with suppress(BlockingIOError, BrokenPipeError):  # the parent is suspended or has died
+        os.write(heartbeats.fileno(), b".")
 
 
 def _simulate_and_write(
     run: RunSpec, run_dir: RunDir, pipe: Connection, pool: ComputePool | None, output: OutputLog
 ) -> None:
+    termination = Termination(pipe.fileno())
     # Imported lazily, so that the parent never loads PyTorch.
     from testbed.compute.final_model import FinalModel
     from testbed.compute.pool import PooledObjective
@@ -170,18 +163,20 @@ def _simulate_and_write(
                 write_rows(path, table, rows.get(table, []), evaluations.metric_names)
         output.close()
         run_dir.remove_records()
+        final_model.save()
 
     def get_score() -> dict[str, object]:
         return {"score": evaluations.score, "scored": evaluations.score_time}
 
     def report(now: float, result: SimulationResult) -> None:
-        signal.signal(signal.SIGTERM, partial(_handle_sigterm, lambda: write(result)))
+        termination.write_results = partial(write, result)
         state = {"time": now, "sent_bytes": result.sent_bytes, **get_score()}
         pipe.send({**state, **result.activity, "dead": sorted(run.get_failed_hosts(now))})
 
     def should_stop() -> bool:
         return run.stops_at_target and evaluations.target_reached
 
+    termination.write_results = partial(write, SimulationResult())
     factory = partial(make_algorithm, run.algorithm)
     find_algorithm(run.algorithm)  # import its file before the working directory changes
     with chdir(run_dir.path if run.algorithm.file else "."):
@@ -192,5 +187,5 @@ def _simulate_and_write(
         raise pool.error
     evaluator.evaluate_final_replicas(result.end_time, result.num_samples)
     pipe.send(get_score())  # the last report predates the final model
+    termination.ignore_sigterm()
     write(result)
-    final_model.save()

@@ -34,6 +34,7 @@ from testbed.node.tasks import get_fatal_error
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.run import PAUSE, RunSpec
+from testbed.workload.heartbeat import HEARTBEAT
 from testbed.workload.objective import Objective
 
 REPORT_INTERVAL = 2.0
@@ -228,6 +229,8 @@ class _Simulation:
             when = horizon
         now = self._loop.time()
         while True:
+            if when > now:
+                HEARTBEAT.send()
             if self._should_stop():  # checked before the network advances, since it cannot go back
                 return self._end_run(now)
             due, action = self._next_action

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from typing import cast
 
 from testbed.api import Tensor
 from testbed.compute.backend import ComputeBackend
@@ -10,6 +12,7 @@ from testbed.compute.client import DoorbellChannel, SlotBackend, open_slots
 from testbed.compute.shared_memory import Slot, SlotLayout
 from testbed.engines.emulated.context import ComputeProvider
 from testbed.node.placement import NodePlacement
+from testbed.node.process.loop import HighResLoop
 
 
 class GuestComputeProvider(ComputeProvider):
@@ -23,6 +26,8 @@ class GuestComputeProvider(ComputeProvider):
     ) -> Callable[[NodePlacement], ComputeBackend]:
         def create(node: NodePlacement) -> ComputeBackend:
             jobs, snapshots = (DoorbellChannel(slots[2 * node.index + offset]) for offset in (0, 1))
+            loop = cast(HighResLoop, asyncio.get_running_loop())
+            loop.publish_time(jobs.slot.floats[Slot.CLOCK :].data)
             return SlotBackend(slots, node.rank if node.role == "worker" else -1, tensors, jobs, snapshots)
 
         return create

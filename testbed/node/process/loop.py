@@ -16,6 +16,7 @@ import selectors
 import struct
 import sys
 import time
+from typing import Any
 
 from testbed.node.process.private_clock import read_shared_clock
 from testbed.syscall_batch import CLOCK_GETTIME, EPOLL_PWAIT2, SyscallBatch
@@ -48,6 +49,8 @@ class HighResSelector(selectors.EpollSelector):
     def __init__(self) -> None:
         super().__init__()
         self.now = read_shared_clock()
+        self.published_time: memoryview[Any] = memoryview(bytearray(8)).cast("d")
+        """A float that receives the time after each wait."""
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._events = ctypes.create_string_buffer(_EVENT.size * _MAX_EVENTS)
         self._event_bytes = memoryview(self._events).cast("B")
@@ -70,6 +73,7 @@ class HighResSelector(selectors.EpollSelector):
         if timeout is not None:
             self._timeout.set(timeout)
         count = self._wait(0 if timeout is None else self._timeout_address, blocks)
+        self.published_time[0] = self.now
         if count in (0, -errno.EINTR):
             return []
         if count < 0:
@@ -114,6 +118,10 @@ class HighResLoop(NodeLoop):
 
     def resume(self) -> None:
         self._high_res_selector.resume()
+
+    def publish_time(self, target: memoryview[Any]) -> None:
+        """Keep the time in a shared float, from which the host learns that the run advances."""
+        self._high_res_selector.published_time = target
 
     def run_forever(self) -> None:
         """Run the loop. In a guest, avoid the `getpid` that `get_running_loop` makes before Python 3.12."""

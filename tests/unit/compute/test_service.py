@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 import selectors
 import signal
 import struct
@@ -34,9 +35,9 @@ SLOTS = SlotLayout(2, count_parameters("softmax", "digits"), stateful=False)
 class FakeKernel:
     """Python stand-in for the guest's doorbell device."""
 
-    def __init__(self, handles: ServiceHandles) -> None:
+    def __init__(self, handles: ServiceHandles, layout: SlotLayout = SLOTS) -> None:
         fd = os.open(handles.shm_path, os.O_RDWR)
-        self.slots = SLOTS.map(fd)
+        self.slots = layout.map(fd)
         os.close(fd)
         self._handles = handles
 
@@ -189,3 +190,18 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
         "ZeroDivisionError: division by zero; it worked in training mode, so test model.training if the two differ"
     ]
     assert [message["guest"] for message in messages if "accuracy" in message] == ["healthy"]
+
+
+def test_submissions_wait_for_a_slow_evaluator(tmp_path: Path) -> None:
+    """An evaluation has ten chunks, and an unlimited queue would take a model after each."""
+    run = replace(RUN, workload=replace(WORKLOAD, data="fashion-mnist"))
+    layout = SlotLayout(2, count_parameters("softmax", "fashion-mnist"), stateful=False)
+    with ComputeService(1) as service:
+        kernel = FakeKernel(service.add_guest("g", run, tmp_path / "slots", layout), layout)
+        num_evaluated = 0
+        for version in range(1, 41):
+            kernel.run_job(1, Job.SNAPSHOT, VERSION=version)
+            while select.select(service.sockets, [], [], 0)[0]:
+                num_evaluated += "evaluated" in service.receive(service.sockets[0])
+            assert version - num_evaluated <= 10  # eight that wait, the current one and the new one
+        kernel.close()
