@@ -49,6 +49,7 @@ jobs:
             kernel-${{ runner.arch }}-${{ steps.tools.outputs.digest }}-${{ hashFiles(
             'testbed/engines/virtual/kernel/guest.config',
             'testbed/engines/virtual/kernel/guest.patch',
+            'testbed/engines/virtual/kernel/iomem.patch',
             'testbed/engines/virtual/kernel/compile.sh',
             'testbed/engines/virtual/kernel/sources.py',
             'testbed/engines/virtual/kernel/recipe.py',

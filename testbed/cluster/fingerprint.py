@@ -17,7 +17,7 @@ from testbed.atomic_write import write_atomically
 from testbed.compute.determinism import NATIVE, PORTABLE
 from testbed.compute.numerics_fingerprint import NUMPY, compute_numerics_fingerprint
 from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir
-from testbed.record.provenance.environment import collect_environment
+from testbed.record.provenance.environment import collect_environment, identify_kernel
 from testbed.spec.builtin_algorithms import HELPER_MODULES
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import AlgorithmConfig, RunSpec
@@ -82,7 +82,7 @@ def compute_fingerprint(scope: Scope, kernel: Path | None) -> Fingerprint:
     if not scope.needs_sdn:
         del result["os-ken"]
     if scope.needs_kernel:
-        result[_KERNEL] = versions["kernel"]["sha256"][:12] if kernel else MISSING
+        result[_KERNEL] = identify_kernel(versions["kernel"]) if kernel else MISSING
     helpers = [module for module, algorithm in HELPER_MODULES.items() if algorithm in scope.algorithms]
     for name in (*scope.algorithms, *helpers):
         result[f"{ALGORITHMS.name}/{name}.py"] = _hash_file(ALGORITHMS / f"{name}.py")

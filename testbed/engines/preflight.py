@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -124,7 +125,26 @@ def require_kernel(runs: list[RunSpec]) -> Path:
     if kernel is None:
         with _convert_kernel_errors("the guest kernel cannot be built: "), restore_ownership(get_cache_dir()):
             kernel = build_with_progress(file=sys.stderr)
+    _require_large_kernel(kernel, runs)
     return kernel
+
+
+def _require_large_kernel(kernel: Path, runs: Sequence[RunSpec]) -> None:
+    """Build a second kernel if a run needs more shared memory than `kernel` can map."""
+    from testbed.engines.virtual.kernel.build import ensure_large_kernel
+    from testbed.engines.virtual.kernel.lookup import find_large_kernel
+    from testbed.engines.virtual.kernel.progress import LineProgress
+    from testbed.engines.virtual.kernel_choice import is_too_large
+
+    run = next((run for run in runs if is_too_large(run, kernel)), None)
+    if run is None or find_large_kernel():
+        return
+    cause = f"{run.experiment} needs more than 2 GiB of shared memory, which {kernel} is too old to map"
+    if os.environ.get("TESTBED_KERNEL"):
+        raise UserError(f"TESTBED_KERNEL: {cause}; unset it, or name a kernel that this version has built")
+    logging.getLogger(__name__).info("%s; building a second kernel for such runs", cause)
+    with _convert_kernel_errors(f"{cause}, and a new kernel cannot be built: "), restore_ownership(get_cache_dir()):
+        ensure_large_kernel(LineProgress(sys.stderr), kernel)
 
 
 def _require_boot(kernel: Path) -> None:

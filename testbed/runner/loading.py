@@ -240,13 +240,3 @@ def _check_engine_limits(experiment: Experiment, file: str) -> None:
     if engine.emulated and num_sites > MAX_SITES:
         problem = f"{file}: the network has {num_sites} sites, but the {experiment.engine} engine supports {MAX_SITES}"
         raise UserError(f"{problem}; use a smaller network or --engine sim")
-    if not engine.needs_kernel:
-        return
-    from testbed.engines.virtual.guest import MAX_TOTAL_MODEL_BYTES
-    from testbed.workload.layout import get_model_bytes
-
-    workload, num_nodes = experiment.workload, len(experiment.network.network.workers) + 1
-    if (size := get_model_bytes(workload.model, workload.data) * num_nodes) > MAX_TOTAL_MODEL_BYTES:
-        problem = f"{num_nodes} nodes with {workload.model} need {size / 1e6:,.0f} MB for their models, but a guest has"
-        hint = f'train a small model with the same payload size ("payload: {size // num_nodes / 1e6:.3g} MB")'
-        raise UserError(f"{problem} {MAX_TOTAL_MODEL_BYTES / 1e6:g} MB; {hint}, or use --engine sim")

@@ -299,8 +299,18 @@ def _compute_current_provenance(run: RunSpec) -> Provenance:
     """Return the provenance that a run would have if it were executed now."""
     from testbed.engines.inputs import describe_inputs
 
-    metadata = collect_environment(find_current_kernel() if ENGINES[run.engine].needs_kernel else None, run.algorithm)
+    metadata = collect_environment(_find_kernel_for(run), run.algorithm)
     return compute_provenance(run, metadata | describe_inputs(run))
+
+
+def _find_kernel_for(run: RunSpec) -> Path | None:
+    """Return the guest kernel that would execute a run, or None if it needs none or there is none."""
+    if not ENGINES[run.engine].needs_kernel:
+        return None
+    from testbed.engines.virtual.kernel_choice import choose_kernel
+
+    kernel = find_current_kernel()
+    return kernel and choose_kernel(kernel, run)
 
 
 def find_current_kernel() -> Path | None:

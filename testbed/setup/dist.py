@@ -18,7 +18,13 @@ from typing import Any
 from testbed.downloads.debian import open_mirror
 from testbed.downloads.files import DownloadError, hash_file
 from testbed.engines.virtual.kernel.build import build_kernel, lock_build, query_libc_version
-from testbed.engines.virtual.kernel.lookup import BUNDLED_KERNEL, METADATA_FILE, list_cached_kernels, read_metadata
+from testbed.engines.virtual.kernel.lookup import (
+    BUNDLED_KERNEL,
+    METADATA_FILE,
+    list_cached_kernels,
+    read_metadata,
+    supports_large_memory,
+)
 from testbed.engines.virtual.kernel.progress import LineProgress
 from testbed.engines.virtual.kernel.recipe import require_platform, require_tools
 from testbed.errors import UserError
@@ -31,13 +37,13 @@ TIMEOUT = 900.0
 LIBC_LICENCES = ("COPYING.LIB", "LICENSES")
 NOTICE = """\
 {wheel} contains {binary}: Linux {version} (GPL-2.0-only) with
-guest.patch, statically linked with glibc {libc} (LGPL-2.1-or-later).
+guest.patch and iomem.patch, statically linked with glibc {libc} (LGPL-2.1-or-later).
 
 The corresponding source is {archive}, which must be distributed with the wheel. It contains:
 
   {tarball}: the unmodified kernel source (SHA-256 {tarball_sha256})
   glibc/: Debian's source package of glibc
-  {sdist}: the patch, the configuration and the build scripts, in testbed/engines/virtual/kernel/
+  {sdist}: the patches, the configuration and the build scripts, in testbed/engines/virtual/kernel/
 
 To rebuild the kernel, or to relink it with the glibc that is installed, unpack {sdist} and run there:
 
@@ -84,7 +90,7 @@ def _find_distributable_kernel() -> Path:
     require_tools()
     if not (libc := query_libc_version()):
         raise UserError("the Linux wheel must ship the source of Debian's glibc; run make dist on Debian")
-    for kernel in list_cached_kernels():
+    for kernel in filter(supports_large_memory, list_cached_kernels()):
         metadata = read_metadata(kernel)
         tarball = Path(metadata["tarball"])
         if metadata["libc"] == libc and tarball.is_file() and hash_file(tarball) == metadata["tarball_sha256"]:

@@ -10,7 +10,7 @@ import pytest
 
 from testbed.downloads.debian import list_configured_suites
 from testbed.engines.virtual.kernel import sources
-from testbed.engines.virtual.kernel.recipe import PATCH
+from testbed.engines.virtual.kernel.recipe import IOMEM_PATCH, PATCH
 from testbed.workload.datasets import fashion_mnist
 from testbed.workload.datasets.registry import install_dataset, load_dataset
 
@@ -20,13 +20,16 @@ pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(not list_configured_
 def test_patch_applies_to_the_latest_source_packages(tmp_path, monkeypatch):
     monkeypatch.setattr(sources, "SOURCE_DIR", tmp_path / "none")
     monkeypatch.setenv("TESTBED_KERNEL_MIRROR", (tmp_path / "none").as_uri())
-    patched = [f"*/{name}" for name in re.findall(r"^--- a/(\S+)", PATCH.read_text(), re.MULTILINE)]
+    patched = [
+        f"*/{name}" for name in re.findall(r"^--- a/(\S+)", PATCH.read_text() + IOMEM_PATCH.read_text(), re.MULTILINE)
+    ]
     failures, labels = {}, []
     for label, source in sources.iter_sources(None, print, failures.__setitem__):
         (tree := tmp_path / source.version).mkdir()
         unpack = ["tar", "-xf", source.tarball, "--strip-components=1", "--wildcards", *patched]
         subprocess.run(unpack, cwd=tree, timeout=600, check=True)
-        subprocess.run(["patch", "-p1", "--batch", "--fuzz=0", "-i", PATCH], cwd=tree, timeout=60, check=True)
+        for patch in (PATCH, IOMEM_PATCH):
+            subprocess.run(["patch", "-p1", "--batch", "--fuzz=0", "-i", patch], cwd=tree, timeout=60, check=True)
         labels.append(label)
     assert labels and all(re.fullmatch(r"linux-source-6\.1 6\.1\.\d+-\S+", label) for label in labels), failures
 

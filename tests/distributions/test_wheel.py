@@ -19,7 +19,7 @@ import numpy as np
 import pytest
 from packaging.requirements import Requirement
 
-from testbed.engines.virtual.kernel.recipe import FRAGMENT, PATCH
+from testbed.engines.virtual.kernel.recipe import FRAGMENT, IOMEM_PATCH, PATCH
 from testbed.record import load
 from tests.containers.wheels import forward_pip_settings
 from tests.distributions.chroot import Chroot
@@ -91,7 +91,7 @@ def test_corresponding_source_matches_the_kernel(dist, wheel):
     assert {f"glibc_{build['libc']}.dsc", f"glibc_{build['libc']}.debian.tar.xz"} <= files.keys()
     sdist_name = next(dist.glob("*.tar.gz")).name
     with tarfile.open(fileobj=io.BytesIO(files[sdist_name])) as sdist:
-        for path in (PATCH, FRAGMENT):
+        for path in (PATCH, IOMEM_PATCH, FRAGMENT):
             name = f"{sdist_name.removesuffix('.tar.gz')}/{path.relative_to(ROOT)}"
             assert sdist.extractfile(name).read() == path.read_bytes()
 

@@ -42,6 +42,6 @@ def test_cache_key_covers_the_recipe() -> None:
     files = {ROOT / name for name in re.findall(r"'([^']+)'", key)}
     assert all(file.is_file() for file in files)  # hashFiles ignores missing files
     assert set(recipe.Recipe.__annotations__) == {"source", "fragment", "patch", "tools"}
-    assert {Path(sources.__file__), recipe.FRAGMENT, recipe.PATCH, Path(build.__file__)} <= files
+    assert {Path(sources.__file__), recipe.FRAGMENT, recipe.PATCH, recipe.IOMEM_PATCH, Path(build.__file__)} <= files
     (tools,) = (step["run"] for step in JOB["steps"] if step.get("id") == "tools")
     assert "steps.tools.outputs.digest" in key and "gcc --version" in tools and "ld --version" in tools

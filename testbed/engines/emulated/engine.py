@@ -44,11 +44,11 @@ class EmulationEngine(ABC):
         """Return the maximum number of parallel runs."""
 
     @abstractmethod
-    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
-        """Start the compute service for these runs."""
+    def _start_service(self, runs: Sequence[RunSpec], jobs: int) -> ComputeService:
+        """Start the compute service for these runs, of which `jobs` execute in parallel."""
 
     @abstractmethod
-    def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
+    def _create_process(self, name: str, run: RunSpec, running: Sequence[RunProcess]) -> RunProcess:
         """Create the process for a new run. `running` lists the active processes."""
 
     def _find_orphans(self, runs: Sequence[RunSpec]) -> Iterator[Orphan]:
@@ -60,7 +60,7 @@ class EmulationEngine(ABC):
         runs = [run for run, _ in work]
         jobs = self._get_max_jobs(runs)
         names = Counter[str]()
-        with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs) as service:
+        with clean_up_orphans(partial(self._find_orphans, runs)), self._start_service(runs, jobs) as service:
             router = ServiceRouter(service)
 
             def create(run: RunSpec, run_dir: RunDir, running: Sequence[SupervisedRun]) -> SupervisedRun:
@@ -68,7 +68,7 @@ class EmulationEngine(ABC):
                 names[name] += 1
                 if names[name] > 1:  # the compute service identifies a run by this name
                     name += f".{names[name]}"
-                process = self._create_process(name, [handle.process for handle in running])
+                process = self._create_process(name, run, [handle.process for handle in running])
                 handle = SupervisedRun(process, run, run_dir, service, self._limits.idle, self._keep_going)
                 router.add(handle)
                 return handle

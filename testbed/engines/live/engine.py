@@ -51,7 +51,7 @@ class LiveEngine(EmulationEngine):
     def _get_max_jobs(self, runs: Sequence[RunSpec]) -> int:
         return 1  # parallel runs would distort each other's timing
 
-    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
+    def _start_service(self, runs: Sequence[RunSpec], jobs: int) -> ComputeService:
         """Start an evaluation-only service at idle priority, and let it load before any timing is measured."""
         is_custom = any(run.workload.functions for run in runs)
         service = ComputeService(
@@ -60,5 +60,5 @@ class LiveEngine(EmulationEngine):
         select.select(service.sockets, [], [], LOAD_TIMEOUT)
         return service
 
-    def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
+    def _create_process(self, name: str, run: RunSpec, running: Sequence[RunProcess]) -> RunProcess:
         return Session(name)

@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import logging
 import shutil
 from collections.abc import Sequence
 
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.host.resources import count_cpus, get_free_memory
 from testbed.engines.host.workdirs import find_temp_root
+from testbed.engines.scheduler import PROCESS_BYTES, get_num_compute_processes
 from testbed.engines.virtual.guest import compute_node_memory
-from testbed.engines.virtual.sizing import MAX_MODEL_COPIES, estimate_memory, get_message_size
+from testbed.engines.virtual.sizing import (
+    MAX_MODEL_COPIES,
+    estimate_evaluation_memory,
+    estimate_memory,
+    estimate_min_memory,
+    get_message_size,
+)
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+
+log = logging.getLogger(__name__)
 
 GUEST_BYTES = 1_500_000_000
 """Memory reserved per guest, including its share of the compute service but excluding large models."""
@@ -35,45 +45,76 @@ def get_max_guests(memory: int, model_bytes: int = 0) -> int:
 
 def get_max_jobs(runs: Sequence[RunSpec]) -> int:
     """Return how many of these runs fit in memory together, allowing for traffic in both directions."""
-    largest = max(run.fidelity.memory or 2 * estimate_memory(run) for run in runs)
-    return max(1, get_memory_budget() // largest)
+    in_both_directions = max(run.fidelity.memory or 2 * estimate_min_memory(run) for run in runs)
+    with_evaluations = max(estimate_memory(run) + estimate_evaluation_memory(run) for run in runs)
+    return max(1, get_memory_budget() // max(in_both_directions, with_evaluations))
+
+
+def limit_jobs(runs: Sequence[RunSpec], jobs: int) -> int:
+    """Return the number of parallel runs that the user chose, or fewer if they are not expected to fit."""
+    sizes = sorted(map(estimate_memory, runs), reverse=True)[:jobs]
+    available = get_memory_budget()
+    if len(sizes) < 2 or sum(sizes) <= available:
+        return jobs
+    cause = f"{len(sizes)} parallel runs need about {sum(sizes) / 1e9:,.1f} GB of memory"
+    while len(sizes) > 1 and sum(sizes) > available:
+        sizes.pop()
+    log.warning("%s, but only %.1f GB is available; using --jobs %d", cause, available / 1e9, len(sizes))
+    return len(sizes)
+
+
+def count_compute_processes(runs: Sequence[RunSpec], jobs: int) -> int:
+    """Return the number of compute processes. By default, their evaluations must fit beside `jobs` guests."""
+    count = get_num_compute_processes(runs[0].torch)
+    free = get_free_memory()
+    if runs[0].torch.processes or free is None:
+        return count
+    num_guests = min(jobs, len(runs))
+    spare = free - num_guests * max(map(estimate_memory, runs))
+    process_bytes = PROCESS_BYTES + num_guests * max(map(estimate_evaluation_memory, runs))
+    return max(1, min(count, spare // process_bytes))
 
 
 def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
-    """Check that the host has enough memory for the runs that need a guest.
+    """Check that the host has enough memory for the runs that need a guest, and warn if that is doubtful.
 
     Args:
         runs: Runs on any engine.
         jobs: Number of parallel runs, if the user chose one.
 
     Raises:
-        UserError: If the largest run does not fit, or the `jobs` largest runs do not fit together.
+        UserError: If the largest run cannot fit, or the `jobs` largest runs cannot fit together.
     """
     guests = [run for run in runs if ENGINES[run.engine].needs_kernel]
-    largest = sorted(guests, key=estimate_memory, reverse=True)[: jobs or 1]
+    largest = sorted(guests, key=estimate_min_memory, reverse=True)[: jobs or 1]
     if not largest or (free := get_free_memory()) is None:
         return
     run, temp_root = largest[0], find_temp_root()
     disk_free = shutil.disk_usage(temp_root).free
-    available, required = min(free, disk_free), [estimate_memory(run) for run in largest]
-    if sum(required) <= available:
-        return
+    available, required = min(free, disk_free), [estimate_min_memory(run) for run in largest]
+    expected = max(map(estimate_memory, guests))
     limit = f"only {available / 1e9:,.1f} GB is available"
-    if disk_free < min(free, sum(required)):
+    if disk_free < min(free, max(sum(required), expected)):
         limit += f" in {temp_root} (TMPDIR selects another directory)"
+    if sum(required) <= available:
+        if expected > available:
+            cause = f"{run.experiment}: a run may need about {expected / 1e9:,.1f} GB of memory"
+            log.warning("%s, but %s; if it fails, use fewer workers or --engine sim", cause, limit)
+        return
     if required[0] <= available:
         cause, hint = (
-            f"{len(required)} parallel runs need about {sum(required) / 1e9:,.1f} GB of memory",
+            f"{len(required)} parallel runs need about {sum(map(estimate_memory, largest)) / 1e9:,.1f} GB of memory",
             "lower --jobs",
         )
     elif run.fidelity.memory is not None:
         cause, hint = f"fidelity.memory is {required[0] / 1e9:,.1f} GB", "lower or remove it"
     else:
-        cause = f"the guest needs about {required[0] / 1e9:,.1f} GB of memory for {len(run.network.workers)} workers"
+        num_workers = len(run.network.workers)
+        cause = f"the guest needs about {estimate_memory(run) / 1e9:,.1f} GB of memory for {num_workers} workers"
         hint = "use fewer workers"
         if not run.algorithm.programs:
             cause += f" with messages of {get_message_size(run) / 1e6:,.1f} MB"
-            hint += ", a smaller payload or tcp.buffer, or --engine sim"
+            hint += ", a smaller model, payload or tcp.buffer, or --engine sim"
     raise UserError(f"{run.experiment}: {cause}, but {limit}; {hint}")
 
 

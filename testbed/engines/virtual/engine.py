@@ -10,10 +10,17 @@ from testbed.compute.service import ComputeService
 from testbed.engines.emulated.engine import DEFAULT_TIMEOUTS, EmulationEngine, Timeouts
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.workdirs import validate_guest_paths
-from testbed.engines.scheduler import ProgressCallback, WorkItem, get_num_compute_processes
-from testbed.engines.virtual.capacity import get_max_guests, get_max_jobs, get_memory_budget
+from testbed.engines.scheduler import ProgressCallback, WorkItem
+from testbed.engines.virtual.capacity import (
+    count_compute_processes,
+    get_max_guests,
+    get_max_jobs,
+    get_memory_budget,
+    limit_jobs,
+)
 from testbed.engines.virtual.cpu_affinity import CoreLease
 from testbed.engines.virtual.guest import Guest, compile_project
+from testbed.engines.virtual.kernel_choice import choose_kernel
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import list_slow_imports
 from testbed.workload.layout import get_model_bytes
@@ -63,15 +70,18 @@ class VirtualEngine(EmulationEngine):
         return super().run(work)
 
     def _get_max_jobs(self, runs: Sequence[RunSpec]) -> int:
-        return self._jobs or choose_num_jobs(runs)
+        if self._jobs:
+            return limit_jobs(runs, self._jobs)
+        return choose_num_jobs(runs)
 
-    def _start_service(self, runs: Sequence[RunSpec]) -> ComputeService:
+    def _start_service(self, runs: Sequence[RunSpec], jobs: int) -> ComputeService:
         torch = runs[0].torch
-        count, gpus = get_num_compute_processes(torch), list_gpus(torch.device)
+        count, gpus = count_compute_processes(runs, jobs), list_gpus(torch.device)
         is_custom = any(run.workload.functions for run in runs)
         return ComputeService(
             count, list_slow_imports(runs), arithmetic=torch.arithmetic, gpus=gpus, record_opens=is_custom
         )
 
-    def _create_process(self, name: str, running: Sequence[RunProcess]) -> RunProcess:
-        return PinnedGuest(name, self._kernel, [other.core for other in running if isinstance(other, PinnedGuest)])
+    def _create_process(self, name: str, run: RunSpec, running: Sequence[RunProcess]) -> RunProcess:
+        busy_cores = [other.core for other in running if isinstance(other, PinnedGuest)]
+        return PinnedGuest(name, choose_kernel(self._kernel, run), busy_cores)

@@ -22,9 +22,11 @@ from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.emulated.participants import RunError
 from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.signals import KILL_WITH_PARENT
+from testbed.engines.virtual.kernel.lookup import supports_large_memory
 from testbed.engines.virtual.probe_cache import RESULT_FILE, CachedProbe
 from testbed.engines.virtual.sizing import (
     MAX_MODEL_COPIES,
+    MAX_SMALL_SHARED_MEMORY,
     MIN_MEMORY,
     PARTICIPANT_MEMORY,
     compute_guest_size,
@@ -37,7 +39,9 @@ from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 
 MAX_TOTAL_MODEL_BYTES = 500_000_000
-"""Limit on model size times node count, in bytes. At 1 GB, copying the models to new pages takes minutes."""
+"""Model size times the number of workers plus one, in bytes, above which a guest gets `SPARE_MODEL_COPIES`."""
+SPARE_MODEL_COPIES = 24
+"""Further model copies per node in a large guest. Smaller ones have none, since a new size could shift their times."""
 BASE_SEED = 20_230_811
 """Base seed of the guest kernel's RNG, to which the run's seed is added."""
 MAX_ENV_SIZE = 2000
@@ -62,6 +66,15 @@ def compute_node_memory(slots: SlotLayout) -> int:
     """Return the MiB that a guest needs for its participants and their model copies."""
     per_node = PARTICIPANT_MEMORY + MAX_MODEL_COPIES * 4 * slots.num_params / 2**20
     return max(MIN_MEMORY, MIN_MEMORY // 2 + round(per_node * slots.num_nodes))
+
+
+def _compute_spare_memory(run: RunSpec, slots: SlotLayout) -> int:
+    """Return the further MiB of a guest whose models dwarf its other allowances."""
+    model_bytes = 4 * slots.num_params
+    total_bytes = model_bytes * (len(run.network.workers) + 1)
+    if total_bytes <= MAX_TOTAL_MODEL_BYTES and slots.size <= MAX_SMALL_SHARED_MEMORY:
+        return 0
+    return SPARE_MODEL_COPIES * slots.num_nodes * model_bytes // 2**20
 
 
 def build_python_path() -> str:
@@ -113,7 +126,7 @@ class Guest(RunProcess):
         """Set the guest's memory size before boot. `slots` provides the node count across all roles."""
         self.memory = compute_guest_size(run)
         if slots is not None and run.fidelity.memory is None:
-            self.memory = max(self.memory, compute_node_memory(slots))
+            self.memory = max(self.memory, compute_node_memory(slots)) + _compute_spare_memory(run, slots)
 
     def prepare(self, run: RunSpec, plan: Plan) -> bool:
         """Look up the goodput of a large network, and boot a guest to measure it if it is not cached."""
@@ -138,6 +151,9 @@ class Guest(RunProcess):
         probe.store(self._goodputs)
 
     def start(self, run: RunSpec, config: dict[str, Any], handles: ServiceHandles, slots: SlotLayout) -> None:
+        assert self.kernel is not None
+        if slots.size > MAX_SMALL_SHARED_MEMORY and not supports_large_memory(self.kernel):  # it would hang
+            raise RunError(f"{self.kernel} is too old to map more than 2 GiB of shared memory; delete and rebuild it")
         if self._pending_probe is not None:
             self._finish_probe(self._pending_probe)
         self.set_memory(run, slots)

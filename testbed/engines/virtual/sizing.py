@@ -1,7 +1,7 @@
 """Guest memory sizing, based on a run's processes, messages and socket buffers.
 
 Guest memory is a sparse file, so only the pages in use take host memory. The guest size is therefore an upper bound for
-any communication pattern, while `estimate_memory` decides whether a run fits on a machine. Neither depends on the
+any communication pattern, while `estimate_memory` decides how many runs fit on a machine. Neither depends on the
 machine, which keeps runs reproducible.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 
+from testbed.compute.shared_memory import PAGE_SIZE, SlotLayout
 from testbed.network.gso import has_random_loss
 from testbed.network.sysctl import DEFAULT_RMEM_MAX, TCP_MEMORY_FRACTION, compute_buffer_size, compute_max_bdp
 from testbed.spec.run import RunSpec
@@ -21,12 +22,18 @@ PARTICIPANT_MEMORY = 48
 """Upper bound on the private memory of a node's process, in MiB."""
 MAX_MODEL_COPIES = 8
 """Upper bound on the mean number of model copies per node."""
+MAX_SMALL_SHARED_MEMORY = 2 * GIB - 3 * PAGE_SIZE
+"""Bytes that a kernel without `iomem.patch` can share. It adds two pages, and keeps the sum in an `int`."""
 MIN_PROGRAM_MEMORY, PROGRAM_MEMORY_PER_HOST = 4 * GIB, 512 * MIB
 """Memory allowance in bytes for user programs, whose usage is unknown."""
 MAX_SPARE_TCP_MEMORY = 16 * GIB
 """Cap on the allowance for all-to-all traffic. Page descriptors cost 1.6% of a guest's size even if it is unused."""
-EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODEL_COPIES = 256 * MIB, 28 * MIB, 3
-"""Typical use: bytes for the kernel and the session, bytes per node, and model copies per node."""
+EXPECTED_BASE, EXPECTED_PER_NODE, EXPECTED_MODEL_COPIES = 256 * MIB, 28 * MIB, 7
+"""Typical use: bytes for the kernel and the session, bytes per node, and private model copies per node."""
+MIN_MODEL_COPIES = 3
+"""Model copies per node with any algorithm: the initial model, and an input and an output in the shared slots."""
+EVALUATION_COPIES = 4
+"""Copies of each replica in a compute process: the last evaluated, the current, and two while it receives the next."""
 METADATA_FRACTION = 0.25
 """Upper bound on the sk_buff metadata per byte in a socket buffer, with GSO packets of ten segments."""
 
@@ -55,12 +62,37 @@ def compute_guest_size(run: RunSpec) -> int:
 
 
 def estimate_memory(run: RunSpec) -> int:
-    """Return the bytes of host memory that the run's guest needs with one message in flight for every worker."""
+    """Return the bytes of host memory that the run's guest and its shared slots typically occupy."""
+    guest_bytes = _estimate_guest_memory(run, EXPECTED_MODEL_COPIES)
+    if run.algorithm.programs:
+        return guest_bytes
+    return guest_bytes + lay_out_slots(run, _count_nodes(run)).size
+
+
+def estimate_min_memory(run: RunSpec) -> int:
+    """Return the bytes of host memory without which the run cannot train."""
+    return _estimate_guest_memory(run, MIN_MODEL_COPIES)
+
+
+def estimate_evaluation_memory(run: RunSpec) -> int:
+    """Return the bytes that the run's models may occupy in each compute process."""
+    if run.algorithm.programs:
+        return 0
+    return EVALUATION_COPIES * len(run.network.workers) * _get_model_size(run)
+
+
+def _estimate_guest_memory(run: RunSpec, model_copies: int) -> int:
+    """Return a guest's bytes with some model copies per node, and one message in flight for every worker."""
     if run.fidelity.memory is not None:
         return run.fidelity.memory
-    model_bytes = 0 if run.algorithm.programs else EXPECTED_MODEL_COPIES * _get_model_size(run)
+    model_bytes = 0 if run.algorithm.programs else model_copies * _get_model_size(run)
     sockets = round(get_stored_fraction(run) * _estimate_socket_memory(run))
     return EXPECTED_BASE + _count_nodes(run) * (EXPECTED_PER_NODE + model_bytes) + sockets
+
+
+def lay_out_slots(run: RunSpec, num_nodes: int) -> SlotLayout:
+    """Return the layout of the memory that a run's nodes share with the host."""
+    return SlotLayout(num_nodes, _get_model_size(run) // 4, run.workload.has_state)
 
 
 def get_stored_fraction(run: RunSpec) -> float:

@@ -19,6 +19,7 @@ from typing import Any, TypeAlias
 
 from testbed.paths import ALGORITHMS
 from testbed.record.legacy import translate_code
+from testbed.record.provenance.environment import identify_kernel
 from testbed.record.provenance.user_code import (
     assign_keys,
     find_component,
@@ -207,6 +208,6 @@ def _select_versions(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, 
         versions["mininet"] = packages.get("mininet")
         if run.network.forwarding == "sdn":
             versions["os-ken"] = packages.get("os-ken")
-    versions[KERNEL] = str(kernel.get("sha256", ""))[:12]
+    versions[KERNEL] = identify_kernel(kernel)
     versions[f"dataset:{run.workload.data}"] = environment.get("installed_data")
     return {name: str(value) for name, value in versions.items() if value} | list_content_digests(run, environment)

@@ -12,6 +12,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
+from testbed.kernel_trailer import read_base_digest
 from testbed.paths import ALGORITHMS, PACKAGE
 from testbed.record.revisions import FLOW_MODEL, PARSER, get_revision, list_components
 from testbed.spec.run import AlgorithmConfig, RunSpec
@@ -73,13 +74,25 @@ def collect_environment(kernel: Path | None, config: AlgorithmConfig) -> dict[st
     return {"algorithm": hash_algorithm(config), **model, **_describe_host(kernel)}
 
 
+def _describe_kernel(kernel: Path) -> dict[str, str]:
+    entry = {"path": str(kernel), "sha256": hashlib.sha256(kernel.read_bytes()).hexdigest()}
+    if base := read_base_digest(kernel):
+        entry["base_sha256"] = base
+    return entry
+
+
+def identify_kernel(entry: dict[str, str]) -> str:
+    """Return a digest that kernels with identical runs share, given the `kernel` entry of `env.json`."""
+    return str(entry.get("base_sha256") or entry.get("sha256", ""))[:12]
+
+
 @cache
 def _describe_host(kernel: Path | None) -> dict[str, Any]:
     """Return software versions and host details. The kernel is hashed because virtual times depend on its build."""
     return {
         "testbed": project_version(),
         "package_digest": hash_package(),
-        "kernel": kernel and {"path": str(kernel), "sha256": hashlib.sha256(kernel.read_bytes()).hexdigest()},
+        "kernel": kernel and _describe_kernel(kernel),
         "python": platform.python_version(),
         "packages": {package: _get_version(package) for package in _PACKAGES},
         "machine": {"processor": _read_cpu_model(), "cores": os.cpu_count(), "system": platform.platform()},

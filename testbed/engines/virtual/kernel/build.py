@@ -21,11 +21,12 @@ from typing import IO, TypeAlias
 from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.lookup import METADATA_FILE, read_metadata
+from testbed.engines.virtual.kernel.lookup import METADATA_FILE, find_large_kernel, read_metadata
 from testbed.engines.virtual.kernel.lookup import find_kernel as find_kernel  # noqa: PLC0414
 from testbed.engines.virtual.kernel.lookup import get_kernel_path as get_kernel_path  # noqa: PLC0414
 from testbed.engines.virtual.kernel.recipe import (
     FRAGMENT,
+    IOMEM_PATCH,
     PATCH,
     SERIES,
     TIMEOUT,
@@ -36,6 +37,7 @@ from testbed.engines.virtual.kernel.recipe import (
     require_platform,
     require_tools,
 )
+from testbed.kernel_trailer import append_base_digest
 from testbed.locks import acquire_lock
 from testbed.paths import SETUP_COMMAND, get_cache_dir
 
@@ -50,7 +52,10 @@ LOCK_TIMEOUT = 3600.0
 SKIPPED = "skipped "
 """Prefix of the stages that report an unusable source."""
 CONFIG_STAMP = ".wan-testbed-configured"
-"""Stamp file of a configured source tree, from which an interrupted build resumes."""
+"""Stamp file of a configured source tree, from which an interrupted build resumes.
+
+It is empty until `IOMEM_PATCH` is applied, and then holds the SHA-256 of the kernel without that patch.
+"""
 COMPILER_SCRIPT = Path(__file__).with_name("compile.sh")
 FIRST_OBJECTS = ("net/core/stream.o", "net/ipv6/protocol.o", "fs/stack.o", "fs/proc/version.o")
 """One object for each header that `COMPILER_SCRIPT` precompiles."""
@@ -87,7 +92,23 @@ def ensure_kernel(progress: ProgressCallback = lambda stage, done, expected: Non
         return build_kernel(lock, progress, source)
 
 
-def build_kernel(lock: int, progress: ProgressCallback, file: Path | None = None, rebuild: bool = False) -> Path:
+def ensure_large_kernel(progress: ProgressCallback, kernel: Path) -> Path:
+    """Return a kernel that can share more than 2 GiB. If necessary, build it beside `kernel`, from the same source.
+
+    Raises:
+        KernelError: If it cannot be built.
+    """
+    require_tools()
+    with lock_build(progress) as lock:
+        if existing := find_large_kernel():
+            return existing
+        tarball = Path(read_metadata(kernel).get("tarball", ""))
+        return build_kernel(lock, progress, tarball if tarball.is_file() else None, secondary=True)
+
+
+def build_kernel(
+    lock: int, progress: ProgressCallback, file: Path | None = None, rebuild: bool = False, secondary: bool = False
+) -> Path:
     """Build the kernel from the first source that works.
 
     Args:
@@ -95,6 +116,7 @@ def build_kernel(lock: int, progress: ProgressCallback, file: Path | None = None
         progress: Callback for progress updates.
         file: Source tarball or Debian package to try first.
         rebuild: Whether to replace a cached kernel that was built from the same source with the same compiler.
+        secondary: Whether the existing kernel stays in use for the runs that it supports.
 
     Raises:
         KernelError: If no source works.
@@ -121,6 +143,8 @@ def build_kernel(lock: int, progress: ProgressCallback, file: Path | None = None
             skip(label, str(error))
             continue
         selection = {"selected": label == str(file), "installed_at": time.time()}
+        if secondary:  # lookups prefer the latest kernel, also those of older versions that share the cache
+            selection = {"selected": False, "installed_at": 0.0}
         write_atomically(target.with_name(METADATA_FILE), json.dumps(read_metadata(target) | selection, indent=2))
         return target
     hint = f"Download a Linux {SERIES} tarball and run `{SETUP_COMMAND} --source FILE`, or install the x86-64 wheel"
@@ -197,16 +221,21 @@ def _configure(recipe: Recipe, runner: CommandRunner, progress: ProgressCallback
     runner.run("tar", "-xf", str(recipe.source.tarball), "--strip-components=1", "--no-same-owner", *excluded)
     if not (release := _read_release(runner.cwd)).startswith(f"{SERIES}."):
         raise _UnusableSourceError(f"expected Linux {SERIES}, found {f'Linux {release}' if release else 'no kernel'}")
-    try:  # with fuzz, a hunk could apply in the wrong place
-        runner.run("patch", "-p1", "--batch", "--forward", "--fuzz=0", "-i", str(PATCH))
-    except CommandError as error:
-        rejected = ", ".join(sorted(file.stem for file in runner.cwd.rglob("*.rej")))
-        raise _UnusableSourceError(f"{PATCH.name} does not apply to Linux {release} ({rejected or error})") from None
+    _apply_patch(runner, PATCH)
     progress("configuring", 0, EXPECTED_OBJECTS)
     runner.run("make", "ARCH=um", f"KCONFIG_ALLCONFIG={FRAGMENT}", "allnoconfig")
     if missing := find_missing_options(recipe.fragment, (runner.cwd / ".config").read_text()):
         raise _UnusableSourceError(f"Linux {release} did not accept {', '.join(missing)} from {FRAGMENT}")
     (runner.cwd / CONFIG_STAMP).touch()
+
+
+def _apply_patch(runner: CommandRunner, patch: Path) -> None:
+    try:  # with fuzz, a hunk could apply in the wrong place
+        runner.run("patch", "-p1", "--batch", "--forward", "--fuzz=0", "-i", str(patch))
+    except CommandError as error:
+        rejected = ", ".join(sorted(file.stem for file in runner.cwd.rglob("*.rej")))
+        release = _read_release(runner.cwd)
+        raise _UnusableSourceError(f"{patch.name} does not apply to Linux {release} ({rejected or error})") from None
 
 
 def _read_release(tree: Path) -> str:
@@ -216,7 +245,25 @@ def _read_release(tree: Path) -> str:
 
 
 def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
-    """Compile and strip the `linux` executable, reusing existing objects."""
+    """Build the `linux` executable without `IOMEM_PATCH` and then with it; see `testbed.kernel_trailer`."""
+    from testbed.downloads.files import hash_file
+
+    executable = runner.cwd / "linux"
+    stamp = runner.cwd / CONFIG_STAMP
+    arguments = _compile_tree(runner, progress)
+    if not stamp.read_text():
+        runner.run("strip", "linux")
+        base_digest = hash_file(executable)
+        stamp.unlink()  # a partly patched tree cannot be resumed
+        _apply_patch(runner, IOMEM_PATCH)
+        write_atomically(stamp, base_digest)
+        _make(runner, progress, *arguments)
+    runner.run("strip", "linux")
+    append_base_digest(executable, stamp.read_text())
+
+
+def _compile_tree(runner: CommandRunner, progress: ProgressCallback) -> list[str]:
+    """Compile the `linux` executable, reusing existing objects, and return the arguments of `make` that worked."""
     shutil.copyfile(COMPILER_SCRIPT, runner.cwd / COMPILER_SCRIPT.name)  # its own path may contain spaces
     compiler = f"CC=sh {COMPILER_SCRIPT.name}"
     try:
@@ -226,7 +273,8 @@ def _compile(runner: CommandRunner, progress: ProgressCallback) -> None:
         raise
     except CommandError:  # with another version of GCC, less optimisation may leave a reference undefined
         _make(runner, progress, "linux")
-    runner.run("strip", "linux")
+        return ["linux"]
+    return [compiler, "linux"]
 
 
 def _make(runner: CommandRunner, progress: ProgressCallback, *arguments: str) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.virtual.kernel.recipe import RECIPE_DIR, KernelError, Recipe, compute_guest_digest
+from testbed.kernel_trailer import read_base_digest
 from testbed.paths import get_cache_dir
 
 BUNDLED_KERNEL = RECIPE_DIR / "binary" / "linux"
@@ -32,6 +33,21 @@ def find_kernel() -> Path | None:
     if cached and read_metadata(cached).get("selected"):
         return cached
     return BUNDLED_KERNEL if _is_current(BUNDLED_KERNEL, compute_guest_digest()) else cached
+
+
+def find_large_kernel() -> Path | None:
+    """Return the kernel for runs with more than 2 GiB of shared memory, or None if there is none."""
+    candidates = [find_kernel()]
+    if not os.environ.get("TESTBED_KERNEL"):
+        candidates += list_cached_kernels()
+        if _is_current(BUNDLED_KERNEL, compute_guest_digest()):
+            candidates.append(BUNDLED_KERNEL)
+    return next((kernel for kernel in candidates if kernel and supports_large_memory(kernel)), None)
+
+
+def supports_large_memory(kernel: Path) -> bool:
+    """Return whether a kernel can share more than 2 GiB with the host."""
+    return bool(read_base_digest(kernel))
 
 
 def list_cached_kernels() -> list[Path]:

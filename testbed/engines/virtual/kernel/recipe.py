@@ -22,6 +22,8 @@ PACKAGE = f"linux-source-{SERIES}"
 RECIPE_DIR = Path(__file__).parent
 FRAGMENT = RECIPE_DIR / "guest.config"
 PATCH = RECIPE_DIR / "guest.patch"
+IOMEM_PATCH = RECIPE_DIR / "iomem.patch"
+"""Patch that allows more than 2 GiB of shared memory. It must change no run, so `compute_guest_digest` omits it."""
 SOURCE_DIR = Path("/usr/src")
 TIMEOUT = 120.0
 """Timeout of a toolchain query, in seconds."""
@@ -97,7 +99,8 @@ def read_recipe(source: Source | None = None) -> Recipe:
     """
     require_tools()
     tools = f"{_read_first_line('gcc', '--version')}\n{_read_first_line('ld', '--version')}"
-    return Recipe(source or find_source(), FRAGMENT.read_text(), PATCH.read_text(), tools)
+    patches = PATCH.read_text() + IOMEM_PATCH.read_text()
+    return Recipe(source or find_source(), FRAGMENT.read_text(), patches, tools)
 
 
 def require_tools() -> None:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import shutil
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from testbed.engines.virtual import capacity
 from testbed.engines.virtual.capacity import get_max_jobs, get_memory_budget, require_memory
-from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory
+from testbed.engines.virtual.guest import Guest
+from testbed.engines.virtual.sizing import compute_guest_size, estimate_memory, lay_out_slots
 from testbed.errors import UserError
 from testbed.network.model import Channel, Tcp
-from testbed.spec.run import FidelityConfig, Workload
+from testbed.spec.run import FidelityConfig, RunSpec, Workload
 from tests.support.cli import run_cli
 from tests.support.small_runs import make_small_run, star
 
@@ -56,3 +60,44 @@ def test_oversized_run_is_rejected(tmp_path: Path) -> None:
     assert "x: the guest needs about 3,12" in result.stderr
     assert "x: the guest needs about 3,12" in run_cli(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()
+
+
+def make_resnet_run(num_workers: int) -> RunSpec:
+    workload = Workload("digits", "resnet18", 2, 0.1, momentum=0.9)
+    return make_small_run(network=star(*[Channel(1e9, 0.005)] * num_workers), workload=workload)
+
+
+def set_free_memory(monkeypatch: pytest.MonkeyPatch, gigabytes: int) -> None:
+    monkeypatch.setattr(capacity, "get_free_memory", lambda: gigabytes * 10**9)
+    usage = shutil.disk_usage("/")._replace(free=10**12)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
+
+
+@pytest.mark.parametrize(("num_workers", "measured"), [(4, 3.0e9), (16, 11.8e9)])
+def test_estimate_is_near_the_measured_memory(num_workers: int, measured: float) -> None:
+    """The figures are those of NBSync and NetMax in benchmarks/large_models.py."""
+    assert estimate_memory(make_resnet_run(num_workers)) == pytest.approx(measured, rel=0.2)
+
+
+def test_estimate_limits_parallel_runs_but_refuses_none_that_may_fit(monkeypatch, caplog) -> None:
+    """SSGD occupies 7.6 GB with 16 workers. Three copies of the model for each node are 2.3 GB."""
+    runs = [make_resnet_run(16)] * 3
+    set_free_memory(monkeypatch, 30)
+    require_memory(runs)
+    assert get_max_jobs(runs) == capacity.limit_jobs(runs, 2) == 2
+    assert not caplog.text
+    set_free_memory(monkeypatch, 9)
+    require_memory(runs)
+    assert "a run may need about" in caplog.text
+    assert get_max_jobs(runs) == capacity.limit_jobs(runs, 2) == capacity.count_compute_processes(runs, 1) == 1
+    set_free_memory(monkeypatch, 2)
+    with pytest.raises(UserError, match=r"only 2\.0 GB is available"):
+        require_memory(runs)
+
+
+@pytest.mark.parametrize(("num_nodes", "has_spare_memory"), [(9, False), (10, True)])
+def test_only_guests_above_2_gib_get_spare_memory(num_nodes: int, has_spare_memory: bool) -> None:
+    run = make_resnet_run(9)
+    with closing(Guest("test", Path("linux"))) as guest:
+        guest.set_memory(run, lay_out_slots(run, num_nodes))
+    assert (guest.memory > compute_guest_size(run)) == has_spare_memory

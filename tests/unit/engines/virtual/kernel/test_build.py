@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import io
+import json
 import os
 import shutil
 import subprocess
@@ -13,10 +14,18 @@ from pathlib import Path
 
 import pytest
 
+from testbed.engines.preflight import require_kernel
 from testbed.engines.virtual.kernel import build, lookup, sources
 from testbed.engines.virtual.kernel.commands import CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
-from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, find_source, read_recipe
+from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, compute_guest_digest, find_source, read_recipe
+from testbed.engines.virtual.kernel_choice import choose_kernel
+from testbed.errors import UserError
+from testbed.network.model import Channel
+from testbed.record.provenance.collect import compute_provenance, diff_provenance
+from testbed.record.provenance.environment import collect_environment
+from testbed.spec.run import RunSpec, Workload
+from tests.support.small_runs import make_small_run, star
 
 FRAGMENT_TEXT = '# netem and a console\nCONFIG_NET_SCH_NETEM=y\nCONFIG_CON_CHAN="null"\n'
 
@@ -25,6 +34,7 @@ MAKEFILE = """
 VERSION = 6
 PATCHLEVEL = 1
 SUBLEVEL = 7
+.PHONY: linux
 allnoconfig:
 \tcp $(KCONFIG_ALLCONFIG) .config
 linux:
@@ -60,6 +70,9 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     patch = tmp_path / "guest.patch"
     patch.write_text("--- a/note\n+++ b/note\n@@ -1 +1 @@\n-old\n+new\n")
     monkeypatch.setattr(build, "PATCH", patch)
+    iomem_patch = tmp_path / "iomem.patch"
+    iomem_patch.write_text("--- /dev/null\n+++ b/wide\n@@ -0,0 +1 @@\n+long\n")
+    monkeypatch.setattr(build, "IOMEM_PATCH", iomem_patch)
     monkeypatch.setattr(sources, "SOURCE_DIR", tmp_path / "src")
     monkeypatch.setattr("testbed.downloads.debian.KEYRING", tmp_path / "no-keyring")
     monkeypatch.setenv("TESTBED_KERNEL_MIRROR", (tmp_path / "mirror").as_uri())
@@ -199,7 +212,7 @@ def test_falls_back_to_plain_gcc(installed):
     makefile = MAKEFILE + "%.o:\n\t@true\n"
     create_tarball(installed, "echo $(CC) >>../compilers; test '$(CC)' = cc && cp /bin/true linux", makefile=makefile)
     compilers = build.ensure_kernel().parents[1] / "compilers"
-    assert compilers.read_text().splitlines() == ["sh compile.sh", "cc"]
+    assert compilers.read_text().splitlines() == ["sh compile.sh", "cc", "cc"]  # the last is for iomem.patch
 
 
 @pytest.mark.parametrize(
@@ -216,3 +229,48 @@ def test_precompiled_header_is_omitted_if_a_file_configures_or_contradicts_it(tm
     arguments = ["-I.", "-D__KERNEL__", '-DKBUILD_MODNAME="a:"', "-c", "-o", "fs/a.o", "fs/a.c"]
     subprocess.run(["sh", build.COMPILER_SCRIPT, *arguments], cwd=tmp_path, check=True, timeout=60)
     assert b"a:" + expected in (tmp_path / "fs/a.o").read_bytes()
+
+
+@pytest.fixture
+def old_kernel(installed: Path, tmp_path: Path) -> Path:
+    """A cached kernel without iomem.patch. With that patch, its source gives another executable."""
+    tarball = create_tarball(tmp_path / "old.tar.gz", "cp /bin/true linux; test ! -e wide || cp /bin/false linux")
+    kernel = tmp_path / "cache" / "wan-testbed" / "kernel-old" / "linux"
+    kernel.parent.mkdir(parents=True)
+    subprocess.run(["strip", shutil.copy("/bin/true", kernel)], check=True, timeout=60)
+    metadata = {"guest": compute_guest_digest(), "installed_at": 1, "tarball": str(tarball)}
+    kernel.with_name("build.json").write_text(json.dumps(metadata))
+    return kernel
+
+
+def make_resnet_run(algorithm: str) -> RunSpec:
+    """Nine workers share 9 x 5 x 44.7 MB = 2.01 GB. A server raises that above 2 GiB, to 2.23 GB."""
+    workload = Workload("digits", "resnet18", 2, 0.1, momentum=0.9)
+    return make_small_run(algorithm, network=star(*[Channel(1e9, 0.01)] * 9), workload=workload)
+
+
+def test_old_kernel_stays_in_use_below_2_gib(old_kernel: Path) -> None:
+    small, large = make_resnet_run("adpsgd"), make_resnet_run("ssgd")
+    assert require_kernel([small]) == old_kernel
+    assert lookup.find_large_kernel() is None
+    assert require_kernel([small, large]) == lookup.find_kernel() == old_kernel
+    assert choose_kernel(old_kernel, small) == old_kernel
+    assert choose_kernel(old_kernel, large) == lookup.find_large_kernel() != old_kernel
+
+
+def test_runs_of_an_old_kernel_are_current_on_a_copy_of_the_new_one(old_kernel: Path, tmp_path: Path) -> None:
+    new_kernel = Path(shutil.copy(build.ensure_large_kernel(lambda *_: None, old_kernel), tmp_path / "copy"))
+    assert subprocess.call([new_kernel], timeout=60) == 1  # /bin/false
+    run = make_small_run()
+    kernels = old_kernel, new_kernel, Path("/bin/sh")
+    old, new, other = (compute_provenance(run, collect_environment(kernel, run.algorithm)) for kernel in kernels)
+    assert diff_provenance(old, new) == []
+    assert diff_provenance(other, new) == ["the guest kernel"]
+
+
+def test_named_old_kernel_refuses_only_large_runs(old_kernel: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    old_kernel.with_name("build.json").unlink()
+    monkeypatch.setenv("TESTBED_KERNEL", str(old_kernel))
+    assert require_kernel([make_resnet_run("adpsgd")]) == old_kernel
+    with pytest.raises(UserError, match=r"TESTBED_KERNEL: small needs more than 2 GiB .* unset it"):
+        require_kernel([make_resnet_run("ssgd")])
