@@ -47,6 +47,13 @@ class LiveStatus:
         self._status.header[Slot.TARGET_REACHED] = target_reached  # must precede the polled counter
         self._status.header[Slot.NUM_EVALUATED] = count
 
+    def read_position(self) -> tuple[float, int, int]:
+        """Return the time at which the latest job started, the number of samples processed, and the latest round."""
+        jobs = self._slots[:-1:2]
+        time = max(0.0, *(slot.floats.item(Slot.TIME) for slot in jobs))
+        samples = sum(slot.header.item(Slot.SAMPLES) for slot in jobs)
+        return time, samples, max(slot.header.item(Slot.ROUND) for slot in jobs)
+
     def read_progress(self, time: float) -> dict[str, dict[str, Any]]:
         """Return the `Progress` fields for sample counts, compute utilisation and busiest ports at `time` seconds."""
         busiest = zip(self._status.header[Slot.PORTS], self._status.floats[Slot.UTILISATION], strict=True)

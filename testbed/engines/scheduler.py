@@ -30,7 +30,7 @@ PROCESS_BYTES = 250_000_000
 """Memory reserved for a process that computes gradients, excluding the run's copies of the model."""
 SAVE_TIMEOUT = 120.0
 """Seconds without a heartbeat after which the model of a stopped run is no longer awaited."""
-MAX_UPDATE_INTERVAL = 30.0
+MAX_UPDATE_INTERVAL = 3.0
 """Seconds after which a run that advances repeats its progress update, which the client of a cluster relies on."""
 
 WorkItem = tuple[RunSpec, RunDir]

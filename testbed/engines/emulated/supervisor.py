@@ -312,6 +312,11 @@ class SupervisedRun(RunHandle):
 
     def _show_progress(self, detail: str = "") -> None:
         run, evaluations = self.run, self._evaluations
+        if self._live_status is not None and self._state not in ("booting", "probing"):
+            time, samples, rounds = self._live_status.read_position()
+            if self._state == "training":  # the guest's own reports may be minutes apart
+                self._time = max(self._time, time)
+            self._activity["fraction"] = run.horizon.get_progress(self._time, samples, rounds)
         progress = Progress(
             run.title, run.seed, self._state, self._time, evaluations.score, self._sent_bytes, self.elapsed, detail,
             dead=sorted(run.get_failed_hosts(self._time)), scored=evaluations.score_time, stall="",
