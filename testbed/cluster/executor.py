@@ -80,6 +80,7 @@ def connect(
     """Connect to the Dask scheduler at `address`, or start one in the current job if `address` is "slurm".
 
     `kernel` is the local guest kernel, if the runs need one.
+
     A worker that cannot execute the runs, or whose fingerprint differs from the local one, is excluded with a warning.
 
     Raises:
