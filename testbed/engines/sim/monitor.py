@@ -24,9 +24,11 @@ class MonitoredBackend(InlineBackend):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self.num_samples = 0
+        self.num_pending = 0
+        """Samples of the current job, which is computed before its virtual time passes."""
         self.round = 0
         self.on_job: Callable[[], None] = lambda: None
-        """Called after each job."""
+        """Called when a job starts, and when it ends."""
         self.busy_time = 0.0
         """Total virtual seconds of completed jobs."""
         self._job_start = 0.0
@@ -35,6 +37,8 @@ class MonitoredBackend(InlineBackend):
     def submit(self, job: Job, model: Vector, offset: int, batch_size: int, steps: int, reset: bool, lr: float) -> None:
         self._job_start = self._loop.time()
         super().submit(job, model, offset, batch_size, steps, reset, lr)
+        self.num_pending = steps * batch_size
+        self.on_job()
 
     def report_round(self, version: int) -> None:
         self.round = version
@@ -45,6 +49,7 @@ class MonitoredBackend(InlineBackend):
     def add_samples(self, samples: int) -> None:
         super().add_samples(samples)
         self.num_samples += samples
+        self.num_pending = 0
         self.busy_time += self._loop.time() - self._job_start
         self.on_job()
 

@@ -38,7 +38,7 @@ from testbed.workload.heartbeat import HEARTBEAT
 from testbed.workload.objective import Objective
 
 REPORT_INTERVAL = 2.0
-"""Wall-clock seconds after which a finished job is reported, even if no sample is due."""
+"""Wall-clock seconds after which a job is reported, even if no sample is due."""
 SAMPLES_PER_RUN = 40
 """Number of intervals at which port counters are sampled and progress is reported."""
 MAX_IDLE_PORTS = 2000
@@ -134,7 +134,7 @@ class _Simulation:
         self._loop = (PausableLoop if any(item.kind == PAUSE for item in run.failures) else SimLoop)(self._advance)
         self._workers: dict[str, MonitoredBackend] = {}
         self._backends: list[MonitoredBackend] = []
-        self._next_report = 0.0
+        self._next_report = monotonic() + REPORT_INTERVAL
         self._recorded_ports: set[int] = set()
         self._sample_times: list[float] = []
         self._network: NetworkModel
@@ -285,17 +285,18 @@ class _Simulation:
         self._report(now)
 
     def _report_if_due(self) -> None:
-        if monotonic() >= self._next_report and self._sample_times:
+        if monotonic() >= self._next_report:
             self._report(self._loop.time())
 
     def _report(self, now: float) -> None:
         self._next_report = monotonic() + REPORT_INTERVAL
         workers = self._workers.items()
+        samples = self._counter.samples + sum(backend.num_pending for backend in self._backends)
         rounds = max(backend.round for backend in self._backends)
         self._results.activity |= {
             "samples": {name: worker.num_samples for name, worker in workers},
             "computing": {name: round(worker.busy_time / now, 3) if now else 0.0 for name, worker in workers},
-            "fraction": self._run.horizon.get_progress(now, self._counter.samples, rounds),
+            "fraction": self._run.horizon.get_progress(now, samples, rounds),
         }
         self._on_progress(now, self._results)
 
