@@ -91,10 +91,12 @@ def test_timeout_keeps_partial_results(tmp_path: Path) -> None:
     assert SimEngine(lambda progress: None).run([(short, RunDir(tmp_path / "short"))]) == 0
     run = dataclasses.replace(short, horizon=Horizon(time=100_000, evaluate_every=1, target=0.8))
     run_dir = RunDir.for_run(tmp_path, run)
-    assert SimEngine(lambda progress: None, timeout=6.0).run([(run, run_dir)]) == 1
+    updates: list[Progress] = []
+    assert SimEngine(updates.append, timeout=6.0).run([(run, run_dir)]) == 1
     assert run_dir.failure == "timed out after 6 s of wall-clock time; increase --timeout\n"
     times = pd.read_parquet(run_dir.table_path("metrics"))["time"]
     assert times.is_monotonic_increasing and 1 < times.max() < 100_000
+    assert updates[-1].scored >= times.iloc[-2]  # the signal may interrupt the recording of the last score
     assert pd.read_parquet(run_dir.table_path("messages"))["arrived"].max() > 1
 
 

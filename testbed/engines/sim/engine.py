@@ -7,7 +7,7 @@ import os
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from types import ModuleType
@@ -178,7 +178,14 @@ class _SimRun(RunHandle):
         if self._process.pid is not None and not self.run_dir.failure:
             self._process.terminate()  # the SIGTERM handler writes the partial results
             self._wait_for_exit()
+            self._process.kill()
+            self._read_last_reports()
         self.fail(reason)
+
+    def _read_last_reports(self) -> None:
+        with suppress(Exception):  # the end of the pipe, or a message that the signal cut off
+            while self._reader.poll():
+                self._progress = replace(self._progress, **self._reader.recv())
 
     def _wait_for_exit(self) -> None:
         """Wait for a terminated process. Saving a model recomputes its BatchNorm statistics, which can take minutes."""

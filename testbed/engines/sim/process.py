@@ -168,15 +168,19 @@ def _simulate_and_write(
     def get_score() -> dict[str, object]:
         return {"score": evaluations.score, "scored": evaluations.score_time}
 
+    def write_partial(result: SimulationResult) -> None:
+        write(result)
+        pipe.send(get_score())  # the last report may predate an evaluation
+
     def report(now: float, result: SimulationResult) -> None:
-        termination.write_results = partial(write, result)
+        termination.write_results = partial(write_partial, result)
         state = {"time": now, "sent_bytes": result.sent_bytes, **get_score()}
         pipe.send({**state, **result.activity, "dead": sorted(run.get_failed_hosts(now))})
 
     def should_stop() -> bool:
         return run.stops_at_target and evaluations.target_reached
 
-    termination.write_results = partial(write, SimulationResult())
+    termination.write_results = partial(write_partial, SimulationResult())
     factory = partial(make_algorithm, run.algorithm)
     find_algorithm(run.algorithm)  # import its file before the working directory changes
     with chdir(run_dir.path if run.algorithm.file else "."):
