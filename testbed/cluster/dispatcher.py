@@ -21,11 +21,11 @@ from testbed.cluster.code_bundle import pack
 from testbed.cluster.result_transfer import store_results
 from testbed.cluster.worker_pool import JOIN_TIMEOUT, WorkerPool, format_exclusion, get_topic, submit_request
 from testbed.engines.host.signals import defer_signals
+from testbed.engines.timeout import DEFAULT_TIMEOUT, restarts_on_progress
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
-from testbed.spec.timeout import DEFAULT_TIMEOUT, restarts_on_progress
 
 log = logging.getLogger(__name__)
 POLL_INTERVAL = 0.3

@@ -20,6 +20,7 @@ from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.preflight import require_kernel, require_workload
 from testbed.engines.registry import create_engine
+from testbed.engines.timeout import ProgressTimeout
 from testbed.engines.virtual.capacity import require_memory
 from testbed.engines.virtual.engine import choose_num_jobs
 from testbed.engines.virtual.kernel.lookup import find_kernel
@@ -30,7 +31,6 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import deserialise
-from testbed.spec.timeout import ProgressTimeout
 from testbed.spec.user_code import is_user_code
 from testbed.usercode.workload_process import stop_child
 from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset

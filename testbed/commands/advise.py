@@ -14,10 +14,10 @@ import typer
 
 from testbed.commands.options import EXPERIMENT, Jobs, ResultsDir, Settings, Timeout, Verbose
 from testbed.commands.run import handle_interrupt
+from testbed.engines.timeout import ProgressTimeout
 from testbed.errors import UserError
 from testbed.record.provenance.invocation import choose_reproduction_dir
 from testbed.spec.catalogue import is_path
-from testbed.spec.timeout import ProgressTimeout
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from typing import Annotated
 
 import typer
 
+from testbed.engines.timeout import DEFAULT_TIMEOUT
 from testbed.errors import UserError
-from testbed.spec.timeout import DEFAULT_TIMEOUT
 
 EXPERIMENT, EXECUTION = "Experiment options", "Execution options"
 """Help section headings for commands with many options."""

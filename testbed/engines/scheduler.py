@@ -17,10 +17,10 @@ from testbed.compute.service import ComputeServiceError
 from testbed.engines.host.resources import count_cpus, get_free_memory
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.host.suspension import SuspensionDetector, format_timeout
+from testbed.engines.timeout import restarts_on_progress
 from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec, TorchConfig
-from testbed.spec.timeout import restarts_on_progress
 
 log = logging.getLogger(__name__)
 
@@ -128,7 +128,7 @@ def schedule_runs(
         create: Handle factory. Its last argument holds the active runs.
         on_progress: Callback for progress updates.
         jobs: Maximum number of parallel runs.
-        timeout: Wall-clock seconds allowed per run; see `testbed.spec.timeout`.
+        timeout: Wall-clock seconds allowed per run; see `testbed.engines.timeout`.
         wait: Replacement for `wait_for_runs`, for engines with additional event sources.
 
     Returns:

@@ -13,6 +13,7 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import TYPE_CHECKING
 
+from testbed.engines.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 from testbed.errors import UserError
 from testbed.paths import get_cache_dir, restore_ownership
 from testbed.record.provenance.invocation import choose_reproduction_dir, read_command, write_command
@@ -53,7 +54,6 @@ from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.runner.validation.cluster_checks import check_cluster, check_job
 from testbed.runner.validation.smoke_test import run_smoke_tests
 from testbed.spec.engines import ENGINES
-from testbed.spec.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder

@@ -8,11 +8,11 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.engines.timeout import restarts_on_progress
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
-from testbed.spec.timeout import restarts_on_progress
 
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import RuntimePredictor

@@ -9,12 +9,12 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from testbed.engines.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 from testbed.errors import UserError
 from testbed.record.annotations.selection import describe_omitted
 from testbed.scripting.experiment import Experiment, build_document, parse_experiment
 from testbed.scripting.results import Results
 from testbed.scripting.sections import TOOL_SECTIONS
-from testbed.spec.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 
 if TYPE_CHECKING:
     from testbed.runner.events import Listener

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from testbed.engines.timeout import DEFAULT_TIMEOUT
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig
-from testbed.spec.timeout import DEFAULT_TIMEOUT
 from tests.support.slow_runs import assert_keeps_curve_and_model, execute, interrupt, make_slow_run
 
 on_both_engines = pytest.mark.parametrize("engine", ["sim", "virtual"])

@@ -14,9 +14,9 @@ from testbed.engines.emulated.service_router import ServiceRouter
 from testbed.engines.emulated.supervisor import SupervisedRun
 from testbed.engines.host.cleanup import Orphan, clean_up_orphans
 from testbed.engines.scheduler import ProgressCallback, WorkItem, schedule_runs
+from testbed.engines.timeout import DEFAULT_TIMEOUT
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
-from testbed.spec.timeout import DEFAULT_TIMEOUT
 
 
 @dataclass(frozen=True)

@@ -33,12 +33,12 @@ from testbed.engines.scheduler import (
 from testbed.engines.sim.debugger import Prompt, relay
 from testbed.engines.sim.forkserver import MP_CONTEXT, start_server
 from testbed.engines.sim.process import Allocation, execute_run
+from testbed.engines.timeout import DEFAULT_TIMEOUT
 from testbed.record.progress import Progress
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
-from testbed.spec.timeout import DEFAULT_TIMEOUT
 from testbed.usercode.open_log import OpenRecorder
 from testbed.workload.layout import get_model_bytes
 

@@ -6,7 +6,7 @@ import pytest
 import typer
 
 from testbed.commands.options import Timeout
-from testbed.spec.timeout import DEFAULT_TIMEOUT, restarts_on_progress
+from testbed.engines.timeout import DEFAULT_TIMEOUT, restarts_on_progress
 from tests.support.small_runs import make_small_run
 
 
