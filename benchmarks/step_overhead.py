@@ -5,7 +5,8 @@
 The overhead is the CPU time from the end of one backward pass to the start of the next forward pass, for which a GPU
 would wait. It omits the first third of the steps, and evaluations. For the small models, the whole step is timed.
 Each run is a process with real gradients and evaluations, whose peak resident memory and tables are also compared.
-The checkouts alternate, and times are medians of the repeats. The exit code is 1 if any tables differ.
+For ResNet-18, the checkouts alternate. Otherwise they share one core, so that other load affects both equally.
+Times are medians of the repeats. The exit code is 1 if any tables differ.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from multiprocessing import Pipe
@@ -91,6 +93,8 @@ def execute(case: Case, algorithm: str, folder: Path) -> None:
     from testbed.compute.determinism import enable_determinism
 
     enable_determinism()
+    if case.model != "resnet18-bn":
+        os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
 
     from testbed.engines.sim.process import execute_run
     from testbed.record.run_dir import RunDir
@@ -150,8 +154,10 @@ def compare(checkout: Path, name: str, algorithm: str, folder: Path, repeats: in
     """Print the comparison for one algorithm, and return whether the tables are identical."""
     others, ours = [], []
     for _ in range(repeats):
-        others.append(measure(checkout, name, algorithm, folder))
-        ours.append(measure(THIS_CHECKOUT, name, algorithm, folder))
+        with ThreadPoolExecutor(1 if CASES[name].model == "resnet18-bn" else 2) as pool:
+            results = list(pool.map(lambda root: measure(root, name, algorithm, folder), (checkout, THIS_CHECKOUT)))
+        others.append(results[0])
+        ours.append(results[1])
     line = f"{name:10} {algorithm:7}"
     for unit, digits in ("ms", 3), ("MB", 0):
         this = median(result[unit] for result in ours)

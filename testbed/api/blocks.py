@@ -22,7 +22,7 @@ def apply_in_blocks(function: Callable[..., object], target: Any, *operands: Any
 
     Scalars are passed to every call. If the other shapes differ, there is one call, in which NumPy's rules apply.
     """
-    if not _is_large(target) or any(np.shape(operand) not in ((), target.shape) for operand in operands):
+    if not is_large(target) or any(np.shape(operand) not in ((), target.shape) for operand in operands):
         function(target, *operands)
         return
     arguments = [target, *operands]
@@ -33,18 +33,6 @@ def apply_in_blocks(function: Callable[..., object], target: Any, *operands: Any
         function(*arguments)
 
 
-def add_scaled(target: Any, vector: Any, factor: np.float32) -> Any:
-    """Add `vector * factor` to `target` and return it. As with `+=`, an array is updated in place."""
-    if not _is_large(target):
-        return _add_scaled(target, vector, factor)
-    apply_in_blocks(_add_scaled, target, vector, factor)
-    return target
-
-
-def _is_large(target: Any) -> bool:
-    return type(target) is np.ndarray and target.size >= MIN_SIZE
-
-
-def _add_scaled(target: Any, vector: Any, factor: np.float32) -> Any:
-    target += vector * factor
-    return target
+def is_large(vector: Any) -> bool:
+    """Return whether a value is a plain array that is worth splitting into blocks."""
+    return type(vector) is np.ndarray and vector.size >= MIN_SIZE

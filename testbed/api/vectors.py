@@ -9,7 +9,7 @@ from typing import Literal
 import numpy as np
 import numpy.typing as npt
 
-from testbed.api.blocks import add_scaled, apply_in_blocks
+from testbed.api.blocks import apply_in_blocks, is_large
 from testbed.api.datatypes import Tensor, Vector
 
 
@@ -30,9 +30,18 @@ def weighted_mean(vectors: Sequence[Vector], weights: Sequence[float] | None = N
     total = sum(weights)
     if len(weights) != len(vectors) or total <= 0:
         raise ValueError(f"cannot average {len(vectors)} vectors with weights {weights}")
-    mean = np.multiply(vectors[0], np.float32(weights[0] / total))
-    for vector, weight in zip(vectors[1:], weights[1:], strict=True):
-        mean = add_scaled(mean, vector, np.float32(weight / total))
+    factors = [np.float32(weight / total) for weight in weights]
+
+    def compute_sum(out: Vector | None, *terms: Vector) -> Vector:
+        result = np.multiply(terms[0], factors[0], out=out)
+        for term, factor in zip(terms[1:], factors[1:], strict=True):
+            result += term * factor
+        return result
+
+    if not is_large(vectors[0]):
+        return compute_sum(None, *vectors)
+    mean: Vector = np.empty_like(vectors[0], np.result_type(vectors[0], factors[0]))
+    apply_in_blocks(compute_sum, mean, *vectors)
     return mean
 
 

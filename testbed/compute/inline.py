@@ -26,7 +26,8 @@ def _compute_gradient(objective: Objective, raw: bool, *args: Any) -> _Result:
         gradient, loss = (objective.raw_gradient if raw else objective.gradient)(*args)
     except NonFiniteError as error:
         return error, None
-    return (gradient.copy(), loss), None
+    keep = getattr(objective, "keep_gradient", np.copy)  # `simulate` also accepts objectives of other classes
+    return (keep(gradient), loss), None
 
 
 def _train(

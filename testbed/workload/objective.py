@@ -16,6 +16,7 @@ import numpy as np
 import numpy.typing as npt
 
 from testbed.api import Vector
+from testbed.api.blocks import is_large
 from testbed.spec.metric import CROSS_ENTROPY_ACCURACY
 from testbed.spec.run import RunSpec, Workload
 from testbed.usercode.errors import UserCodeError
@@ -65,6 +66,7 @@ class Objective:
     """Loss function of a workload whose data is partitioned across workers."""
 
     _trains_on_device = False
+    _uses_numpy = True
 
     def __init__(
         self, workload: Workload, workers: int, seed: int, sites: Sequence[int] = (), device: str = "cpu",
@@ -169,10 +171,14 @@ class Objective:
         """
         gradient, loss = self._net.compute_gradient(model, *self._read_batch(indices, flipped=flipped))
         self._check_loss(loss)
-        if raw:
+        if raw or (self.workload.clip is None and not self.workload.weight_decay):
             return gradient, loss
-        optimiser = Optimiser(self.workload, tensors=self.tensors)
+        optimiser = self._regulariser
         return optimiser.regularise(model, optimiser.clip(gradient), in_place=True), loss
+
+    @cached_property
+    def _regulariser(self) -> Optimiser:
+        return Optimiser(self.workload, tensors=self.tensors)
 
     def _read_batch(self, indices: Indices, *, flipped: bool) -> tuple[Any, Any]:
         batch = self.reader.read_train(indices)
@@ -213,6 +219,12 @@ class Objective:
         """
         return self._compute_worker_gradient(model, rank, start, batch_size or self.workload.batch_size)
 
+    def keep_gradient(self, gradient: Vector) -> Vector:
+        """Return the latest gradient in an array that later calls do not overwrite."""
+        if self._uses_numpy:
+            return gradient.copy()
+        return self._torch_net.keep_gradient(gradient)
+
     def train(
         self, model: Vector, rank: int, start: int, steps: int, batch_size: int | None = None,
         optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
@@ -245,9 +257,12 @@ class Objective:
                 self._trains_on_device = False
                 warnings.warn(_OUT_OF_DEVICE_MEMORY, stacklevel=1)
         updated, loss = model.copy(), 0.0
+        # The optimiser adds the L2 penalty in the same pass over memory as the update.
+        raw = self.workload.weight_decay > 0 and is_large(model) and optimiser.follows(self.workload)
+        compute = self.raw_gradient if raw else self.gradient
         for step in range(steps):
-            gradient, loss = self.gradient(updated, rank, start + step * size, size)
-            optimiser.step(updated, gradient, rates[step])
+            gradient, loss = compute(updated, rank, start + step * size, size)
+            optimiser.step(updated, gradient, rates[step], raw=raw)
         return updated, loss
 
     def _train_on_device(

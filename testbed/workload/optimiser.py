@@ -26,7 +26,7 @@ from collections.abc import Callable, Sequence
 import numpy as np
 
 from testbed.api import Tensor, Vector
-from testbed.api.blocks import add_scaled, apply_in_blocks
+from testbed.api.blocks import apply_in_blocks
 from testbed.spec.run import ADAPTIVE_OPTIMISERS, Workload
 from testbed.spec.user_code import is_user_code
 
@@ -53,6 +53,9 @@ class Optimiser:
         self._workload, self._on_step = workload, on_step
         self._moments = None if moments is None else moments.reshape(2, -1)
         self._tensors = tensors if skips_unused(workload) else ()
+        self._l2 = 0.0 if workload.optimiser == "adamw" else workload.weight_decay
+        self._momentum = np.float32(workload.momentum)
+        self._num_buffers = 2 if workload.optimiser in ADAPTIVE_OPTIMISERS else 1
         self.steps = steps
         """Number of steps taken."""
 
@@ -81,17 +84,18 @@ class Optimiser:
         """Return writable views of the buffers in use."""
         if not self._workload.has_state:
             return []
-        return list(self._get_moments(model)[: self._num_buffers])
+        moments = self._get_moments(model)
+        if self._num_buffers == 1:
+            return [moments[0]]
+        return [moments[0], moments[1]]
+
+    def follows(self, workload: Workload) -> bool:
+        """Return whether the optimiser has the settings of `workload`, and nothing observes its steps."""
+        return self._on_step is None and (workload is self._workload or workload == self._workload)
 
     def matches_torch(self, workload: Workload) -> bool:
         """Return whether `torch.optim`, with the settings of `workload`, may take this optimiser's steps."""
-        if workload != self._workload or self._on_step is not None:
-            return False
-        return workload.optimiser in ("sgd", "adam", "adamw") and workload.clip is None
-
-    @property
-    def _num_buffers(self) -> int:
-        return 2 if self._workload.optimiser in ADAPTIVE_OPTIMISERS else 1
+        return self.follows(workload) and workload.optimiser in ("sgd", "adam", "adamw") and workload.clip is None
 
     @property
     def max_norm(self) -> float | None:
@@ -109,14 +113,17 @@ class Optimiser:
         if not self._l2:
             return gradient
         unused = self._list_unused(gradient)
-        regularised: Vector
         if in_place:
-            regularised = add_scaled(gradient, model, np.float32(self._l2))
+            apply_in_blocks(self._add_penalty, gradient, model)
+            regularised = gradient
         else:
             regularised = gradient + np.float32(self._l2) * model
         for part in unused:
             regularised[part] = 0
         return regularised
+
+    def _add_penalty(self, gradient: Vector, model: Vector) -> None:
+        gradient += np.float32(self._l2) * model
 
     def _list_unused(self, gradient: Vector) -> list[slice]:
         if not self._tensors or len(gradient) != self._tensors[-1].stop:
@@ -150,46 +157,52 @@ class Optimiser:
         """Whether clipping or an L2 penalty applies to raw gradients."""
         return self.max_norm is not None or self._l2 > 0
 
-    @property
-    def _l2(self) -> float:
-        return 0.0 if self._workload.optimiser == "adamw" else self._workload.weight_decay
-
     @np.errstate(over="ignore", invalid="ignore")  # divergence is detected by the next gradient
     def step(self, model: Vector, gradient: Vector, lr: float, *, raw: bool = False) -> None:
         """Update `model` in place. A `raw` gradient is clipped and regularised first."""
         if self._on_step is not None:
             self._on_step(model, gradient, self.steps, lr)
         if raw:
-            gradient = self.regularise(model, self.clip(gradient))
-        if not self._tensors or not (unused := self._list_unused(gradient)):
-            self._update(model, gradient, lr)
+            gradient = self.clip(gradient)
+        unused = self._list_unused(gradient)
+        l2 = self._l2 if raw else 0.0
+        if not unused:
+            self._update(model, gradient, lr, l2)
             return
+        if raw:
+            gradient = self.regularise(model, gradient)
         arrays = (model, *self._get_moments(model)) if self._workload.has_state else (model,)
         kept = [(array[part], array[part].copy()) for array in arrays for part in unused]
         self._update(model, gradient, lr)
         for view, values in kept:
             view[:] = values
 
-    def _update(self, model: Vector, gradient: Vector, lr: float) -> None:
-        workload = self._workload
+    def _update(self, model: Vector, gradient: Vector, lr: float, l2: float = 0.0) -> None:
         self.steps += 1
+        if self._workload.optimiser == "adaptive_momentum":  # it needs the norms of whole vectors
+            self._update_block(model, gradient, lr, l2)
+        else:
+            apply_in_blocks(self._update_block, model, gradient, lr, l2, *self.list_buffers(model))
+
+    def _update_block(self, model: Vector, gradient: Vector, lr: float, l2: float, *buffers: Vector) -> None:
+        workload = self._workload
+        if l2:
+            gradient = gradient + np.float32(l2) * model
         if workload.optimiser in ADAPTIVE_OPTIMISERS:
-            moments = self._get_moments(model)
-            apply_in_blocks(self._apply_adam, model, gradient, lr, moments[0], moments[1])
-        elif workload.optimiser == "adaptive_momentum":  # it needs the norms of whole vectors
+            self._apply_adam(model, gradient, lr, *buffers)
+        elif workload.optimiser == "adaptive_momentum":
             model -= np.float32(lr) * self._compute_adaptive_velocity(model, gradient)
         elif workload.momentum:
-            apply_in_blocks(self._apply_momentum, model, gradient, lr, self._get_moments(model)[0])
+            self._apply_momentum(model, gradient, lr, *buffers)
         else:
-            add_scaled(model, gradient, np.float32(-lr))
+            model -= np.float32(lr) * gradient
 
     def _apply_momentum(self, model: Vector, gradient: Vector, lr: float, velocity: Vector) -> None:
-        momentum = np.float32(self._workload.momentum)
-        velocity *= momentum
+        velocity *= self._momentum
         velocity += gradient
         direction = velocity
         if self._workload.optimiser == "nesterov":
-            direction = gradient + momentum * velocity
+            direction = gradient + self._momentum * velocity
         model -= np.float32(lr) * direction
 
     def _compute_adaptive_velocity(self, model: Vector, gradient: Vector) -> Vector:

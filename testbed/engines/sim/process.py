@@ -31,6 +31,7 @@ from testbed.record.tables import TABLES, write_columns, write_rows
 from testbed.spec.run import RunSpec
 from testbed.usercode.open_monitor import attach
 from testbed.workload.backends.base import list_slow_imports
+from testbed.workload.backends.malloc_tuning import release_free_memory
 from testbed.workload.heartbeat import HEARTBEAT
 
 if TYPE_CHECKING:
@@ -191,5 +192,6 @@ def _simulate_and_write(
         raise pool.error
     evaluator.evaluate_final_replicas(result.end_time, result.num_samples)
     pipe.send(get_score())  # the last report predates the final model
+    release_free_memory()  # Arrow has its own allocator, so writing the tables would raise the peak
     termination.ignore_sigterm()
     write(result)

@@ -30,3 +30,10 @@ def tune_malloc(model_bytes: int = 0) -> None:
         mallopt(_M_MMAP_MAX, 0)  # older versions of glibc refuse a threshold above 32 MiB
     mallopt(_M_TRIM_THRESHOLD, _INT_MAX)
     mallopt(_M_TOP_PAD, 64 << 20)
+
+
+def release_free_memory() -> None:
+    """Return the retained blocks to the kernel, if the C library has malloc_trim()."""
+    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    if malloc_trim is not None:
+        malloc_trim(ctypes.c_size_t(0))

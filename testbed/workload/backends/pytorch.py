@@ -38,6 +38,8 @@ TEXT_EVAL_BATCH_SIZE = 64
 """Evaluation batch size for text, chosen to fit in the CPU cache."""
 MAX_EVAL_ELEMENTS = 2**22
 """Maximum number of input values in an evaluation batch of arrays."""
+MIN_HANDOVER_SIZE = 2**21
+"""Number of values from which new views of a gradient buffer cost less than a copy of it."""
 USED_MARK = 1e-30
 """A gradient that is too small to change a parameter, but remains non-zero when it is averaged."""
 
@@ -120,9 +122,10 @@ class TorchBackend:
                 self._probe(model, sample, further)
         self.parameters = {name: p for name, p in self.module.named_parameters() if p.requires_grad}
         check_parameters(model, self.module, initialised=True)
+        self._shapes = [p.shape for p in self.parameters.values()]
         self._flat = torch.cat([p.detach().reshape(-1) for p in self.parameters.values()])
-        self._grad = torch.zeros_like(self._flat)
-        self._views = list(zip(self.parameters.values(), self.split(self._flat), self.split(self._grad), strict=True))
+        self._set_gradient_buffer(torch.zeros_like(self._flat))
+        self._latest_gradient: Vector | None = None
         for p, values, _ in self._views:
             p.data = values
         for module in self.module.modules():
@@ -201,9 +204,12 @@ class TorchBackend:
 
     def split(self, vector: torch.Tensor) -> list[torch.Tensor]:
         """Return views of a flat tensor in the shapes of the parameters."""
-        parameters = self.parameters.values()
-        parts = torch.split(vector, [p.numel() for p in parameters])
-        return [part.view_as(p) for part, p in zip(parts, parameters, strict=True)]
+        parts = torch.split(vector, [shape.numel() for shape in self._shapes])
+        return [part.view(shape) for part, shape in zip(parts, self._shapes, strict=True)]
+
+    def _set_gradient_buffer(self, buffer: torch.Tensor) -> None:
+        self._grad = buffer
+        self._views = list(zip(self.parameters.values(), self.split(self._flat), self.split(buffer), strict=True))
 
     def _load(self, model: Vector) -> None:
         self._load_tensor(torch.from_numpy(model))
@@ -241,7 +247,17 @@ class TorchBackend:
         gradient: Vector = self._grad.cpu().numpy()
         if self._mark_used:
             gradient[used] = np.where(gradient[used], gradient[used], USED_MARK)
+        self._latest_gradient = gradient
         return gradient, float(loss)
+
+    def keep_gradient(self, gradient: Vector) -> Vector:
+        """Return a gradient that stays valid. A large buffer is handed over and replaced, which saves a copy."""
+        if gradient is not self._latest_gradient or len(gradient) < MIN_HANDOVER_SIZE:
+            return gradient.copy()
+        self._latest_gradient = None
+        if self._device == "cpu":  # the transfer from a GPU already made a copy
+            self._set_gradient_buffer(torch.from_numpy(np.empty_like(gradient)))
+        return gradient
 
     def compute_device_gradient(
         self, model: torch.Tensor, inputs: Any, labels: Any
