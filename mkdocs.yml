@@ -18,6 +18,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
     - "Run a sweep on Slurm": slurm.md
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
+    - "Train ResNet-18 on CIFAR-10": resnet18.md
     - "Choose a target": targets.md
     - "Write an algorithm": write-an-algorithm.md
     - "Make training faster": what-if.md

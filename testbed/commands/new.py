@@ -19,6 +19,7 @@ _MAIN_TEMPLATES = {
     "default": "NBSync, NetMax, FedAvg, AD-PSGD and SSGD on four regions.",
     "cross-silo": "Federated learning with a CSV file at each site.",
     "lora": "Fine-tuning of a pretrained Hugging Face model.",
+    "resnet18": "The five algorithms with ResNet-18 on CIFAR-10, for 64 epochs.",
     "sweep": "A sweep over bandwidth and worker speed, with tuning.",
     "churn": "Workers that fail and restart.",
 }
