@@ -39,7 +39,10 @@ def check_evaluations(comparison: Checked) -> Iterator[Caveat]:
     shortest = min(ends.values())
     problem = f"Runs ended after too few evaluations to compare their times ({name_algorithms(comparison, *labels)})"
     cause = f"the shortest took {format_time(shortest)}, and the interval is {format_time(horizon.evaluate_every)}"
-    interval = Decimal(f"{max(shortest / ADVISED_INTERVALS, 2 * horizon.time / MAX_EVALUATIONS):.1g}")
+    seconds = shortest / ADVISED_INTERVALS
+    if not horizon.open_end:
+        seconds = max(seconds, 2 * horizon.time / MAX_EVALUATIONS)
+    interval = Decimal(f"{seconds:.1g}")
     action = f"set horizon.evaluate_every to {interval:f} s, and run with --replace"
     yield Caveat("few evaluations", "warning", f"{problem}: {cause}", labels, action)
 
