@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from testbed.spec.table_reference import TABLE_SUFFIXES, TableReference
-from testbed.workload.datasets.base import DatasetError
+from testbed.workload.datasets.base import TEST_FRACTION, DatasetError
 from testbed.workload.datasets.labels import fold_name
 from testbed.workload.datasets.user.cells import fold_category
-from testbed.workload.datasets.user.lazy_inspection import TEST_FRACTION, select_test_rows
+from testbed.workload.datasets.user.lazy_inspection import select_test_rows
 from testbed.workload.datasets.user.table import list_table_files
 from testbed.workload.datasets.user.text_columns import read_text_columns
 
