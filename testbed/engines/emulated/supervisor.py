@@ -72,6 +72,7 @@ class SupervisedRun(RunHandle):
         self._keeps_results = False
         self._last_check = 0.0
         self._last_update = 0.0
+        self._last_report = 0.0
 
     @property
     def is_released(self) -> bool:
@@ -229,6 +230,7 @@ class SupervisedRun(RunHandle):
             self._timestamps.append({"state": state, "host": host_time, "held": line["paused_ns"] / 1e9})
         self._done_reported = self._done_reported or state == "done"
         self._time = line.get("time", self._time)
+        self._last_report = self.elapsed
         self._sent_bytes = line.get("sent_bytes", self._sent_bytes)
         self._state = _STATES[state]
         if state == "progress" and self._live_status is not None:
@@ -314,7 +316,8 @@ class SupervisedRun(RunHandle):
         run, evaluations = self.run, self._evaluations
         if self._live_status is not None and self._state not in ("booting", "probing"):
             time, samples, rounds = self._live_status.read_position()
-            if self._state == "training":  # the guest's own reports may be minutes apart
+            is_overdue = self.elapsed - self._last_report > MAX_UPDATE_INTERVAL
+            if self._state == "training" and is_overdue:  # the guest's own reports may be minutes apart
                 self._time = max(self._time, time)
             self._activity["fraction"] = run.horizon.get_progress(self._time, samples, rounds)
         progress = Progress(
