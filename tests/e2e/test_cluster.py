@@ -31,7 +31,8 @@ from testbed.api import Algorithm, Node, NoHyper
 class Stuck(Algorithm[NoHyper]):
     async def worker(self, node: Node) -> None:
         while GATE.exists() and "smoke_test" not in sys.argv[0]:
-            (GATE.parent / "entered" / str(os.getpid())).touch()
+            # A file would be listed in env.json, but only for the runs that had to wait.
+            (GATE.parent / "entered" / str(os.getpid())).mkdir(exist_ok=True)
             time.sleep(0.1)
 '''
 
@@ -109,7 +110,7 @@ def test_sweep_survives_killed_worker(project: Path, tmp_path: Path) -> None:
     (project / "x.yaml").write_text(EXPERIMENT + MATRIX)
     with dask_cluster(tmp_path / "dask", workers=3) as cluster:
         client = ClusterCommand(project, cluster.address)
-        assert wait_until(lambda: bool(list_blocked_pids(project)), 120)
+        assert wait_until(lambda: len(list_blocked_pids(project)) >= 2, 120)
         victim = list_blocked_pids(project)[0]
         cluster.find_worker(victim).kill()
         assert "lost Dask worker tcp://127.0.0.1:" in client.read_stderr_line()
@@ -155,7 +156,7 @@ def test_excludes_mismatched_worker(project: Path, cluster: DaskCluster, modifie
     assert (code, stderr, stdout.count(": done, ")) == (0, "", 4)
     shutil.rmtree(project / "results")
     for marker in (project / "entered").iterdir():
-        marker.unlink()
+        marker.rmdir()
     (project / "gate").touch()
 
     # It is present at the start of the next one.
