@@ -47,7 +47,7 @@ class ServiceRouter:
         """Wait until the models of stopped runs are saved, for as long as the service advances."""
         for handle in self._handles.values():
             if handle.is_saving:
-                logging.getLogger(__name__).info("saving the latest model in %s", handle.run_dir.path)
+                logging.getLogger(__name__).info("saving the latest evaluated model in %s", handle.run_dir.path)
         self._last_message = time.monotonic()
         with suppress(ComputeServiceError):
             while any(handle.is_saving for handle in self._handles.values()):

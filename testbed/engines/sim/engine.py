@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import select
 import sys
 import time
 from collections.abc import Iterator, Sequence
@@ -42,6 +43,8 @@ from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
 from testbed.usercode.open_log import OpenRecorder
 from testbed.workload.layout import get_model_bytes
 
+_UNKNOWN_EXIT_CODE = 255
+"""What multiprocessing reports for the children of a fork server that has died."""
 GRACE_PERIOD = 30.0
 """Seconds that a terminated run has to write its partial results."""
 MODEL_COPIES = 4
@@ -191,14 +194,22 @@ class _SimRun(RunHandle):
         """Wait for a terminated process. Saving a model recomputes its BatchNorm statistics, which can take minutes."""
         timeout = GRACE_PERIOD
         if self.run.workload.save_model:
-            logging.getLogger(__name__).info("saving the latest model in %s", self.run_dir.path)
+            logging.getLogger(__name__).info("saving the latest evaluated model in %s", self.run_dir.path)
             timeout = SAVE_TIMEOUT
         deadline = time.monotonic() + timeout
-        while self._process.is_alive() and time.monotonic() < deadline:
-            self._process.join(POLL_INTERVAL)
+        while self._is_running() and time.monotonic() < deadline:
+            time.sleep(POLL_INTERVAL)
             has_tables = not self.run_dir.records_dir.exists()  # otherwise, heartbeats are not those of saving
             if self._read_heartbeats() and has_tables:
                 deadline = time.monotonic() + timeout
+
+    def _is_running(self) -> bool:
+        """Return whether the process runs. A signal to the whole group kills the fork server, which would tell."""
+        if self._process.exitcode != _UNKNOWN_EXIT_CODE:
+            return self._process.is_alive()
+        poll = select.poll()
+        poll.register(self._reader, select.POLLHUP)
+        return not poll.poll(0)
 
     def fail(self, reason: str) -> None:
         """Kill the process and mark the run FAILED, unless the process has already recorded an outcome."""
