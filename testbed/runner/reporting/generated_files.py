@@ -85,7 +85,7 @@ def warn_about_outdated_reports(root: Path) -> None:
         names = _list_outdated(source, directory, has_own_target=directory != source)
         relative = directory.relative_to(root)
         if "report.html" not in names:
-            outdated += [str(relative / name) for name in names if name in (*GENERATED_NAMES, "preview.png")]
+            outdated += [str(relative / name) for name in names if name in GENERATED_NAMES]
         elif directory != root:
             outdated.append(f"{relative}/")
     if outdated:

@@ -49,6 +49,8 @@ def test_deselection_names_other_reports_and_the_paper(tmp_path, caplog):
     record_generated(paper, write(paper, "results.tex", "timeline-ssgd.pdf"), hash_runs(root))
     finish_report(root, "target=70", write(root / "target=70", "report.html"))
 
+    record_generated(root, write(root, "preview.png"), "incomplete")
+
     def report():
         caplog.clear()
         finish_report(root, "", write(root, "report.html"))
