@@ -324,12 +324,13 @@ class NodeImpl(StagesMixin):
             else:
                 offset = self._draw_batches(steps, size, single_epoch)
                 new_samples = steps * size
+            self._end_after_round()  # the round needs further steps
             self._backend.submit(job, model, offset, size, steps, reset, self.lr)
             result = await self._charge_job(steps, size, new_samples)
 
             self._backend.add_samples(new_samples)
             self._lr.release(holds)
-            if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
+            if not self._run.horizon.open_end and self._has_enough_samples():
                 self.on_end()
         finally:
             self._compute_lock.release()
@@ -340,6 +341,14 @@ class NodeImpl(StagesMixin):
             return np.full_like(self._initial, np.nan), math.nan
         self._divergence_time = self.now()
         raise result
+
+    def _has_enough_samples(self) -> bool:
+        return self._max_samples is not None and self._backend.num_processed >= self._max_samples
+
+    def _end_after_round(self) -> None:
+        """End a run without a time limit. It waits for the next model or step, so that its last samples count."""
+        if self._run.horizon.open_end and self._has_enough_samples():
+            self.on_end()
 
     def _check_job(self, model: Vector, steps: int, size: int) -> None:
         if self.role != "worker":
@@ -416,6 +425,7 @@ class NodeImpl(StagesMixin):
             return
         if self._run.max_rounds is not None and version >= self._run.max_rounds:
             self.on_end()
+        self._end_after_round()
         if self.role == "worker" and version:
             self.has_submitted = True
         self.snapshots.add(model, version, average, self.now(), self.report_divergence)

@@ -81,6 +81,11 @@ class TaskSet:
         handle = self._handles[next(self._ids)] = TaskHandle(self.start(coro), self._is_expected)
         return handle
 
+    @property
+    def has_spawned(self) -> bool:
+        """Whether a task that the algorithm spawned is still running."""
+        return any(not handle.done for handle in list(self._handles.values()))
+
     def find_unawaited_error(self) -> BaseException | None:
         """Return the first unretrieved exception among the live handles."""
         errors = (handle.unawaited_error for handle in list(self._handles.values()))

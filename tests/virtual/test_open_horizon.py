@@ -60,7 +60,15 @@ def test_progress_follows_the_limit(tmp_path, kernel, engine, limits):
 def test_run_ends_when_its_workers_have_returned(tmp_path, kernel, engine):
     project = make_project(tmp_path, {"epochs": 50}, algorithms=[MINE], engine=engine)
     (tmp_path / MINE).write_text(ALGORITHM.replace("STEPS", "10").replace("count(1)", "range(1, 4)"))
-    assert 1.5 < project.run().summary.horizon < 5
+    summary = project.run().summary
+    assert 1.5 < summary.horizon < 5
+    assert any("did not complete 50 epochs" in caveat.text for caveat in summary.caveats)
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+def test_round_of_the_last_epoch_counts(tmp_path, kernel, engine):
+    project = make_project(tmp_path, {"epochs": 3}, algorithms=[{"fedavg": {"local_epochs": 1}}], engine=engine)
+    assert list(tb.Results(project.run()).metrics["version"]) == [0, 1, 2, 3]
 
 
 @pytest.mark.exhaustive

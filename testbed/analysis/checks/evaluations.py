@@ -6,26 +6,60 @@ import math
 from collections.abc import Iterator
 from decimal import Decimal
 
+import pandas as pd
+
 from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.quantities import format_time
 from testbed.record.caveat import Caveat
+from testbed.record.results import Results
 from testbed.spec.horizon import GROWING, MAX_EVALUATIONS
 
 MIN_INTERVALS = 5
 ADVISED_INTERVALS = 100
+MIN_FRACTION = 0.5
+"""Fraction of its limit that the last model of a complete run has reached, even if the rounds are uneven."""
 
 
 def check_open_end(comparison: Checked) -> Iterator[Caveat]:
-    """Find algorithms that only the implicit time limit stopped."""
+    """Without `horizon.time`, find runs that missed their limit, and settings that needed longer runs."""
     results = comparison.results
-    if not results.specs or not results.horizon.open_end:
+    if not results.ends or not results.horizon.open_end:
         return
     horizon = results.horizon
-    late = [key for key, end in results.ends.items() if end >= horizon.time and key not in results.divergences]
-    if labels := tuple(dict.fromkeys(label for label, _ in late)):
-        limits = " or ".join(horizon.format_limits())
-        text = f"{name_algorithms(comparison, *labels)} did not complete {limits} within {format_time(horizon.time)}"
-        yield Caveat("limit", "warning", text, labels, "look for a deadlock with --engine sim, or set horizon.time")
+    limits = " or ".join(horizon.format_limits())
+    if labels := tuple(dict.fromkeys(key[0] for key in results.ends if _is_incomplete(results, key))):
+        text = f"{name_algorithms(comparison, *labels)} did not complete {limits}"
+        action = "check whether its workers return early or wait for ever, or set horizon.time"
+        yield Caveat("limit", "warning", text, labels, action)
+    if horizon.until_target:
+        return
+    end = max(results.ends.values())
+    if horizon.sustain > horizon.count_intervals(end) + 1:
+        text = f"horizon.sustain exceeds the number of evaluations in {limits}"
+        yield Caveat("limit", "warning", text, action="reduce it or horizon.evaluate_every")
+    start = max((change.at for run in results.specs.values() for change in run.compute.changes), default=0.0)
+    if start > end:
+        text = f"compute.changes: a change at {start:g} s has no effect, as the runs end by {format_time(end)}"
+        yield Caveat("unused", "warning", text, action="make it earlier")
+
+
+def _is_incomplete(results: Results, key: tuple[str, int]) -> bool:
+    horizon = results.specs[key].horizon
+    if key in results.divergences:
+        return False
+    if results.ends[key] >= horizon.time:
+        return True
+    last = _select_metrics(results, key)[["samples", "version"]].max()
+    if horizon.until_target or not last["version"] > 0:
+        return False
+    fraction = horizon.get_progress(0.0, last["samples"], last["version"]) or 0.0
+    with_next_round = fraction * (last["version"] + 1) / last["version"]
+    return bool(with_next_round < MIN_FRACTION)
+
+
+def _select_metrics(results: Results, key: tuple[str, int]) -> pd.DataFrame:
+    metrics = results.metrics
+    return metrics[(metrics["algorithm"] == key[0]) & (metrics["seed"] == key[1])]
 
 
 def check_evaluations(comparison: Checked) -> Iterator[Caveat]:
@@ -39,11 +73,11 @@ def check_evaluations(comparison: Checked) -> Iterator[Caveat]:
     shortest = min(ends.values())
     problem = f"Runs ended after too few evaluations to compare their times ({name_algorithms(comparison, *labels)})"
     cause = f"the shortest took {format_time(shortest)}, and the interval is {format_time(horizon.evaluate_every)}"
-    seconds = shortest / ADVISED_INTERVALS
-    if not horizon.open_end:
-        seconds = max(seconds, 2 * horizon.time / MAX_EVALUATIONS)
-    interval = Decimal(f"{seconds:.1g}")
-    action = f"set horizon.evaluate_every to {interval:f} s, and run with --replace"
+    interval = Decimal(f"{shortest / ADVISED_INTERVALS:.1g}")
+    action = f"set horizon.evaluate_every to {interval:f} s"
+    if not horizon.open_end and horizon.time > MAX_EVALUATIONS * interval:
+        action += f" and horizon.time to at most {MAX_EVALUATIONS * interval:.0f} s"
+    action += ", and run with --replace"
     yield Caveat("few evaluations", "warning", f"{problem}: {cause}", labels, action)
 
 
@@ -59,6 +93,5 @@ def _has_few_evaluations(comparison: Checked, key: tuple[str, int], end: float) 
         return False
     if run.stops_at_target and horizon.evaluate_every <= row.times.get(seed, math.inf) < math.inf:
         return False  # the target ended it
-    metrics = results.metrics
-    versions = metrics["version"][(metrics["algorithm"] == label) & (metrics["seed"] == seed)]
+    versions = _select_metrics(results, key)["version"]
     return bool(versions.nunique() <= versions.max())  # otherwise, every round was evaluated

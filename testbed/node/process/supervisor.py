@@ -44,7 +44,7 @@ class NodeSupervisor:
         self.node = node
         """The latest incarnation."""
         self.on_return: Callable[[], None] = lambda: None
-        """Called when the node's role returns."""
+        """Called when the node's role returns, unless it leaves a task running."""
         self._run, self._make_transport = run, make_transport
         self._outages = run.get_outages(placement.host)
         self._algorithm = make_algorithm(run.algorithm)
@@ -129,7 +129,8 @@ class NodeSupervisor:
 
     def _on_main_done(self, task: asyncio.Task[None]) -> None:
         self._fail(get_task_error(task))
-        self.on_return()
+        if not self.node.tasks.has_spawned:
+            self.on_return()
 
     def _fail(self, error: BaseException | None) -> None:
         is_shutdown = isinstance(error, PeerLostError) and self._timer.remaining < SHUTDOWN_GRACE
