@@ -35,7 +35,7 @@ horizon: {time: 2 s, evaluate_every: 1 s, target: 57%}
         ("network.links.bandwith=1 Mbit/s", 'did you mean "bandwidth"?'),
         *((setting, "Choices") for setting in (
             "speed=1", "compute.steps=9", "workload.mode=x", "workload.lr_decay=0.9", "horizon.timeout=1 s",
-            "network.links.decay=1", "horizon.epochs=3", "network.links.ratio=1", "horizon.target={mse: 1}",
+            "network.links.decay=1", "network.links.ratio=1", "horizon.target={mse: 1}",
         )),
     ],
 )  # fmt: skip
