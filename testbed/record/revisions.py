@@ -87,6 +87,7 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("engine.sim.packets", "HyStart, CUBIC after an idle period, the RTO and both windows' growth follow the guest"),
     ("network.large_packets", "a payload of 10 MB or more is sent in GSO packets of up to 64 kB on long, fast links"),
     ("horizon.outages", "a server's last model before an outage is evaluated"),
+    ("algorithm.prague", "the smart generator also assigns groups to workers that are still averaging"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 

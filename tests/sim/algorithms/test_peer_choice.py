@@ -122,11 +122,6 @@ def test_groups_of_prague(generator: str, size: int) -> None:
             group = row["tag"].partition("\0")[0]
             partners[row["source"]][group] = row["target"]
     assert len(partners) == 4
-    has_warning = any("keep forming a group" in row["name"] for row in result.notes)
-    # Global Division draws among the idle workers, who may be just the last group.
-    assert has_warning == any(measure_recurrence(list(groups.values()), 1) > 0.75 for groups in partners.values())
-    if generator == "smart" and size > 100_000 and has_warning:
-        return
     for by_group in partners.values():
         assert_mixes(list(by_group.values()), 3)
 
