@@ -7,7 +7,13 @@
 
 name: netmax-traffic
 
-network: three-servers
+# The default queue of a 1 ms link holds only eight large packets, and the engines then disagree about its throughput.
+network:
+  use: three-servers
+  links:
+    - {between: [a, b], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [a, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [b, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
 
 # Each server holds a third of the label-sorted data, so a model needs the other servers.
 workload:

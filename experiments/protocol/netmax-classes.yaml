@@ -5,7 +5,13 @@
 # The networks are those of netmax-networks.yaml. The task was chosen before NetMax ran on it: on three servers, pulling
 # in one step of 20 took twice as long as pulling in one of 4.
 
-network: three-servers
+# The default queue of a 1 ms link holds only eight large packets, and the engines then disagree about its throughput.
+network:
+  use: three-servers
+  links: &links
+    - {between: [a, b], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [a, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [b, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
 
 # Each site holds a third of the label-sorted data, so a model needs the other sites.
 workload:
@@ -32,13 +38,13 @@ algorithms:
 matrix:
   network:
     three servers:
-      network: three-servers
+      network: {use: three-servers, links: *links}
       algorithms[1].pull_fraction: 0.23
     three regions:
       network: {use: aws10, workers: {virginia: 3, ireland: 3, tokyo: 2}, tcp: {slow_start_after_idle: false}}
       algorithms[1].pull_fraction: 0.15
     moving slow link:
-      network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
+      network: {use: three-servers, links: *links, events: [{every: 10 s, slowdown: [2, 10]}]}
       algorithms[1].pull_fraction: 0.29
 
 tune:

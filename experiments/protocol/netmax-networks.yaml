@@ -4,7 +4,13 @@
 #
 # The claim is from the abstract of Zhou et al., ICDE 2021, arXiv 2009.05766. The networks are ours.
 
-network: three-servers
+# The default queue of a 1 ms link holds only eight large packets, and the engines then disagree about its throughput.
+network:
+  use: three-servers
+  links: &links
+    - {between: [a, b], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [a, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [b, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
 
 workload:
   {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, momentum: 0.9, partition: {dirichlet: 1},
@@ -14,11 +20,12 @@ compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 matrix:
   network:
-    three servers: {network: three-servers}
+    three servers:
+      network: {use: three-servers, links: *links}
     three regions:
       network: {use: aws10, workers: {virginia: 3, ireland: 3, tokyo: 2}, tcp: {slow_start_after_idle: false}}
     moving slow link:
-      network: {use: three-servers, events: [{every: 10 s, slowdown: [2, 10]}]}
+      network: {use: three-servers, links: *links, events: [{every: 10 s, slowdown: [2, 10]}]}
 
 # NetMax uses the complete graph. AD-PSGD's published protocol needs a bipartite one, and its passive workers keep
 # computing.

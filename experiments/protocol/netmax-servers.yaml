@@ -4,7 +4,13 @@
 
 name: netmax-servers
 
-network: three-servers
+# The default queue of a 1 ms link holds only eight large packets, and the engines then disagree about its throughput.
+network:
+  use: three-servers
+  links:
+    - {between: [a, b], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [a, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
+    - {between: [b, c], bandwidth: 1 Gbit/s, rtt: 1 ms, queue: 12 ms}
 
 workload:
   {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.07, partition: {dirichlet: 1}, payload: resnet18}
