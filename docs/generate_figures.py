@@ -1,6 +1,6 @@
 """Draw the figures of link-speed.md, atlas.md and claims.md from the summaries in results/published.
 
-Summaries have no curves, so the figure of held models in default-experiment.md is redrawn only if its runs are in
+Summaries have no curves, so the figure of own models in default-experiment.md is redrawn only if its runs are in
 results/. `generate_results.py rerun default-horizon` puts them there.
 """
 
@@ -40,7 +40,7 @@ def plot_winners(sweep: SweepSummary) -> Figure:
     figure = Figure(figsize=(PAGE_WIDTH, get_grid_height(sweep) + 0.5), layout="constrained")
     draw_winners(figure, sweep.with_display_names())
     figure.suptitle(f"The fastest algorithm and its time to {sweep.goal}", size=TITLE_SIZE, weight="bold")
-    figure.supxlabel(f'{GRID_KEY}. "or" joins algorithms that the seeds do not separate.', size=SMALL_SIZE, color=GREY)
+    figure.supxlabel(f'{GRID_KEY}. "or" joins algorithms that are too close to call.', size=SMALL_SIZE, color=GREY)
     return figure
 
 
@@ -52,7 +52,7 @@ def save_claims() -> None:
     plot_claim(find_claim(authors), rows).savefig(DOCS / "claims" / "nbsync.png", dpi=DPI)
     netmax = read_publication(SUMMARIES / "netmax-classes.json")
     ((_, emulated),) = read_publication(SUMMARIES / "netmax-traffic.json").sweep.configs
-    rows = get_columns(netmax) | {"three servers, emulated": emulated}
+    rows = get_columns(netmax) | {"three machines, emulated": emulated}
     figure = plot_claim(find_claim(netmax), rows, controls=["equal-traffic"])
     figure.savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
 

@@ -4,11 +4,21 @@ from collections.abc import Iterable, Sequence
 
 MAX_LISTED = 8
 """Number of names that a message about an input file lists."""
+NUMBER_WORDS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten")
 
 
 def format_count(count: int, noun: str) -> str:
     """Format a count with its noun, such as "1 run" or "1,200 runs"."""
     return f"{count:,} {noun}" + ("" if count == 1 else "s")
+
+
+def spell_count(count: int, noun: str) -> str:
+    """Format a count with its noun, in words up to ten: "one seed", "six seeds" or "12 seeds"."""
+    if count >= len(NUMBER_WORDS):
+        return format_count(count, noun)
+    if count == 1:
+        return f"one {noun}"
+    return f"{NUMBER_WORDS[count]} {noun}s"
 
 
 def join_names(names: Sequence[str]) -> str:

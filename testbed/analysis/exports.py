@@ -13,7 +13,7 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.inference.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.network_bytes import FULL_SIZE_NOTE
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.result_table import ResultLayout, ResultRow, View, tabulate_results
+from testbed.analysis.result_table import OWN_MODEL_COLUMN, ResultLayout, ResultRow, View, tabulate_results
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import join_sentences
 from testbed.analysis.text.file_names import name_values, strip_paths
@@ -53,7 +53,7 @@ def comparison_frame(results: Results | Comparison, baseline: str = "", targets:
         * `left_out`: network settings that the simulator ignored.
         * `degraded`: number of degraded runs.
         * `stalled`, `stall`: if hosts fail, the number of stalled runs and a description of the first stall.
-        * `score`, `final_held`: with `score: average`, that name and the final score of the model that is held.
+        * `score`, `final_held`: with `score: average`, that name and the final score of the algorithm's own model.
         * `caveats`: the errors and warnings that affect the algorithm.
 
     Raises:
@@ -102,7 +102,7 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
     """
     paths = [folder / f"comparison.{suffix}" for suffix in ("csv", "md", "tex")]
     comparison = Comparison.of(results, baseline)
-    table = format_comparison(comparison)
+    table = format_comparison(comparison).rename(columns={OWN_MODEL_COLUMN: "own model"})
     frame = comparison.frame
     if any(run.algorithm.display_name for run in comparison.results.specs.values()):
         frame = escape_formulas(frame.assign(display_name=frame["algorithm"].map(comparison.display_names)))
@@ -160,7 +160,7 @@ def format_comparison_table(comparison: Comparison) -> str:
     """Return an experiment's table as a LaTeX float, with a caption instead of the verdict and the caveats."""
     target, *legend = _describe_narrow_table(comparison.summary)
     if comparison.summary.score == AVERAGE and any(row.scores for row in comparison.summary.algorithms):
-        legend.append("Held model: the final score of the server's model, or of the workers' own.")
+        legend.append("Own model: the final score of the server's model, or else the mean of the workers' scores.")
     clauses = [sentence[0].lower() + sentence[1:].removesuffix(".") for sentence in legend]
     caption = join_sentences(["The algorithms in rank order", target, capitalise("; ".join(clauses))])
     return format_table("comparison", strip_paths(caption), _format_narrow_table(comparison, ""), is_wide=False)

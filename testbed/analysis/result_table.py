@@ -43,6 +43,9 @@ from testbed.analysis.text.scores import HELD_NOTE, name_score
 from testbed.analysis.text.step_timing import format_timing_cells
 from testbed.spec.horizon import AVERAGE, WORKERS
 
+OWN_MODEL_COLUMN = "held model"
+"""Name of the own model's column in the frame of `format_comparison`, by which scripts select it."""
+
 
 class View(Enum):
     """The selection of columns and the precision that an output needs."""
@@ -302,13 +305,15 @@ def _format_final_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
 
 
 def _format_held_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
-    """Format the final score of the model that is held, if the average is ranked."""
+    """Format the final score of an algorithm's own model, if the average is ranked."""
     summary = row.summary
     if summary.score != AVERAGE or not any(other.scores for other in summary.algorithms):
         return None
-    if row.result.final and row.result.scores:
+    if row.result.final is None:
+        return None
+    if row.result.scores:
         return format_score_cell(summary.metric, row.result.scores[WORKERS].final)
-    return _format_final_score(row, layout)
+    return format_score_cell(summary.metric, row.result.final.value)  # it has only one model
 
 
 def _format_incidents(row: ResultRow, layout: ResultLayout) -> str:
@@ -348,7 +353,7 @@ RESULT_COLUMNS = [
     ResultColumn(_format_energy, brief="Energy", full="Energy", paper="energy{suffix} (kJ)", narrow="Energy\n(kJ)"),
     ResultColumn(partial(_format_cost, "cost"), paper="cost{suffix}", narrow="Cost"),
     ResultColumn(_format_final_score, brief="{Metric}", full="Final {metric}"),
-    ResultColumn(_format_held_score, brief="Held", full="Held model", paper="held model", narrow="Held\nmodel"),
+    ResultColumn(_format_held_score, brief="Own model", full="Own model", paper=OWN_MODEL_COLUMN, narrow="Own\nmodel"),
     ResultColumn(_format_incidents, full="Incidents"),
 ]
 MINOR_COLUMNS = (_format_traffic, _format_range, _format_speedup)
@@ -408,7 +413,7 @@ def _describe_columns(layout: ResultLayout) -> str:
     if most > 1:
         sentences.append("A range spans all seeds; CI is a confidence interval.")
     if any(row.is_leader for row in rows):
-        sentences.append("Bold: the fastest, and any that the runs do not separate from it.")
+        sentences.append("Bold: the fastest, and any that tie with it or are too close to call.")
     for row in rows:
         sentences += [f"{note.text}." for note in row.summary.caveats if note.kind in ("reconstruction", "selection")]
     return " ".join(filter(None, dict.fromkeys(sentences)))

@@ -31,7 +31,7 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _KERNEL = "the guest kernel"
 _ARCHITECTURE = "the architecture"
 _HINTS = {
-    _ARCHITECTURE: "their runs cannot be pooled, so use machines with the same architecture",
+    _ARCHITECTURE: "their runs cannot be combined, so use machines with the same architecture",
     NUMERICS_KEY: "results would depend on the machine, so use machines with the same CPU type (Slurm's --constraint)",
     _KERNEL: "build both with the same compiler, or copy one and set TESTBED_KERNEL to its path",
 }

@@ -280,7 +280,7 @@ def _tune(
         plan = plan.refresh()
         if plan.trials == trials:  # the same batch would repeat forever
             directory = plan.results / plan.untuned.tuning_dir
-            problem = f"{directory}: the tuning trials are stale as soon as they finish"
+            problem = f"{directory}: the tuning trials are outdated as soon as they finish"
             raise UserError(f"{problem}; keep their code and data unchanged, and equal on all machines")
 
 

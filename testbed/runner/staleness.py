@@ -131,7 +131,7 @@ def find_missing_or_stale(
             if decision.rerun:
                 pending.add(path)
             if decision.cause:
-                log.debug("%s is stale: produced by %s", path, decision.cause)
+                log.debug("%s is outdated: produced by %s", path, decision.cause)
                 stale.setdefault(decision, []).append(path)
 
     for decision, paths in stale.items():
@@ -227,7 +227,7 @@ class _StalenessChecker:
             if rerun_stale:
                 return _Decision(rerun=True, cause=cause)
             if not can_pool or not self._may_keep(run.algorithm.label):
-                return _Decision(rerun=True, cause=cause, hint="different versions cannot be pooled")
+                return _Decision(rerun=True, cause=cause, hint="different versions cannot be combined")
             return _Decision(rerun=False, cause=cause, hint="use --rerun-stale to rerun")
 
         if edited := self.find_local_edits(run, run_dir):

@@ -109,7 +109,7 @@ class Objective:
         if self.dimension != self.tensors[-1].stop:  # code that the model imports has changed
             get_layout_path(workload.model, workload.data).unlink(missing_ok=True)
             message = f"{workload.model} now has {self.dimension} parameters instead of {self.tensors[-1].stop}"
-            raise ValueError(f"{message}; the stale layout was deleted, so rerun the command")
+            raise ValueError(f"{message}; the outdated layout was deleted, so rerun the command")
         self.parts = partition_dataset(workload, self.data, sites or range(workers), seed, locations)
         self._batches = [BatchSampler(shard, workload.batch_size, seed, i) for i, shard in enumerate(self.parts)]
         if workload.training_step and isinstance(workload.partition, str) and not self._torch_net.step.scores_labels:

@@ -67,7 +67,7 @@ def test_new_notebook_runs_a_sweep_that_misses_its_target(tmp_path: Path) -> Non
     (tmp_path / "mine.yaml").write_text(text.replace("10 s", "2 s") + "matrix: {workload.lr: [0.1, 0.2]}")
     assert run_cli(tmp_path, "new", "notebook", "sub/a", "--experiment", "mine.yaml").returncode == 0
     text, num_figures = execute(tmp_path / "sub" / "a.ipynb", tmp_path / "sub")
-    assert "lr=0.1" in text and "No algorithm clearly reaches loss 0.001" in text
+    assert "lr=0.1" in text and "No algorithm reaches loss 0.001" in text
     assert "SSGD reaches loss" in text  # the easier target
     assert num_figures == 5, text  # the sweep, the breakdown, the timeline, the traffic and the changes
 

@@ -114,7 +114,7 @@ def check_handicap(comparison: Scored) -> Iterator[Caveat]:
         if scores[CONSENSUS].time > tolerated_time:
             subject = f"The server's model of {comparison.display_names.get(label, label)}"
             text = f"{subject} reaches the target in {format_time(own_time)}, before the average that is ranked"
-            yield Caveat("handicap", "warning", text, (label,), '"score: workers" ranks the models that are held')
+            yield Caveat("handicap", "warning", text, (label,), '"score: workers" ranks algorithms by their own models')
 
 
 def find_ranked_structures(runs: Mapping[str, RunSpec], names: Mapping[str, str]) -> Iterator[Caveat]:

@@ -148,7 +148,7 @@ def _suggest_score(lineup: Lineup, held: Sequence[str]) -> str:
     declared = [lineup.runs[label].algorithm for label in held]
     if any(algorithm.is_custom and algorithm.traits.supplies_average is not False for algorithm in declared):
         return "pass average= to node.snapshot"
-    return '"score: workers" scores only models that are held'
+    return '"score: workers" scores every algorithm by its own model'
 
 
 def compare_graphs(lineup: Lineup) -> Iterator[Caveat]:

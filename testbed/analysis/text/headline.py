@@ -18,7 +18,7 @@ from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
 from testbed.analysis.text.outcomes import MAX_TIED_NAMES, describe_winning_control
 from testbed.analysis.text.plan_options import describe_steps
-from testbed.listing import join_names, join_truncated, list_names
+from testbed.listing import join_names, join_truncated, list_names, spell_count
 from testbed.record.caveat import select_caveats
 
 MAX_NAMED = 3
@@ -57,7 +57,7 @@ def state_verdict(summary: Summary) -> str:
 
 
 def _describe_joint_winners(summary: Summary) -> str:
-    """Name the winners with their times, and say that they tie, or else what fails to separate them."""
+    """Name the winners with their times, and say that they tie, or that they are too close to call."""
     winners = summary.winners
     names = list_names([f"{row.algorithm} ({format_time(row.time.value)})" for row in winners], MAX_TIED_NAMES)
     if _is_met_at_once(summary):
@@ -69,9 +69,8 @@ def _describe_joint_winners(summary: Summary) -> str:
         text += " first"
     if summary.unresolved == winners:
         return f"{text}, within one evaluation of each other"
-    if all(row.num_seeds == 1 for row in winners):
-        return f"{text}, but one seed does not separate them"
-    return f"{text}, but these seeds do not separate them"
+    seeds = spell_count(min(row.num_seeds for row in winners), "seed")
+    return f"{text}, but are too close to call with {seeds}"
 
 
 def _is_met_at_once(summary: Summary) -> bool:
@@ -242,7 +241,7 @@ def _describe_interval(summary: Summary) -> str:
     names = "them"
     if summary.unresolved != summary.winners:
         names = list_names([row.algorithm for row in summary.unresolved], MAX_TIED_NAMES)
-    return f"The evaluation interval, {format_time(summary.resolution)}, is too long to separate {names}."
+    return f"The evaluation interval, {format_time(summary.resolution)}, is too long to tell {names} apart."
 
 
 def _describe_margin(winners: list[AlgorithmSummary]) -> str:
@@ -327,6 +326,6 @@ def format_energy_headline(summary: Summary) -> str:
         other = others[0]
     interval = compute_energy_ratio(energy[best], energy[other]).interval
     if interval and interval[0] <= 1:
-        doubt = f"these seeds do not separate it from {other} ({amounts[other]})"
+        doubt = f"the comparison with {other} ({amounts[other]}) is too close to call"
         return f"{best} uses the least energy, {amounts[best]}, but {doubt}."
     return f"{best} uses the least energy, {amounts[best]}; {other} uses {amounts[other]}."

@@ -49,7 +49,7 @@ def name_verdict(summary: Summary, other: AlgorithmSummary | None = None) -> str
     """Return the verdict in a few words for people: on all algorithms, or on the fastest and one `other`."""
     verdict = summary.verdict if other is None else summary.get_verdict(other)
     if verdict is Verdict.TIE and not summary.is_shown_tie:
-        return "not separated"
+        return "too close to call"
     return verdict.value
 
 

@@ -1,14 +1,17 @@
-"""Descriptions of the two scores: that of the average of the workers' models, and that of the models that are held."""
+"""Descriptions of the two scores: that of the average of the workers' models, and that of an algorithm's own model."""
 
 from __future__ import annotations
 
+import math
+
 from testbed.analysis.measures.summary import Summary
+from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.outcomes import format_time_or_failure
 from testbed.listing import list_names
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 
-NAMES = {CONSENSUS: "averaged model", WORKERS: "held model"}
-HELD_NOTE = "Held model: the server's, or the mean score of the workers' own."
+NAMES = {CONSENSUS: "averaged model", WORKERS: "own model"}
+HELD_NOTE = "Own model: the score of the server's model or, without a server, the mean of the workers' scores."
 MIN_GAP, MIN_RELATIVE_GAP = 0.05, 0.1
 """Difference between the two final scores that is reported by default: absolute for fractions, otherwise relative."""
 
@@ -18,21 +21,41 @@ def name_score(summary: Summary) -> str:
     names = [summary.get_name(row.algorithm) for row in summary.algorithms if row.scores]
     if not names:
         return ""
+    measured = f"{capitalise(_name_metric(summary))} is measured on"
     if summary.score == AVERAGE:
-        return "The score is that of the average of the workers' models."
+        return f"{measured} the average of the workers' models."
     subject = "the average of the workers' models" if summary.score == CONSENSUS else "the workers' own models"
-    others = ", and otherwise that of the global model" if len(names) < len(summary.algorithms) else ""
-    return f"The score is that of {subject} for {list_names(names)}{others}."
+    others = ", and otherwise on the global model" if len(names) < len(summary.algorithms) else ""
+    return f"{measured} {subject} for {list_names(names)}{others}."
+
+
+def _name_metric(summary: Summary) -> str:
+    return summary.metric.label.removeprefix("test ")
 
 
 def describe_scores(summary: Summary) -> str:
-    """Name the score, and explain the table's column of held models if they are not the ones that count."""
+    """Name the score, and explain the table's column "Own model" if those models are not the ones that count."""
     if summary.score != AVERAGE:
         has_both_kinds = len({bool(row.scores) for row in summary.ranked}) > 1
         return describe_score_gap(summary) or (name_score(summary) if has_both_kinds else "")
     if name := name_score(summary):
-        return f"{name} Held: the final score of the server's model, or of the workers' own."
+        return f"{name} {_explain_own_model(summary)}"
     return ""
+
+
+def _explain_own_model(summary: Summary) -> str:
+    """Explain the column "Own model", with the first algorithm that has two scores as the example."""
+    text = f'"Own model" is the final {_name_metric(summary)} of the model that you would deploy'
+    for row in summary.algorithms:
+        own = row.scores.get(WORKERS)
+        if not own or not math.isfinite(own.final):
+            continue
+        name = summary.get_name(row.algorithm)
+        final = summary.metric.format_value(own.final, 1)
+        if own.has_server:
+            return f"{text}: {name}'s server model ends at {final}."
+        return f"{text}: {name}'s individual workers end at {final} on average."
+    return f"{text}."
 
 
 def describe_score_gap(summary: Summary) -> str:
@@ -76,7 +99,7 @@ def name_scored_model(summary: Summary) -> str:
     if not any(row.scores for row in (*summary.ranked, *summary.winning_rows)):
         return ""
     if summary.score == WORKERS:
-        return "the models that are held"
+        return "each algorithm's own model"
     if summary.score == AVERAGE or all(row.scores for row in summary.ranked):
         return "the average of the workers' models"
     return "the global model, or else the average of the workers' models"
@@ -119,4 +142,4 @@ def format_score_note(summary: Summary) -> str:
         schedule = "The workers' own models are evaluated every fifth time and at the end."
         return f"Averaged model: the average of the workers' models. {HELD_NOTE} {schedule}"
     frequency = ", measured at every fifth evaluation and at the end" if summary.score == CONSENSUS else ""
-    return f"Averaged model: the average of the workers' models. Held model: their mean score{frequency}."
+    return f"Averaged model: the average of the workers' models. Own model: their mean score{frequency}."

@@ -12,6 +12,7 @@ from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING, format_factor, format_speedup_interval
 from testbed.analysis.sweep import SweepSummary, group_by_leader
+from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline, format_title, state_verdict
 from testbed.analysis.text.job_cost import describe_best_job
 from testbed.analysis.text.link_speed import format_bandwidth_headline
@@ -24,6 +25,7 @@ MAX_NAMED = 3
 """Maximum number of algorithms named in the headline of a sweep with many algorithms."""
 MAX_TIED = 2
 """Maximum number of algorithms named as tied with the fastest."""
+TIED = "the fastest algorithms tie"
 
 
 def format_sweep_headline(sweep: SweepSummary, brief: bool = False, advice: bool = True) -> str:
@@ -140,52 +142,65 @@ def _describe_step_times(sweep: SweepSummary) -> str:
 
 def _describe_wins(sweep: SweepSummary) -> str:
     wins = Counter(summary.winners[0].algorithm for _, summary in sweep.configs if len(summary.winners) == 1)
-    verdicts = Counter(summary.verdict for _, summary in sweep.configs)
     total = len(sweep.configs)
-    needs = {need: verdicts[verdict] for verdict, need in CONTROL_NEEDS.items() if verdicts[verdict]}
     if sweep.winners_only and (leaders := group_by_leader(sweep)):
         counts = [(label, len(configs)) for label, configs in leaders.items()][:MAX_NAMED]
         rank = "first or among the first"
         suffix = ""
         if len(leaders) > MAX_NAMED:
             suffix = ", among others"
-        suffix += _list_needs(needs)
+        suffix += _list_findings(_count_needs(sweep, "it"))
     elif wins:
-        counts, rank = wins.most_common(), "first"
+        counts = wins.most_common()
+        rank = "first"
         suffix = ""
-        num_ties = sum(summary.is_shown_tie for _, summary in sweep.configs)
-        if num_ties:
+        findings = _count_findings(sweep, "it")
+        if num_ties := findings.pop(TIED, 0):
             suffix += "; 1 is a tie" if num_ties == 1 else f"; {num_ties} are ties"
-        if num_open := verdicts[Verdict.TIE] - num_ties:
-            suffix += f"; in {num_open}, the runs do not separate the leaders"
-        suffix += _list_needs(needs)
-        if num_missed := verdicts[Verdict.MISSED]:
-            suffix += f"; in {num_missed}, no algorithm reaches it"
-        if num_undecided := verdicts[Verdict.UNDECIDED]:
-            suffix += f"; in {num_undecided}, a limit stopped a rival too early"
-        if num_unlearned := verdicts[Verdict.NOT_LEARNED]:
-            suffix += f"; in {num_unlearned}, nothing was learned"
-    elif needs:
-        return _describe_control_wins(sweep, needs)
+        suffix += _list_findings(findings | _count_needs(sweep, "it"))
     else:
-        return f"No algorithm clearly reaches {sweep.goal} first in any of {total} configurations."
+        return _describe_without_winner(sweep)
     (best, num_wins), *rest = counts
     others = "".join(f", {label} in {count}" for label, count in rest)
     return f"{best} reaches {sweep.goal} {rank} in {num_wins} of {total} configurations{others}{suffix}."
 
 
-def _describe_control_wins(sweep: SweepSummary, needs: Mapping[str, int]) -> str:
-    """Describe a sweep in which no algorithm wins alone. `needs` counts what the target needs if the control wins."""
-    (need, count), *others = needs.items()
-    text = f"Reaching {sweep.goal} needs {need} in {count} of {len(sweep.configs)} configurations"
-    text += _list_needs(dict(others))
-    if sum(needs.values()) < len(sweep.configs):
-        text += "; no algorithm clearly reaches it first in the others"
-    return f"{text}."
+def _describe_without_winner(sweep: SweepSummary) -> str:
+    """Describe a sweep in which no algorithm wins alone, with the reason in each configuration."""
+    findings = _count_needs(sweep, f"reaching {sweep.goal}") | _count_findings(sweep, sweep.goal)
+    (finding, count), *others = findings.items()
+    total = len(sweep.configs)
+    if count < total:
+        scope = f"{count} of {total} configurations"
+    elif all(summary.verdict is Verdict.MISSED for _, summary in sweep.configs):
+        scope = "either configuration" if total == 2 else f"any of the {total} configurations"
+    else:
+        scope = "both configurations" if total == 2 else f"all {total} configurations"
+    return f"{capitalise(finding)} in {scope}{_list_findings(dict(others))}."
 
 
-def _list_needs(needs: Mapping[str, int]) -> str:
-    return "".join(f"; in {count}, it needs {need}" for need, count in needs.items())
+def _count_findings(sweep: SweepSummary, goal: str) -> dict[str, int]:
+    """Count the configurations that neither one algorithm nor the control wins, by a clause that says why."""
+    verdicts = Counter(summary.verdict for _, summary in sweep.configs)
+    num_ties = sum(summary.is_shown_tie for _, summary in sweep.configs)
+    counts = {
+        TIED: num_ties,
+        "the fastest algorithms are too close to call": verdicts[Verdict.TIE] - num_ties,
+        f"no algorithm reaches {goal}": verdicts[Verdict.MISSED],
+        "a limit stopped a rival too early": verdicts[Verdict.UNDECIDED],
+        "nothing was learned": verdicts[Verdict.NOT_LEARNED],
+    }
+    return {finding: count for finding, count in counts.items() if count}
+
+
+def _count_needs(sweep: SweepSummary, subject: str) -> dict[str, int]:
+    """Count the configurations that the control wins, by a clause that says what the target needs."""
+    verdicts = Counter(summary.verdict for _, summary in sweep.configs)
+    return {f"{subject} needs {need}": verdicts[key] for key, need in CONTROL_NEEDS.items() if verdicts[key]}
+
+
+def _list_findings(findings: Mapping[str, int]) -> str:
+    return "".join(f"; in {count}, {finding}" for finding, count in findings.items())
 
 
 def format_fastest(summary: Summary) -> str:

@@ -46,7 +46,7 @@ def describe_cpu_types(types: Iterable[str]) -> str:
     names = sorted(set(types) - {""})
     if len(names) < 2:
         return ""
-    return f"Runs from different types of CPU ({', '.join(names)}) are pooled, although they round differently"
+    return f"Runs from different types of CPU ({', '.join(names)}) are combined, although they round differently"
 
 
 @cache

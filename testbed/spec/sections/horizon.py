@@ -47,7 +47,7 @@ class HorizonSection(Section):
     """Whether to stop shortly after reaching the target."""
     score: Annotated[Literal["average", "consensus", "workers"], Field(examples=["average"])] = "consensus"
     """Model that is scored: the average of the workers' models for all methods, that average only for decentralised
-    methods, or the models that are held."""
+    methods, or each algorithm's own model."""
     sustain: Annotated[int, Field(ge=1, le=MAX_EVALUATIONS, examples=["3"])] = 1
     """The number of consecutive evaluations that must meet the target."""
     evaluation: Annotated[Literal["full", "adaptive"], Field(examples=["adaptive"])] = "full"

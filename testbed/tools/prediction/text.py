@@ -57,9 +57,9 @@ def describe_ranking(pairing: Pairing) -> str:
         pairs = [f"{names[first]} beat {names[second]}" for first, second in reversals]
         return f"{subject} did not hold: against the prediction, {join_truncated(pairs)}."
     if not predicted:
-        return f"{subject} cannot be checked, as the prediction separates no two algorithms."
+        return f"{subject} cannot be checked, as the predicted times are too close to call."
     if not real:
-        return f"{subject} was not confirmed, as the real runs separate no two algorithms."
+        return f"{subject} was not confirmed, as the real runs are too close to call."
     pairs = [f"{names[first]} over {names[second]}" for first, second in sorted(predicted - real)]
     return f"{subject} held in part: no order was reversed, but there was no lead of {join_truncated(pairs)}."
 

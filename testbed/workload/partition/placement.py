@@ -58,9 +58,7 @@ def place_groups(
     if free and len(unmatched) < len(pools):
         worker, site, *_ = locations[list(pools.values())[len(unmatched)][0]]
         problem = f"worker {worker} at site {site} has no data, because there is data only for {', '.join(names)}"
-        raise ValueError(
-            f'{problem}; add data named {site}, remove the worker, or pool the data with "partition: iid".'
-        )
+        raise ValueError(f'{problem}; add data named {site}, remove the worker, or mix all data with "partition: iid".')
     owners = list(pools.values())
     if numeric_order:
         unmatched.sort(key=lambda group: _pad_numbers(names[group]))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.exports import export
+from testbed.analysis.exports import export, format_comparison
 from testbed.analysis.report.tables import build_result_table
 from testbed.analysis.text.scores import describe_scores
 from testbed.engines.preflight import require_engines
@@ -76,15 +76,25 @@ def test_outputs_name_the_score_beside_the_held_model(by_score, tmp_path):
     comparison = by_score["average"]
     held = f"{by_score['consensus'].ranking['nbsync'].final.value:.1%}"
     text = describe_scores(comparison.summary)
-    assert text.startswith("The score is that of the average of the workers' models. Held: ")
+    assert text.startswith('Accuracy is measured on the average of the workers\' models. "Own model" is the final')
     terminal = render_plain(build_answer_table(comparison.summary), width=120)
     table = build_result_table(comparison.summary)
-    cells = {row[0].text: row[table.headings.index("Held model")].text for row in table.rows}
+    cells = {row[0].text: row[table.headings.index("Own model")].text for row in table.rows}
     assert cells["NBSync"] == held and "average of the workers' models" in table.note
     _, markdown, latex = export(comparison, tmp_path)
     for output in (terminal, markdown.read_text(), latex.read_text().replace("\\%", "%")):
         assert any("NBSync" in line and held in line[-12:] for line in output.splitlines())
     assert set(comparison.frame["score"]) == {"average"}
+    assert "own model" in markdown.read_text() and "held" not in markdown.read_text()
+    assert "held model" in format_comparison(comparison).columns  # scripts select it by this name
+
+
+def test_own_model_column_has_a_score_even_if_all_reach_the_target(by_score):
+    (comparison,) = by_score["average"].with_targets([0.15])
+    heading, *rows = render_plain(build_answer_table(comparison.summary), width=120).strip().splitlines()
+    assert heading.rstrip().endswith("Own model") and "Accuracy" not in heading
+    (fedavg,) = (row for row in rows if row.startswith("FedAvg"))
+    assert fedavg.split()[-1] == f"{comparison.ranking['fedavg'].final.value:.1%}"
 
 
 def test_mixed_kinds_of_model_are_named(by_score):

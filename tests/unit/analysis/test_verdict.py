@@ -141,8 +141,8 @@ def test_sweep_names_ties_and_counts_wins_of_the_control(tmp_path: Path) -> None
     texts = [path.read_text() for path in export_sweep(comparison.sweep, tmp_path)]
     for text in (render_blocks(format_result(comparison)), *texts):
         text = text.replace("\\", "")
-        assert "FedAvg, NBSync (not separated)" in text and "no communication needed" in text
-        assert "FedAvg reaches 80% first in 1 of 3 configurations; in 1, the runs do not separate the leaders" in text
+        assert "FedAvg, NBSync (too close to call)" in text and "no communication needed" in text
+        assert "FedAvg reaches 80% first in 1 of 3 configurations; in 1, the fastest algorithms are too close" in text
         assert "; in 1, it needs no communication." in text
     assert "clearly faster" not in render_blocks(format_result(comparison))
 
@@ -150,7 +150,7 @@ def test_sweep_names_ties_and_counts_wins_of_the_control(tmp_path: Path) -> None
 def test_sweep_that_only_the_control_wins_says_so_first(tmp_path: Path) -> None:
     for name in ("case=a", "case=b"):
         write_times(tmp_path, {"fedavg": [9.0], "local": [5.0]}, name)
-    assert tb.load(tmp_path).answer == "Reaching 80% needs no communication in 2 of 2 configurations."
+    assert tb.load(tmp_path).answer == "Reaching 80% needs no communication in both configurations."
 
 
 def test_latex_quotes_warnings_by_consequence_and_once(tmp_path: Path) -> None:

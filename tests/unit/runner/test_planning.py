@@ -142,7 +142,7 @@ def test_new_seed_reruns_stale_runs(project: Path) -> None:
     edit(project / "x.yaml", "[1]", "[1, 2]")
     result = run_without_report(project, "x.yaml")
     assert result.returncode == 0 and result.stderr.startswith(warning.replace("keeping", "repeating"))
-    assert result.stderr.endswith("); different versions cannot be pooled\n")
+    assert result.stderr.endswith("); different versions cannot be combined\n")
     results = load(project / "results" / "x")
     assert len(results.done) == 4 and results.algorithms == ["mine", "ssgd"] and results.unlike == ()
 

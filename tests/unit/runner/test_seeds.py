@@ -123,7 +123,7 @@ def test_tables_keep_short_times_and_name_a_divergence(tmp_path: Path) -> None:
 def test_sweep_that_the_control_wins_needs_no_settling(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "matrix: {network.links.rtt: [100 ms, 120 ms]}\n")
     output = run_without_report(tmp_path, "x.yaml", "--jobs", "1").stdout
-    assert "needs only one final average in 2 of 2 configurations" in output
+    assert "needs only one final average in both configurations" in output
     assert "To settle it" not in output
 
 

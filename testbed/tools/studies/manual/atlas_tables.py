@@ -25,7 +25,7 @@ def format_leaders(publication: Publication) -> str:
             cells = [first.algorithm, format_time_to_target(first), epochs, ties]
         rows.append([*values.values(), *cells])
     axes = map(capitalise, publication.sweep.axes)
-    header = [*axes, "Shortest median", "Time to target", "Epochs", "Not separated from"]
+    header = [*axes, "Shortest median", "Time to target", "Epochs", "Too close to call"]
     return format_markdown_table(header, rows)
 
 

@@ -1,4 +1,4 @@
-"""The learning curves of the averaged and the held models, side by side."""
+"""The learning curves of the averaged and the own models, side by side."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from testbed.analysis.measures.curves import compute_mean_curve, compute_scores
 from testbed.record.results import Results
 from testbed.spec.horizon import AVERAGE, WORKERS
 
-TITLES = {AVERAGE: "Averaged model", WORKERS: "Held model"}
+TITLES = {AVERAGE: "Averaged model", WORKERS: "Own model"}
 ACCURACY_RANGE = (0.6, 0.88)
 
 

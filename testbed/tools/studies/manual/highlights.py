@@ -109,7 +109,7 @@ def _compare_with_closest_rival(publication: Publication, algorithm: str) -> str
     ((_, summary),) = publication.sweep.configs
     rival = next(row.algorithm for row in summary.ranked if row.algorithm != algorithm)
     if {algorithm, rival} <= {row.algorithm for row in summary.winners}:
-        relation = "ties with" if summary.is_shown_tie else "is not separated from"
+        relation = "ties with" if summary.is_shown_tie else "is too close to call against"
         return f"{relation} {summary.get_name(rival)}"
     return f"is {_format_speedup(publication, algorithm, rival)} {summary.get_name(rival)}"
 

@@ -35,10 +35,12 @@ PLAIN_NAMES = {
     "fedasync-published": "FedAsync, paper's settings",
     "fedavg-strict": "Strict FedAvg",
     "nbsync-extended": "Extended NBSync (ours)",
-    "netmax-servers": "three servers",
-    "netmax-traffic": "three servers",
+    "netmax-servers": "three machines",
+    "netmax-traffic": "three machines",
 }
 """What the manual calls the entries and experiments whose summaries have only a label."""
+PLAIN_VALUES = {"three servers": "three machines"}
+"""What the manual calls axis values. The values name result directories, and so cannot change."""
 
 
 def _wrap(text: str) -> str:
@@ -60,8 +62,10 @@ def get_columns(publication: Publication, suffix: str = "") -> dict[str, Summary
 
 
 def _format_value(axis: str, value: str) -> str:
-    """Name the axis of a bare number, as in "8 workers"."""
-    return f"{value} {axis}" if value.isdigit() else value
+    """Name an axis value for the manual. A bare number gets its axis, as in "8 workers"."""
+    if value.isdigit():
+        return f"{value} {axis}"
+    return PLAIN_VALUES.get(value, value)
 
 
 def _get_confirmations(publications: tuple[Publication, ...]) -> dict[str, Summary]:
@@ -118,7 +122,7 @@ def format_results(publication: Publication) -> str:
         utilisation = f"{result.phase_fractions['compute']:.0%}" if result.phase_fractions else ""
         name = summary.display_names.get(result.algorithm, result.algorithm)
         rows.append([name, format_time_to_target(result), held, format_megabytes(result.bytes_to_target), utilisation])
-    header = ["Algorithm", f"Time to {summary.goal}", "By the held model", "MB to target", "Compute utilisation"]
+    header = ["Algorithm", f"Time to {summary.goal}", "By its own model", "MB to target", "Compute utilisation"]
     return format_markdown_table(header, rows)
 
 
@@ -211,7 +215,7 @@ def format_targets(centralised: Publication, control: Publication) -> str:
         scores = result.final.value, validation, *(outcome.final for outcome in local.scores.values())
         cells = [f"{score:.1%}" for score in scores]
         rows.append([*values.values(), *cells[:2], f"{result.time.value / result.epoch.value:.1f}", *cells[2:]])
-    header = ["Task", "Centralised, test", "Validation", "Epochs to target", "Control, averaged", "Control, held"]
+    header = ["Task", "Centralised, test", "Validation", "Epochs to target", "`local`, averaged", "`local`, own"]
     return format_markdown_table(header, rows) + f"\n{format_caption(centralised, control)}"
 
 

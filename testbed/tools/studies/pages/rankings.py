@@ -26,7 +26,7 @@ def format_time_table(columns: Mapping[str, Summary]) -> str:
     names: dict[str, str] = {}
     for name, summary in columns.items():
         names |= summary.display_names
-        other_model = "averaged" if summary.ranked_score == WORKERS else "held"
+        other_model = "averaged" if summary.ranked_score == WORKERS else "own"
         for result in summary.algorithms:
             time = _format_time(result.time.value, result, result.bounds.value)
             others = [

@@ -90,7 +90,7 @@ def test_marks_ties_missed_targets_and_failures(tmp_path: Path) -> None:
         RunDir.for_run(tmp_path, make_run_spec("broken", seed)).fail("out of memory")
     results = load_results(tmp_path, "demo")
     figure = plot_time_to_accuracy(results)
-    expected = {"22 s (not separated)", "23 s (not separated)", "> 120 s", "ends at 70.0%", "broken", "failed"}
+    expected = {"22 s (too close to call)", "23 s (too close to call)", "> 120 s", "ends at 70.0%", "broken", "failed"}
     assert expected <= set(read_texts(figure.axes[2]))
     assert figure.subfigs[2].texts[0].get_text().startswith("Not shown: 2 of 8 runs")
     bars = plot_time_to_accuracy(results.only([("slow", 1), ("slow", 2)])).axes[2]

@@ -140,8 +140,8 @@ def test_reports_winner_counts() -> None:
         ({"rate": "5"}, make_summary(a=10.0, b=10.9)),  # within the 1 s evaluation interval
     ]
     matrix = SweepSummary("x", tuple(parts))
-    wins = "a reaches 80% first in 2 of 5 configurations, b in 1; in 1, the runs do not separate the leaders; "
-    wins += "in 1, no algorithm reaches it."
+    wins = "a reaches 80% first in 2 of 5 configurations, b in 1; "
+    wins += "in 1, the fastest algorithms are too close to call; in 1, no algorithm reaches it."
     assert format_sweep_headline(matrix) == f"{wins} With one seed, the leads are uncertain."
     single = "a reaches 80% first, in 10 s. b takes 40 s, 4.0x as long. With one seed, the lead is uncertain."
     assert format_sweep_headline(SweepSummary("x", tuple(parts[:1]))) == single
@@ -149,6 +149,30 @@ def test_reports_winner_counts() -> None:
     assert frame["faster"]["1", "a"] == 4.0
     assert frame["faster"]["2", "a"] == pytest.approx(2 / 3)
     assert math.isnan(frame["faster"]["3", "a"])  # undefined for a censored rival
+
+
+CLOSE = {"a": 10.0, "b": 10.9}
+EQUAL = {"a": 10.0, "b": 10.0}
+MISSED = {"a": math.inf, "b": math.inf}
+
+
+@pytest.mark.parametrize(
+    ("configs", "verdict"),
+    [
+        ([CLOSE] * 2, "The fastest algorithms are too close to call in both configurations."),
+        ([CLOSE] * 3, "The fastest algorithms are too close to call in all 3 configurations."),
+        ([EQUAL] * 2, "The fastest algorithms tie in both configurations."),
+        ([MISSED] * 2, "No algorithm reaches 80% in either configuration."),
+        ([MISSED] * 3, "No algorithm reaches 80% in any of the 3 configurations."),
+        (
+            [MISSED, CLOSE],
+            "The fastest algorithms are too close to call in 1 of 2 configurations; in 1, no algorithm reaches 80%.",
+        ),
+    ],
+)
+def test_sweep_without_a_winner_says_why(configs: list[dict[str, float]], verdict: str) -> None:
+    parts = tuple(({"rate": str(index)}, make_summary(**times)) for index, times in enumerate(configs))
+    assert format_sweep_headline(SweepSummary("x", parts)).startswith(verdict)
 
 
 def test_describes_winners_and_ties() -> None:

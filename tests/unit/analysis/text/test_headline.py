@@ -35,11 +35,12 @@ def make_headline(directory: Path, times: dict[str, list[float | None]]) -> str:
         ),
         (
             {"fedavg": [33.0, 36.0, 44.0], "nbsync": [30.0, 37.0, 50.0], "ssgd": [63.0, 69.0, 84.0]},
-            "FedAvg (36 s) and NBSync (37 s) reach 80% first, but these seeds do not separate them. SSGD takes 69 s.",
+            "FedAvg (36 s) and NBSync (37 s) reach 80% first, but are too close to call with three seeds. "
+            "SSGD takes 69 s.",
         ),
         (
             {"a": [20.0, 30.0, 40.0], "b": [39.0, 45.0, 50.0]},  # the interval of the speedup is [0.88, 2.70]
-            "a (30 s) and b (45 s) reach 80%, but these seeds do not separate them.",
+            "a (30 s) and b (45 s) reach 80%, but are too close to call with three seeds.",
         ),
         (
             {"a": [12.0, 14.0, 19.0], "b": [29.0, 26.0, 22.0]},  # the ratios 2.4, 1.9 and 1.2 allow a factor below 1
@@ -49,7 +50,7 @@ def make_headline(directory: Path, times: dict[str, list[float | None]]) -> str:
         (
             {"a": [2.0, 2.0], "b": [4.0, 4.0]},  # one evaluation interval apart
             "a (2 s) and b (4 s) reach 80%, within one evaluation of each other. "
-            "The evaluation interval, 2 s, is too long to separate them.",
+            "The evaluation interval, 2 s, is too long to tell them apart.",
         ),
         (
             {name: [20.0] for name in "abcdefg"},

@@ -82,8 +82,8 @@ def test_sentences_are_true_and_ignore_rounding_errors():
             "statistically significant": gap > 1 and len(first) > 1,
             "by the first evaluation": median(second) < 2,
             "within one evaluation": gap <= 1,
-            "too long to separate": gap <= 1 and "evaluate_every" in text and "seeds=" not in text,
-            "seeds do not separate": (gap <= 1 or min(second) <= max(first)) and "seeds=auto" in text,
+            "too long to tell": gap <= 1 and "evaluate_every" in text and "seeds=" not in text,
+            "too close to call with": (gap <= 1 or min(second) <= max(first)) and "seeds=auto" in text,
         }
         for phrase, is_true in claims.items():
             if phrase in text:

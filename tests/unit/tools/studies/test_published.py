@@ -78,7 +78,7 @@ def test_time_table_marks_ties_and_shows_both_scores():
     assert format_time_table(GRID).splitlines()[2:] == [
         "| a | **10** | 40 |",
         "| bb | **10.1** | **20** |",
-        "| gossip | 25 (held: > 100) |  |",
+        "| gossip | 25 (own: > 100) |  |",
         "| last |  | > 100 |",
     ]
 

@@ -86,7 +86,7 @@ def test_new_leader_must_beat_an_eliminated_algorithm_itself() -> None:
             [[20], [30]],
             SCENARIOS["discretised"],
             Verdict.TIE,
-            "evaluation interval, 10 s, is too long to separate them.",
+            "evaluation interval, 10 s, is too long to tell them apart.",
         ),
         ([[50, 150], [160, 60]], EXACT, Verdict.UNCERTAIN, "The lead is uncertain after 30 seeds, the maximum."),
         ([[110], [math.inf]], SCENARIOS["censored"], Verdict.SIGNIFICANT, "(sequential test, 4 seeds)."),
