@@ -29,7 +29,7 @@ endif
 help:
 	@echo 'make run-experiment [EXPERIMENT=FILE]  set up, then run an experiment ($(EXPERIMENT))'
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
-	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (eight minutes)'
+	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (about twelve minutes)'
 	@echo 'make test-all [PYTEST=ARGUMENTS]       run every test, including those of real time, installation and Docker'
 	@echo 'make claims [QUICK=1]                  check published claims (hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (an hour)'
@@ -119,7 +119,6 @@ endif
 # Also updates experiments/atlas.csv, the baseline for `testbed atlas --add`.
 atlas: setup
 	@$(BIN)/python docs/generate_results.py rerun atlas atlas-sim
-	@$(BIN)/python docs/generate_figures.py
 	@$(BIN)/testbed atlas --output results/atlas/atlas.md
 
 # Saves each summary in results/published as it finishes, so an interrupted command resumes, even on another machine.
