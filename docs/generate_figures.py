@@ -1,4 +1,4 @@
-"""Draw the figures of link-speed.md, atlas.md and claims.md from the summaries in results/published.
+"""Draw the figures of link-speed.md and claims.md from the summaries in results/published.
 
 Summaries have no curves, so the figure of own models in default-experiment.md is redrawn only if its runs are in
 results/. `generate_results.py rerun default-horizon` puts them there.
@@ -11,17 +11,12 @@ from pathlib import Path
 from matplotlib.figure import Figure
 
 from testbed.analysis.figures.drawing.paper_layout import PAGE_WIDTH
-from testbed.analysis.figures.drawing.screen_layout import SMALL_SIZE, TITLE_SIZE
-from testbed.analysis.figures.drawing.styles import GREY
 from testbed.analysis.figures.sweeps.link_speed import draw_panels
-from testbed.analysis.figures.sweeps.winners import GRID_KEY, draw_winners, get_grid_height
-from testbed.analysis.sweep import SweepSummary
 from testbed.record import load_results
 from testbed.tools.studies.claims_figure import plot_claim
 from testbed.tools.studies.manual.held_models import plot_held_models
 from testbed.tools.studies.manual.link_speed_tables import group_by_path
 from testbed.tools.studies.manual.published_tables import find_claim, get_columns
-from testbed.tools.studies.profile_figure import plot_performance_profile
 from testbed.tools.studies.published import read_publication
 
 DOCS = Path(__file__).resolve().parent
@@ -33,14 +28,6 @@ def plot_link_speed() -> Figure:
     paths = group_by_path(*(read_publication(SUMMARIES / f"{name}.json") for name in ("link-speed", "link-speed-loss")))
     figure = Figure(figsize=(PAGE_WIDTH, 2.6), layout="constrained")
     draw_panels(figure, {f"RTT {path}": curves for path, curves in paths.items()}, len(paths), {})
-    return figure
-
-
-def plot_winners(sweep: SweepSummary) -> Figure:
-    figure = Figure(figsize=(PAGE_WIDTH, get_grid_height(sweep) + 0.5), layout="constrained")
-    draw_winners(figure, sweep.with_display_names())
-    figure.suptitle(f"The fastest algorithm and its time to {sweep.goal}", size=TITLE_SIZE, weight="bold")
-    figure.supxlabel(f'{GRID_KEY}. "or" joins algorithms that are too close to call.', size=SMALL_SIZE, color=GREY)
     return figure
 
 
@@ -64,9 +51,6 @@ def save_held_models() -> None:
 
 
 if __name__ == "__main__":
-    atlas = read_publication(SUMMARIES / "atlas.json")
-    plot_performance_profile(atlas.sweep).savefig(DOCS / "atlas" / "profile.png", dpi=DPI)
     plot_link_speed().savefig(DOCS / "link-speed" / "link-speed.png", dpi=DPI)
-    plot_winners(atlas.sweep).savefig(DOCS / "atlas" / "winners.png", dpi=DPI)
     save_claims()
     save_held_models()
