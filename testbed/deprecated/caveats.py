@@ -35,6 +35,8 @@ MAX_EXPLAINED = 6
 """Number of algorithms above which the terminal explained only the fastest and the slowest."""
 RESULT_KINDS = ("privacy", "control", "sites")
 """Kinds of caveat that are results, and so are always shown."""
+PRAGUE_MIN_GROUPS = 30
+PRAGUE_MAX_REPEATS = 0.75
 TRAINING_KINDS = ("algorithm", "data", "privacy", "target", "version", *INCIDENT_KINDS)
 """Kinds of warning that may explain why nothing was learned."""
 

@@ -20,6 +20,8 @@ from testbed.record.annotations.scale_error import ScaleEstimate, format_scale_w
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 from testbed.runner.reporting.comparison import ExperimentComparison, SweepComparison
+from testbed.runner.reporting.next_steps import format_next_steps, list_settling_steps
+from testbed.runner.run_command import RunCommand
 
 if TYPE_CHECKING:
     from testbed.runner.reporting.comparison import ConfigResults
@@ -117,3 +119,8 @@ def get_censoring_time(results: Results, runs: pd.DataFrame, horizon: float) -> 
     ends = [results.ends.get(run, horizon) for run in zip(missed["algorithm"], missed["seed"], strict=True)]
     unconfirmed = (results.horizon.sustain - 1) * results.horizon.evaluate_every  # too late to sustain the target
     return max(0.0, min([horizon, *ends]) - unconfirmed)
+
+
+def format_settle_advice(sweep: SweepSummary, arguments: Sequence[str], results: Path) -> str:
+    """Return the step that settles a result, or an empty string if it needs none."""
+    return format_next_steps(list_settling_steps(sweep), sweep, RunCommand(tuple(arguments), results))

@@ -20,6 +20,7 @@ from testbed.record.provenance.invocation import choose_reproduction_dir, read_c
 from testbed.record.provenance.stored_files import drop_shared_outputs
 from testbed.record.run_dir import find_run_dirs
 from testbed.runner.captures import log_captures
+from testbed.runner.conflicts import ConflictError, add_commands
 from testbed.runner.events import Listener
 from testbed.runner.executor import Executor, complete_swaps, event_log, execute_batch, open_executor
 from testbed.runner.forecast import build_forecast, format_timeout_warning
@@ -40,8 +41,9 @@ from testbed.runner.reporting.preview import IMPORT_LOCK, Previewer, remove_prev
 from testbed.runner.reporting.report_cache import record_report, restore_report
 from testbed.runner.reporting.settle import is_seeds_setting
 from testbed.runner.reporting.stored_runs import compare
+from testbed.runner.run_command import RunCommand
 from testbed.runner.seeds import log_added_seeds, record_seeds, restore_rule, restore_seeds
-from testbed.runner.staleness import ConflictError, find_current_kernel
+from testbed.runner.staleness import find_current_kernel
 from testbed.runner.stored_settings import explain_graph_change
 from testbed.runner.tuner.tuning import (
     IncompleteTuningError,
@@ -130,9 +132,8 @@ def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> E
     try:
         counts = len(plan.trials), len(plan.runs), len(plan.sweep.runs)
     except ConflictError as error:
-        if reason := explain_graph_change(sweep, results):
-            raise ConflictError(f"{reason}. {error}") from None
-        raise
+        command = RunCommand(_add_options(sweep, options).arguments, results)
+        raise add_commands(error, command, results / sweep.name, explain_graph_change(sweep, results)) from None
     event_log.info("plan for %s: %d trials, %d of %d runs", sweep.name, *counts)
     check_cluster(options.cluster, plan.specs)
     validate_jobs(plan.specs, options.jobs)
@@ -411,14 +412,16 @@ def read_with_results(
     untuned = sweep
     try:
         sweep = apply_tuning(untuned, results)
-    except (ConflictError, IncompleteTuningError) as error:  # the main runs do not need their trials
+        if any(map(is_seeds_setting, settings)) or "seeds" in find_edits(sweep, results):
+            sweep = restore_seeds(sweep, results)
+        else:
+            sweep = restore_rule(sweep, results)
+        check_sweep_conflicts(sweep, results)
+    except ConflictError as error:
+        raise add_commands(error, RunCommand(sweep.arguments, results), results / sweep.name) from None
+    except IncompleteTuningError as error:  # the main runs do not need their trials
         command = shlex.join(["testbed", "report", str(results / sweep.name)])
-        raise type(error)(f"{error}. To read the runs as they are: {command}") from None
-    if any(map(is_seeds_setting, settings)) or "seeds" in find_edits(sweep, results):
-        sweep = restore_seeds(sweep, results)
-    else:
-        sweep = restore_rule(sweep, results)
-    check_sweep_conflicts(sweep, results)
+        raise IncompleteTuningError(f"{error}. To read the runs as they are: {command}") from None
     update_caveats(untuned, results)
     return sweep
 

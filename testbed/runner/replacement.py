@@ -22,9 +22,10 @@ from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, T
 from testbed.record.run_dir import LOCK_FILE, RunDir, lock_experiment
 from testbed.record.spec_diff import summarise_changes
 from testbed.record.superseded import replace_experiment
+from testbed.runner.conflicts import ConflictError
 from testbed.runner.loading import match_stored_axes
 from testbed.runner.planning import ExperimentPlan
-from testbed.runner.staleness import ConflictError, find_missing_or_stale, has_result, is_legacy_trial
+from testbed.runner.staleness import find_missing_or_stale, has_result, is_legacy_trial
 from testbed.runner.stored_settings import Changes, compare_runs, explain_graph_change, find_changed_settings
 from testbed.runner.tuner.search import SearchState, list_stored_trials, read_searches
 from testbed.runner.tuner.tuning import apply_stored_rates, apply_winners, assume_finalists

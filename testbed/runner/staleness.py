@@ -9,7 +9,6 @@ import logging
 import os
 import pickle
 import re
-import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError
+from testbed.listing import format_count
 from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import (
     Provenance,
@@ -31,7 +31,9 @@ from testbed.record.provenance.environment import collect_environment
 from testbed.record.provenance.pooling import can_keep
 from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes, summarise_changes
+from testbed.runner.conflicts import build_conflict
 from testbed.spec.engines import ENGINES
+from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 
 if TYPE_CHECKING:
@@ -41,10 +43,6 @@ log = logging.getLogger(__name__)
 
 KeepRule: TypeAlias = Callable[[str], bool]
 """Function that says, given an algorithm's label, whether the rest of its search allows keeping an earlier version."""
-
-
-class ConflictError(UserError):
-    """A finished run has different settings than the experiment."""
 
 
 def find_pending_runs(
@@ -95,15 +93,13 @@ def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
             conflicts.append((run, summarise_changes(changes)))
     if conflicts:
         run, description = conflicts[0]
-        path, root = RunDir.for_run(results, run).path, results / run.experiment.partition("/")[0]
-        if _is_trial(run):
-            _check_trial_target(run, RunDir(path), root)
-        report = "" if _is_trial(run) else f". To read them as they are: testbed report {shlex.quote(str(root))}"
-        raise ConflictError(
-            f"{path} contains a finished run with different settings ({len(conflicts)} in total); {description}; "
-            "use testbed run --replace (replace=True in Python), which moves the old results aside, "
-            f'or keep both with --name second (or "name: second" in the file){report}'
-        )
+        root = results / run.experiment.partition("/")[0]
+        finished = format_count(len(conflicts), "finished trial" if _is_trial(run) else "finished run")
+        problem = f"{description}\n{root} contains {finished} with different settings."
+        old_target, easier_target = _find_target_change(run, RunDir.for_run(results, run))
+        if old_target and _is_trial(run):
+            problem += f"\nTrials stop at the target. To keep their choice, set tune.target to {old_target}."
+        raise build_conflict(problem, target=easier_target)
 
 
 def find_missing_or_stale(
@@ -323,21 +319,20 @@ def find_current_kernel() -> Path | None:
     return None
 
 
-def _check_trial_target(run: RunSpec, run_dir: RunDir, root: Path) -> None:
-    """Raise ConflictError if a stored trial differs only in its target. Unlike a main run, it stopped there."""
-    stored = run_dir.spec.read()
+def _find_target_change(run: RunSpec, run_dir: RunDir) -> tuple[str, str]:
+    """If a stored run differs only in its target, return that target, and the new one if it is easier."""
+    stored = run_dir.spec.read() or run
     try:
-        changes = find_changes(stored or run, run)
+        changes = find_changes(stored, run)
     except KeyError:  # unknown engine or metric
-        return
+        return "", ""
     if [change.name for change in changes] != ["horizon.target"]:
-        return
-    old, new = changes[0].old, changes[0].new
-    raise ConflictError(
-        f"{root} was tuned with different settings: its trials stopped at the target {old}, not {new}; "
-        f"to keep their choice, set tune.target to {old}, or restore the target and use "
-        f"testbed report --target {shlex.quote(new)}; to tune again, use testbed run --replace"
-    )
+        return "", ""
+    old, new = stored.horizon, run.horizon
+    metric = METRICS[new.metric]
+    if old.metric == new.metric and metric.meets_target(old.target, new.target, 0.0):
+        return changes[0].old, metric.format_value(new.target)
+    return changes[0].old, ""
 
 
 def has_result(run_dir: RunDir) -> bool:

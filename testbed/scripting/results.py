@@ -452,6 +452,8 @@ class Results(Plots):
             source = b64encode(buffer.getvalue()).decode()
             image = f'<img alt="{html.escape(self.answer)}" src="data:image/png;base64,{source}">'
         headline, *details = format_result(self._comparison, max_caveats=sys.maxsize, width=PLAIN_WIDTH)
+        if self._comparison.advice:
+            details.append(self._comparison.advice)
         return (
             f"<p><strong>{html.escape(str(headline))}</strong></p>"
             f'<pre style="line-height: 1.2; white-space: pre-wrap">{html.escape(render_blocks(details))}</pre>{image}'

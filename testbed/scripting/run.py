@@ -68,6 +68,7 @@ def run(
         RuntimeError: If all runs fail.
     """
     from testbed.record.provenance.invocation import choose_reproduction_dir
+    from testbed.runner.conflicts import ConflictError, build_conflict
     from testbed.runner.events import Listener
     from testbed.runner.experiment import ExecutionOptions
     from testbed.runner.fallback import run_with_fallback
@@ -91,8 +92,12 @@ def run(
             timeout = None
         settings = f"{engine=}, {timeout=}, {keep_going=}, results={choose_reproduction_dir(Path(results))!r}"
         options = dataclasses.replace(options, command=f"testbed.run({document.value!r}, {settings})")
-    with allow_import_changes():
-        sweep, outcome = run_with_fallback(parse, engine, Path(results), options, listener)
+    try:
+        with allow_import_changes():
+            sweep, outcome = run_with_fallback(parse, engine, Path(results), options, listener)
+    except ConflictError as error:
+        remedies = "Pass replace=True to move the old results aside, or give the experiment another name to keep both."
+        raise build_conflict(error.problem, remedies) from None
     if outcome.comparison is None or outcome.num_failed == len(sweep.runs):
         raise RuntimeError(f"all runs of {sweep.name} failed; see the FAILED files in {Path(results) / sweep.name}")
     return Results(outcome.comparison)

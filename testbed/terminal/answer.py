@@ -38,17 +38,22 @@ CAUSE_HEADING = "Limited by"
 
 
 def format_answer(
-    comparison: Comparison, verbose: bool = False, max_caveats: int = MAX_CAVEATS, width: int = 0
+    comparison: Comparison,
+    verbose: bool = False,
+    max_caveats: int = MAX_CAVEATS,
+    width: int = 0,
+    omitted: Collection[Caveat] = (),
 ) -> Iterator[Block]:
     """Yield the paragraphs and tables of an experiment's result, for `width` columns or else the terminal's.
 
     `verbose` adds a sentence on each bottleneck, and all statistics and notes.
+    The `omitted` caveats are shown elsewhere.
     """
     summary = comparison.summary
     headline = format_headline(summary, brief=True)
     yield headline
     yield from _fit_answer_tables(comparison, width or get_result_width())
-    caveats = [item for item in summary.caveats if item.text not in headline]
+    caveats = [item for item in _omit_caveats(summary, omitted).caveats if item.text not in headline]
     if summary.learned_nothing and not verbose:  # warnings about the ranking do not matter yet
         relevant = [item for item in caveats if _matters_without_learning(item)]
         num_hidden = len(select_caveats(caveats)) - len(select_caveats(relevant))
@@ -60,12 +65,11 @@ def format_answer(
     if verbose:
         lines += [describe_bottleneck(comparison, label) for label in comparison.bottlenecks]
     lines += [f"{line}." for line in summary.program_usage]
-    if not verbose:
-        caveats = suggest_fair(caveats, find_unaligned(comparison.results.specs.values()), min_kinds=2)
-        lines += _format_caveats(caveats, verbose, max_caveats)
     if any(lines):
         yield "\n".join(filter(None, lines))
     if not verbose:
+        caveats = suggest_fair(caveats, find_unaligned(comparison.results.specs.values()), min_kinds=2)
+        yield from _format_caveats(caveats, verbose, max_caveats)
         return
     if not comparison.results.lacks_dataset:  # these tables are about scores
         named = replace(summary.with_display_names(), caveats=(), program_usage=())
@@ -82,10 +86,12 @@ def format_sweep_answer(
     width: int = 0,
     selection: str = "",
     runs: Collection[RunSpec] = (),
+    omitted: Collection[Caveat] = (),
 ) -> Iterator[Block]:
     """Yield the paragraphs and tables of a sweep's result. `selection` states the settings that tuning selected.
 
     `verbose` adds the times per epoch and all notes. `runs` tell which warnings `fair: true` would settle.
+    The `omitted` caveats of its configurations are shown elsewhere.
     """
     headline = format_sweep_headline(sweep, brief=True)
     yield headline
@@ -99,12 +105,17 @@ def format_sweep_answer(
     timed = (summary for _, summary in sweep.configs if summary.is_timing_only)
     yield from dict.fromkeys(f"{line}." for summary in timed for line in summary.program_usage)
     yield from filter(None, [build_epoch_table(sweep)] if verbose else [])
-    caveats = [item for item in sweep.caveats if item.text not in headline]
+    configs = tuple((values, _omit_caveats(summary, omitted)) for values, summary in sweep.configs)
+    caveats = [item for item in replace(sweep, configs=configs).caveats if item.text not in headline]
     if not any(_has_close_control(summary) for _, summary in sweep.configs):  # the headline counts the control's wins
         caveats = [item for item in caveats if item.kind != "control" or item.severity == "note"]
     if not verbose:
         caveats = suggest_fair(caveats, find_unaligned(runs), min_kinds=2)
     yield from _format_caveats(caveats, verbose, max_caveats)
+
+
+def _omit_caveats(summary: Summary, omitted: Collection[Caveat]) -> Summary:
+    return replace(summary, caveats=tuple(item for item in summary.caveats if item not in omitted))
 
 
 def _has_close_control(summary: Summary) -> bool:

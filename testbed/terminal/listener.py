@@ -48,15 +48,20 @@ def create_view(batch: Batch, console: Console) -> LiveView:
 
 
 def format_result(comparison: DirectoryComparison, verbose: bool = False, **options: int) -> Iterator[Block]:
-    """Yield the paragraphs and tables that state the result of an experiment or a sweep."""
+    """Yield the paragraphs and tables that state the result of an experiment or a sweep, before its next steps."""
     from testbed.analysis.text.tuning import describe_selection
     from testbed.terminal.answer import format_answer, format_sweep_answer
 
+    omitted = set()
+    if not verbose:
+        omitted = {caveat for step in comparison.next_steps for caveat in step.caveats}
     if isinstance(comparison, SweepComparison):
         selection = describe_selection([results for _, results in comparison.configs], comparison.sweep.display_names)
         runs = [run for _, results in comparison.configs for run in results.specs_by_label.values()]
-        return format_sweep_answer(comparison.sweep, verbose, selection=selection, runs=runs, **options)
-    return format_answer(comparison.analysis, verbose, **options)
+        return format_sweep_answer(
+            comparison.sweep, verbose, selection=selection, runs=runs, omitted=omitted, **options
+        )
+    return format_answer(comparison.analysis, verbose, omitted=omitted, **options)
 
 
 def format_tables(comparison: DirectoryComparison) -> Group:
@@ -112,13 +117,12 @@ class TerminalListener(ProgressListener):
     def compared(self, comparison: DirectoryComparison) -> None:
         show_blocks(format_result(comparison, self._verbose))
         if comparison.advice:
-            echo_unwrapped(comparison.advice)
+            echo_unwrapped(f"\n{comparison.advice}")
 
     def reported(self, comparison: DirectoryComparison, files: Sequence[Path]) -> None:
         by_name = {file.name: file for file in files}
         main = {by_name[name]: title for name, title in MAIN_FILES.items() if name in by_name}
-        if not comparison.advice:  # that line starts this paragraph
-            echo("")
+        echo("")
         for file, title in main.items():
             echo_unwrapped(f"{title}: {file}")
         for file in files if self._verbose else ():

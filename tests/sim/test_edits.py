@@ -14,9 +14,9 @@ import testbed as tb
 from testbed.analysis.figures.paper.settings_table import format_settings_tables
 from testbed.analysis.report.settings import build_trial_tables, list_settings
 from testbed.analysis.text.setup import format_paragraph
+from testbed.runner.conflicts import ConflictError
 from testbed.runner.experiment import read_with_results
 from testbed.runner.reporting.stored_runs import compare, compare_directory
-from testbed.runner.staleness import ConflictError
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import format_result
 from testbed.tools.dashboard.overview import ResultIndex
@@ -24,6 +24,7 @@ from tests.support.edited_project import MINE, Project
 
 ALGORITHMS = ["fedavg", "ssgd", MINE]
 RTTS = ["20 ms", "60 ms", "100 ms"]
+ADVICE = re.compile("Before you rely on this:|Next steps:")
 OMITTED = re.compile(r"\s*(Note: )?This comparison omits \d+ stored runs?(; .* compares all)?\.")
 
 
@@ -88,7 +89,7 @@ def read_outputs(project: Project, printed) -> dict[str, object]:
         (card,) = (card for card in index.build_cards(root.parent) if card.name == root.name)
     assert loaded.answer == printed.headline == card.headline
     outputs = describe(printed) | {
-        "notebook": (OMITTED.sub("", str(loaded)).partition("To settle it")[0], loaded.times.to_csv()),
+        "notebook": (ADVICE.split(OMITTED.sub("", str(loaded)))[0], loaded.times.to_csv()),
         "dashboard": {path: (page.headline, page.warnings, page.curves) for path, page in pages.items()},
         "dashboard's runs": card.outcomes,
     }

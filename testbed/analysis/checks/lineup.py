@@ -17,6 +17,8 @@ from testbed.spec.run import EQUAL, SAMPLES, RunSpec
 from testbed.spec.traits import COMPLETE, ResolvedTraits
 
 WEIGHTING_TEXTS = {EQUAL: "equally", SAMPLES: "by their samples"}
+TUNE_ACTION = "add tune: {trials: 12} before quoting speedups"
+TUNED_ALTERNATIVE = ', or give "tuned: true" to entries that you tuned'
 
 
 @dataclass(frozen=True)
@@ -243,10 +245,10 @@ def compare_tuning(lineup: Lineup) -> Iterator[Caveat]:
     text = "Hyperparameters are untuned"
     if untuned != competitors:
         text += f" ({join_truncated([lineup.names[label] for label in untuned])})"
-    action = "add tune: {trials: 12} before quoting speedups"
+    action = TUNE_ACTION
     if lineup.searched:
         action = "leave a setting for the search to choose"
     entries = [lineup.runs[label].algorithm for label in untuned]
     if any(entry.hyper or entry.lr for entry in entries):
-        action += ', or give "tuned: true" to entries that you tuned'
+        action += TUNED_ALTERNATIVE
     yield Caveat("untuned", "warning", text, action=action)

@@ -124,11 +124,26 @@ def find_sim_caveats(
     elif math.isinf(error):
         yield Caveat("simulation", "warning", text, action=action)
     elif _could_change_winner(contenders, error):
-        yield Caveat("simulation", "warning", f"{text}. An error of that size could change the winner", action=action)
+        yield _doubt_winner(text, action)
     elif results.calibration and error > MAX_ERROR:
         yield Caveat("simulation", "warning", text, action=action)
     else:
         yield Caveat("simulation", "note", text)
+
+
+def _doubt_winner(text: str, action: str) -> Caveat:
+    return Caveat("simulation", "warning", f"{text}. An error of that size could change the winner", action=action)
+
+
+def list_routine_caveats() -> dict[Caveat, float]:
+    """Return the caveats that only state the simulator's usual relative error, each with that error."""
+    errors = {}
+    for uses_flows in (False, True):
+        error, source = describe_benchmark_error(uses_flows=uses_flows)
+        text = f"Simulated times. {source}"
+        errors[Caveat("simulation", "note", text)] = error
+        errors[_doubt_winner(text, CONFIRM_ACTION)] = error
+    return errors
 
 
 def describe_ignored_settings(run: RunSpec, ignored: Sequence[str]) -> Iterator[Caveat]:

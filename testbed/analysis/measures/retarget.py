@@ -10,11 +10,12 @@ import pandas as pd
 from testbed.analysis.measures.curves import RUN_KEY, compute_scores, compute_time_to_target, reject_harder_targets
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
-from testbed.spec.horizon import WORKERS
+from testbed.spec.horizon import WORKERS, Horizon
 from testbed.spec.metric import METRICS, Metric
 
 NEAR_MISS = 0.05
 """Relative distance from the target within which a run may have missed it because of sampling error."""
+MAX_EASINGS = 10
 
 
 def retarget(results: Results, metric: str, target: float) -> Results:
@@ -71,6 +72,29 @@ def suggest_easier_target(steps: pd.DataFrame, metric: Metric, target: float) ->
     It is at most about halfway from there to the best score of a control.
     Return None if the scores in `steps` do not improve.
     """
+    value = _ease_target(steps, metric, target)
+    if value is None:
+        return None
+    return metric.format_value(value) if metric.is_percentage else str(value)
+
+
+def find_reached_target(steps: pd.DataFrame, horizon: Horizon) -> float | None:
+    """Return an easier target that an algorithm other than a control reaches in most seeds, or None."""
+    metric = METRICS[horizon.metric]
+    target = horizon.target
+    for _ in range(MAX_EASINGS):
+        easier = _ease_target(steps, metric, target)
+        if easier is None:
+            return None
+        target = easier
+        ranked = steps[~steps["is_control"]]
+        times = compute_time_to_target(ranked, target, horizon.time, metric, horizon.sustain)
+        if (times.groupby("algorithm")["reached"].mean() > 0.5).any():
+            return target
+    return None
+
+
+def _ease_target(steps: pd.DataFrame, metric: Metric, target: float) -> float | None:
     if steps.empty:
         return None
     steps = steps[np.isfinite(steps["score"])]
@@ -88,5 +112,4 @@ def suggest_easier_target(steps: pd.DataFrame, metric: Metric, target: float) ->
         gaps = (end - steps["score"][steps["is_control"]]) / margin
         if gaps.min() > 0:  # a target that the control reaches cannot rank the algorithms
             margin *= min(1.0, float(gaps.min()) / 2)
-    value = round(end - margin, -int(np.floor(np.log10(abs(margin)))))
-    return metric.format_value(value) if metric.is_percentage else str(value)
+    return round(end - margin, -int(np.floor(np.log10(abs(margin)))))

@@ -6,7 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
@@ -14,6 +14,8 @@ from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.errors import READ_ONLY, UserError, convert_write_errors
 from testbed.record.caveat import Caveat
 from testbed.runner.reporting.generated_files import PAPER_DIR, finish_report, hash_runs, record_generated
+from testbed.runner.reporting.next_steps import NextStep, format_next_steps, format_report_command, list_next_steps
+from testbed.runner.run_command import RunCommand
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -51,9 +53,13 @@ class _Base:
     baseline: str = ""
     """Label of the chosen reference algorithm for speedups; empty for the slowest."""
     advice: str = ""
-    """A line with the command that settles an uncertain result; empty if none is needed."""
+    """The text of `next_steps`; empty if there are none."""
     sections: Sequence[SectionBuilder] = ()
     """Further sections for the report of an experiment without a matrix."""
+    next_steps: Sequence[NextStep] = ()
+    """What to do before relying on the result."""
+    command: RunCommand = field(default_factory=RunCommand)
+    """The command that the next steps refer to."""
 
     @property
     def configs(self) -> ConfigResults:
@@ -157,6 +163,15 @@ class SweepComparison(_Base):
 DirectoryComparison: TypeAlias = ExperimentComparison | SweepComparison
 
 
+def with_next_steps(comparison: DirectoryComparison, command: RunCommand) -> DirectoryComparison:
+    """Add the next steps to the comparison of the runs that `command` produces."""
+    analyses = [analysis for _, analysis in comparison.comparisons]
+    report = format_report_command(command, comparison.path)
+    steps = list_next_steps(comparison.sweep, analyses, report, has_own_target=bool(comparison.subdir))
+    advice = format_next_steps(steps, comparison.sweep, command)
+    return replace(comparison, advice=advice, next_steps=steps, command=command)
+
+
 def retarget_comparison(comparison: DirectoryComparison, target: str, option: str = "--target") -> DirectoryComparison:
     """Recompute a comparison for a different target, such as "75%" or "loss 0.5". Errors name `option`.
 
@@ -183,7 +198,9 @@ def retarget_comparison(comparison: DirectoryComparison, target: str, option: st
     except ValueError as error:
         raise UserError(str(error)) from None
     caveats = comparison.sweep.own_caveats
-    return analyse_configs(type(comparison), comparison.path, configs, caveats, f"target={slug}", comparison.baseline)
+    kind = type(comparison)
+    changed = analyse_configs(kind, comparison.path, configs, caveats, f"target={slug}", comparison.baseline)
+    return with_next_steps(changed, comparison.command)
 
 
 def with_baseline(comparison: DirectoryComparison, name: str) -> DirectoryComparison:
@@ -198,7 +215,7 @@ def with_baseline(comparison: DirectoryComparison, name: str) -> DirectoryCompar
     label = find_label(sweep, name, "--baseline")
     kind = type(comparison)
     changed = analyse_configs(kind, comparison.path, comparison.configs, sweep.own_caveats, comparison.subdir, label)
-    return replace(changed, advice=comparison.advice)
+    return with_next_steps(changed, comparison.command)
 
 
 def find_label(sweep: SweepSummary, name: str, option: str) -> str:

@@ -1,16 +1,14 @@
-"""The command that settles an uncertain result by adding evaluations or seeds."""
+"""The evaluation interval or the seeds that would settle an uncertain result."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
 from decimal import Decimal
-from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.record.provenance.invocation import read_command
-from testbed.slurm import SLURM, format_submission
+from testbed.runner.run_command import sets_key
 
 if TYPE_CHECKING:
     from testbed.analysis.measures.summary import Summary
@@ -22,39 +20,7 @@ FIRST_REFINEMENT = 100
 """The same if the first evaluation met the target, which may have been reached much earlier."""
 
 
-def format_settle_advice(sweep: SweepSummary, arguments: Sequence[str], results: Path) -> str:
-    """Return a line with the command that settles a result, or an empty string if it needs none.
-
-    Args:
-        sweep: The result.
-        arguments: The arguments of `testbed run` without `--results`; empty if the experiment has no file.
-        results: Root directory of all results.
-    """
-    if sweep.bandwidth_curves:
-        return ""
-    if not all(summary.shows_speedups for _, summary in sweep.configs):  # a warning gives the interval
-        return ""
-    options = []
-    if value := _choose_interval(sweep):
-        key = "horizon.evaluate_every"
-        options.append("--replace")
-    elif value := _choose_seeds(sweep):
-        key = "seeds"
-    else:
-        return ""
-    if not arguments:
-        name = key.removeprefix("horizon.")
-        return f'To settle it, run the experiment again with "{name}: {value}".'
-    if results.is_relative_to(Path.cwd()):  # a saved notebook should not name a directory of its machine
-        results = results.relative_to(Path.cwd())
-    directory = [] if results.resolve() == Path("results").resolve() else ["--results", str(results)]
-    command = ["testbed", "run", *_remove_setting(arguments, key), *directory, "--set", f"{key}={value}", *options]
-    if ("--cluster", SLURM) in pairwise(arguments):
-        return f"To settle it: {format_submission(shlex.join(command))}"
-    return f"To settle it: {shlex.join(command)}"
-
-
-def _choose_interval(sweep: SweepSummary) -> str:
+def choose_interval(sweep: SweepSummary) -> str:
     """Return a shorter `evaluate_every` if the present one decided an answer, and else an empty string."""
     from testbed.analysis.measures.inference.ties import is_at_first_evaluation
 
@@ -69,7 +35,7 @@ def _choose_interval(sweep: SweepSummary) -> str:
     return f"{rounded:f} s"
 
 
-def _choose_seeds(sweep: SweepSummary) -> str:
+def choose_seeds(sweep: SweepSummary) -> str:
     """Return the value of `seeds` that would settle a result, or an empty string if more seeds would not help."""
     from testbed.spec.sections.seeds import StoppingRule
 
@@ -99,22 +65,6 @@ def _needs_seeds(summary: Summary) -> bool:
     return first.sequential is None or first.num_seeds >= first.sequential.rule.max_seeds
 
 
-def _remove_setting(arguments: Sequence[str], key: str) -> list[str]:
-    """Remove each `--set` of a key or its parts."""
-    kept: list[str] = []
-    for word in arguments:
-        if kept[-1:] == ["--set"] and _sets_key(word, key):
-            kept.pop()
-        else:
-            kept.append(word)
-    return kept
-
-
 def is_seeds_setting(setting: str) -> bool:
     """Return whether the value of a `--set` option changes the seeds."""
-    return _sets_key(setting, "seeds")
-
-
-def _sets_key(setting: str, key: str) -> bool:
-    path = setting.partition("=")[0].strip()
-    return path == key or path.startswith(f"{key}.")
+    return sets_key(setting, "seeds")

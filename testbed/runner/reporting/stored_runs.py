@@ -21,6 +21,7 @@ from testbed.runner.reporting.comparison import (
     SweepComparison,
     analyse_configs,
     log_progress,
+    with_next_steps,
 )
 from testbed.runner.reporting.finished_runs import (
     add_stale_warnings,
@@ -30,7 +31,8 @@ from testbed.runner.reporting.finished_runs import (
     update_source,
     update_targets,
 )
-from testbed.runner.reporting.settle import format_settle_advice, read_arguments
+from testbed.runner.reporting.settle import read_arguments
+from testbed.runner.run_command import RunCommand
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -71,7 +73,7 @@ class LoadedRuns:
         return [marker.stat().st_mtime_ns for marker in markers if marker.exists()]
 
     def compare(self) -> DirectoryComparison:
-        """Compare the runs, and add the command that would settle the result."""
+        """Compare the runs, and add the next steps."""
         root = self.path
         if self._read_finish_times() != self._times:  # some checks read the runs' files
             log.warning("%s has changed since it was loaded, so warnings may be missing; load the runs again", root)
@@ -85,7 +87,7 @@ class LoadedRuns:
         run = next(iter(first_results.specs.values()))
         is_in_place = run.experiment.partition("/")[0] == top.name  # otherwise, its command would write elsewhere
         arguments = read_arguments(top) if is_in_place else []
-        return replace(comparison, advice=format_settle_advice(comparison.sweep, arguments, top.parent))
+        return with_next_steps(comparison, RunCommand(tuple(arguments), top.parent))
 
 
 def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
@@ -104,7 +106,7 @@ def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     comparison = load_comparison(sweep, results)
     if comparison is None:
         return None
-    return replace(comparison, advice=format_settle_advice(comparison.sweep, sweep.arguments, results))
+    return with_next_steps(comparison, RunCommand(sweep.arguments, results))
 
 
 def load_comparison(sweep: Sweep, results: Path) -> DirectoryComparison | None:

@@ -71,5 +71,4 @@ def test_rejects_conflicting_runs_on_either_engine(tmp_path: Path, path: str) ->
     folder.begin(run, {})
     folder.finish()
     stderr = expect_error(tmp_path, "calibrate", "x.yaml", **KERNEL)
-    assert stderr.startswith(f"results/{path}/seed=1 contains a finished run with different settings (1 in total); ")
-    assert stderr.count("\n") == 1
+    assert stderr.splitlines()[1] == f"results/{results} contains 1 finished run with different settings."

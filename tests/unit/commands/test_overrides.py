@@ -121,7 +121,7 @@ def test_named_variant_is_run_checked_and_reported(tmp_path: Path) -> None:
     (warning,) = run_cli(tmp_path, "check", *variant).stderr.splitlines()
     assert warning.startswith("Hyperparameters are untuned")
     conflict = run_without_report(tmp_path, *variant[:-2])
-    assert conflict.returncode == 2 and "--name second" in conflict.stderr
+    assert conflict.returncode == 2 and "--name x-2" in conflict.stderr
     for options in (variant[3:5], variant[3:]):  # the only results are simulated
         result = print_comparison(tmp_path, "x.yaml", *options, "--baseline", "FedAvg", "-v")
         assert result.returncode == 0 and "50%" in result.stdout, result.stderr

@@ -223,7 +223,7 @@ def test_claims_requires_figure(folder: Path) -> None:
 
 def test_claims_rejects_conflicting_runs(folder: Path) -> None:
     (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms"))
-    assert "contains a finished run with different settings" in expect_error(folder, "claims", "c.yaml")
+    assert "with different settings" in expect_error(folder, "claims", "c.yaml")
 
 
 def test_conflict_is_reported_before_stale_runs(folder: Path) -> None:
@@ -234,7 +234,7 @@ def test_conflict_is_reported_before_stale_runs(folder: Path) -> None:
         environment["code"]["the testbed's own code"] = "other"
         path.write_text(json.dumps(environment))
     message = expect_error(folder, "run", "x.yaml")
-    assert "contains a finished run with different settings" in message and message.count("\n") == 1
+    assert "with different settings" in message and message.count("\n") == 1
 
 
 def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -250,7 +250,7 @@ def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pyte
 def test_conflict_is_detected_before_trials(folder: Path) -> None:
     (folder / "x.yaml").write_text(SMALL.replace("step: 20 ms", "step: 30 ms") + TUNE)
     shutil.rmtree(folder / "results" / "x" / "trials")
-    assert "contains a finished run with different settings" in expect_error(folder, "run", "x.yaml")
+    assert "with different settings" in expect_error(folder, "run", "x.yaml")
 
 
 def test_claims_rejects_figure_for_different_target(folder: Path) -> None:

@@ -80,7 +80,7 @@ def test_advice_for_a_new_target_works(project):
     edit(project, "85%", "70%")
     result = print_comparison(project, "x.yaml")
     assert result.returncode == 2
-    for advice in ("tune.target to 85%", "report --target 70%", "testbed report results/x"):
+    for advice in ("tune.target to 85%", "testbed report results/x --target 70%"):
         assert advice in result.stderr
     edit(project, "trials: 2", "trials: 2, target: 85%")
     assert "70%" in print_comparison(project, "x.yaml").stdout

@@ -151,7 +151,7 @@ def test_conflict_error_lists_changed_settings(project: Path) -> None:
     edit(project / "x.yaml", "lr: 0.1", "lr: 0.05")
     for name in ("run", "report"):
         result = run_cli(project, name, "x.yaml")
-        assert result.returncode == 2 and "(2 in total); workload.lr: 0.1 -> 0.05; " in result.stderr
+        assert result.returncode == 2 and "workload.lr: 0.1 -> 0.05\nresults/x contains 2 finished" in result.stderr
 
 
 @pytest.mark.exhaustive
@@ -161,7 +161,7 @@ def test_check_warns_about_conflicting_results(project: Path) -> None:
     edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
     result = run_cli(project, "check", "x.yaml")
     assert result.returncode == 0 and "2 runs of mine, ssgd over 1 seed" in result.stdout  # the file is valid
-    assert "(2 in total); network.links.bandwidth: 10 Mbit/s -> 20 Mbit/s; " in result.stderr
+    assert "network.links.bandwidth: 10 Mbit/s -> 20 Mbit/s\nresults/x contains 2 finished" in result.stderr
 
 
 def test_reruns_stale_runs_on_request(project: Path) -> None:

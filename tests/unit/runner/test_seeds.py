@@ -124,7 +124,7 @@ def test_sweep_that_the_control_wins_needs_no_settling(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "matrix: {network.links.rtt: [100 ms, 120 ms]}\n")
     output = run_without_report(tmp_path, "x.yaml", "--jobs", "1").stdout
     assert "needs only one final average in both configurations" in output
-    assert "To settle it" not in output
+    assert "Add seeds" not in output
 
 
 def test_printed_command_settles_a_sweep_and_every_reader_agrees(tmp_path: Path) -> None:
@@ -135,12 +135,13 @@ def test_printed_command_settles_a_sweep_and_every_reader_agrees(tmp_path: Path)
     rows = format_sweep_rows(compare_directory(root).sweep)
     assert [row[rows[0].index("Fastest")] for row in rows[1:]] == ["FedAvg (uncertain)"] * 2
     assert tb.load(root / "rtt=100-ms").answer.startswith("FedAvg reaches 80% first")
-    (line,) = (line for line in first.stdout.splitlines() if line.startswith("To settle it: "))
-    assert line == "To settle it: testbed run x.yaml --results out --set seeds=auto"
+    (line,) = (line for line in first.stdout.splitlines() if line.startswith("After an edit"))
+    assert line == "After an edit, run:  testbed run x.yaml --results out"
+    assert "Set in x.yaml:  seeds: auto" in first.stdout
 
     before = list_finished(root)
-    second = run_without_report(tmp_path, *shlex.split(line)[5:], "--jobs", "1")
-    assert second.returncode == 0 and "To settle it" not in second.stdout
+    second = run_without_report(tmp_path, *shlex.split(line)[6:], "--set", "seeds=auto", "--jobs", "1")
+    assert second.returncode == 0 and "Add seeds" not in second.stdout
     assert before.items() <= list_finished(root).items()
     results = tb.load(root)
     assert set(results.runs["state"]) == {"done"} and Counter(results.runs["algorithm"])["local"] == 2

@@ -5,9 +5,9 @@ import pytest
 import testbed as tb
 from testbed.analysis.entries import describe_entries
 from testbed.analysis.figures.paper.settings_table import format_settings_tables
+from testbed.runner.conflicts import ConflictError
 from testbed.runner.experiment import read_with_results
 from testbed.runner.reporting.stored_runs import compare
-from testbed.runner.staleness import ConflictError
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import format_result
 from tests.support.cli import call_without_report

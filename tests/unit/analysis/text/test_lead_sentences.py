@@ -5,7 +5,6 @@ import random
 import re
 from collections import Counter
 from dataclasses import replace
-from pathlib import Path
 from statistics import median
 
 import numpy as np
@@ -18,7 +17,7 @@ from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.outcomes import format_verdict
 from testbed.analysis.text.sweep import format_sweep_headline
-from testbed.runner.reporting.settle import format_settle_advice
+from testbed.runner.reporting.next_steps import list_settling_steps
 from testbed.spec.metric import ACCURACY
 
 
@@ -38,7 +37,8 @@ def summarise_counts(counts: dict[str, list[float]], interval: float) -> Summary
 
 
 def advise(summary: Summary) -> str:
-    return format_settle_advice(SweepSummary("demo", (({}, summary),)), ["x.yaml"], Path("results"))
+    steps = list_settling_steps(SweepSummary("demo", (({}, summary),)))
+    return "".join(f"{step.key}={step.value}" for step in steps)
 
 
 def draw_counts(rng: random.Random) -> list[list[float]]:
@@ -106,7 +106,7 @@ def test_a_lost_seed_outside_the_interval_of_the_median_counts():
 def test_first_evaluation_asks_for_a_shorter_interval(first):
     summary = summarise_counts({first: [1] * 3, "b": [1.02] * 3}, 18.0)
     assert "The evaluation interval, 18 s, is too long" in format_headline(summary)
-    assert advise(summary) == "To settle it: testbed run x.yaml --set 'horizon.evaluate_every=0.2 s' --replace"
+    assert advise(summary) == "horizon.evaluate_every=0.2 s"
 
 
 def test_sweep_with_one_seed_has_no_clear_winner():

@@ -1,0 +1,225 @@
+"""The numbered list below a result: what to do before relying on it.
+
+A step replaces the routine caveat that it resolves. Caveats about faults in the result remain warnings.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from testbed.record.caveat import Caveat, select_caveats
+from testbed.runner.loading import find_builtin_experiment
+from testbed.runner.reporting.settle import choose_interval, choose_seeds
+from testbed.runner.run_command import RunCommand, align_actions, shorten_path
+
+if TYPE_CHECKING:
+    from testbed.analysis.comparison import Comparison
+    from testbed.analysis.sweep import SweepSummary
+
+
+@dataclass(frozen=True)
+class NextStep:
+    """A goal and its one action, which is either a setting or an `instruction`."""
+
+    goal: str
+    key: str = ""
+    """Dotted path of the setting."""
+    value: str = ""
+    needs_replace: bool = False
+    """Whether the setting conflicts with the finished runs."""
+    instruction: str = ""
+    remark: str = ""
+    """A sentence for a second line."""
+    caveats: tuple[Caveat, ...] = ()
+    """The caveats that the step replaces in a brief answer."""
+
+
+def list_next_steps(
+    sweep: SweepSummary, comparisons: Sequence[Comparison], report: str, has_own_target: bool = False
+) -> tuple[NextStep, ...]:
+    """Return the steps that a result needs, in the order in which to take them.
+
+    Args:
+        sweep: The result.
+        comparisons: The comparison of each configuration.
+        report: The `testbed report` command that reads these runs.
+        has_own_target: Whether `--target` has replaced the experiment's target.
+    """
+    if all(summary.learned_nothing for _, summary in sweep.configs):  # the headline says what to do
+        return ()
+    steps = []
+    if _misses_target(sweep):
+        steps += _ease_target(comparisons, report)
+    elif has_own_target:
+        steps += _keep_target(sweep, comparisons)
+    steps += _tune(sweep, comparisons)
+    steps += list_settling_steps(sweep)
+    steps += _emulate(comparisons)
+    return tuple(steps)
+
+
+def _misses_target(sweep: SweepSummary) -> bool:
+    from testbed.analysis.measures.summary import Verdict
+
+    if sweep.bandwidth_curves or any(summary.is_timing_only for _, summary in sweep.configs):
+        return False
+    return all(summary.verdict in (Verdict.MISSED, Verdict.NOT_LEARNED) for _, summary in sweep.configs)
+
+
+def _ease_target(comparisons: Sequence[Comparison], report: str) -> Iterator[NextStep]:
+    from testbed.analysis.measures.retarget import find_reached_target
+
+    metric, *others = {comparison.summary.metric for comparison in comparisons}
+    if others:
+        return
+    targets = []
+    for comparison in comparisons:
+        target = find_reached_target(comparison.steps, comparison.results.horizon)
+        if target is not None and not comparison.summary.learned_nothing:
+            targets.append(target)
+    if targets:
+        easiest = min(targets) if metric.higher_is_better else max(targets)
+        command = f"{report} --target {metric.format_value(easiest)}"
+        yield NextStep("Use an easier target.", instruction=f"Run:  {command}")
+
+
+def _keep_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
+    """Put the target of `--target` in the file if later steps would otherwise tune or add seeds for another one."""
+    if not [*_tune(sweep, comparisons), *list_settling_steps(sweep)]:
+        return
+    if any(axis.endswith(("horizon", "target")) for axis in sweep.axes):
+        return
+    summary = comparisons[0].summary
+    value = summary.metric.format_value(summary.target)
+    if summary.metric.name != "accuracy":
+        value = f"{{{summary.metric.name}: {value}}}"
+    yield NextStep("Keep this target.", "horizon.target", value, needs_replace=True)
+
+
+def _tune(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
+    from testbed.analysis.checks.lineup import TUNE_ACTION, TUNED_ALTERNATIVE
+
+    actions = {caveat.action for caveat in sweep.caveats if caveat.kind == "untuned"}
+    if not actions or actions - {TUNE_ACTION, TUNE_ACTION + TUNED_ALTERNATIVE}:
+        return
+    value = "{trials: 12}"
+    if any(run.network.controller for item in comparisons for run in item.results.specs_by_label.values()):
+        value = "{trials: 12, engine: virtual}"
+    remark = ""
+    if actions != {TUNE_ACTION}:
+        remark = 'An algorithm that you tuned yourself needs only "tuned: true".'
+    caveats = tuple(caveat for item in comparisons for caveat in item.summary.caveats if caveat.kind == "untuned")
+    yield NextStep("Tune the algorithms.", "tune", value, remark=remark, caveats=caveats)
+
+
+def list_settling_steps(sweep: SweepSummary) -> list[NextStep]:
+    """Return the step that makes an uncertain verdict certain, if there is one."""
+    if sweep.bandwidth_curves:
+        return []
+    if not all(summary.shows_speedups for _, summary in sweep.configs):  # a warning gives the interval
+        return []
+    if interval := choose_interval(sweep):
+        return [NextStep("Evaluate more often.", "horizon.evaluate_every", interval, needs_replace=True)]
+    if seeds := choose_seeds(sweep):
+        return [NextStep("Add seeds.", "seeds", seeds)]
+    return []
+
+
+def _emulate(comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
+    from testbed.analysis.checks.simulation import list_routine_caveats
+    from testbed.network.plan import MAX_SITES
+
+    errors = list_routine_caveats()
+    caveats = []
+    for comparison in comparisons:
+        results = comparison.results
+        routine = [caveat for caveat in comparison.summary.caveats if caveat in errors]
+        is_large = any(len(run.network.sites) > MAX_SITES for run in results.specs_by_label.values())
+        if not routine or is_large or results.lacks_dataset:
+            return
+        caveats += routine
+    error = max(errors[caveat] for caveat in caveats)
+    instruction = f"Run with --engine virtual; simulated times are usually within {error:.0%}."
+    remark = ""
+    if select_caveats(caveats):
+        remark = "An error of that size could change the winner."
+    yield NextStep("Emulate the network.", instruction=instruction, remark=remark, caveats=tuple(caveats))
+
+
+def format_report_command(command: RunCommand, root: Path) -> str:
+    """Return the command that reports on the runs in `root`. It names their file if that takes no further options."""
+    from testbed.record.provenance.experiment_file import describe_edited_file
+
+    if len(command.arguments) == 1 and root.parent == command.results:
+        file = command.arguments[0]
+        if os.path.isfile(file) and not describe_edited_file(root):
+            return command.format("report")
+    return shlex.join(["testbed", "report", shorten_path(root)])
+
+
+def format_next_steps(steps: Sequence[NextStep], sweep: SweepSummary, command: RunCommand) -> str:
+    """Return the list with its heading, or an empty string if there are no steps."""
+    if not steps:
+        return ""
+    settings = [step for step in steps if step.key]
+    edits_file = _can_edit(command, settings)
+    rows = []
+    for number, step in enumerate(steps, 1):
+        if not step.key:
+            action = step.instruction
+        elif edits_file:
+            action = _describe_edit(step, command)
+        else:
+            command = _apply_setting(step, command)
+            action = f"Run:  {command}"
+        rows.append((f"{number}. {step.goal}", action))
+        if step.remark:
+            rows.append(("", step.remark))
+
+    heading = "Next steps:" if _misses_target(sweep) else "Before you rely on this:"
+    lines = [heading, align_actions(rows)]
+    if settings and edits_file:
+        lines.append(_describe_rerun(command, any(step.needs_replace for step in settings)))
+    return "\n".join(lines)
+
+
+def _can_edit(command: RunCommand, steps: Sequence[NextStep]) -> bool:
+    """Return whether the experiment is the user's own, and an edit of these settings would take effect."""
+    if command.arguments and find_builtin_experiment(Path(command.arguments[0])):
+        return False
+    return not any(command.overrides(step.key) for step in steps)
+
+
+def _describe_edit(step: NextStep, command: RunCommand) -> str:
+    file = command.arguments[0] if command.arguments else "the experiment"
+    section, _, key = step.key.rpartition(".")
+    if section:
+        return f"Set in {file}, under {section}:  {key}: {step.value}"
+    if key == "tune":
+        return f"Add to {file}:  {key}: {step.value}"
+    return f"Set in {file}:  {key}: {step.value}"
+
+
+def _apply_setting(step: NextStep, command: RunCommand) -> RunCommand:
+    command = command.with_setting(step.key, step.value)
+    if step.key == "seeds":
+        return command
+    if "--replace" in command.arguments:
+        return command
+    if command.list_values("--name"):
+        return command.add("--replace")
+    return command.with_new_name()  # the file's own results must still agree with the file
+
+
+def _describe_rerun(command: RunCommand, needs_replace: bool) -> str:
+    if not command.arguments:
+        option = " with --replace (replace=True in Python)" if needs_replace else ""
+        return f"After an edit, run the experiment again{option}."
+    if needs_replace:
+        command = command.add("--replace")
+    return f"After an edit, run:  {command}"
