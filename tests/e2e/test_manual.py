@@ -27,7 +27,7 @@ def test_guides_are_run() -> None:
     not_run = {"measuring.md", "real-hosts.md", "targets.md", "what-if.md"}  # these need other machines, or many runs
     not_run.add("check-the-answer.md")  # a checklist, without an example
     not_run.add("slurm.md")  # test_slurm.py runs it
-    assert len(pages - not_run) == 7
+    assert len(pages - not_run) == 8
     assert pages - not_run <= {page.name for page in RUNNABLE_PAGES}
 
 
