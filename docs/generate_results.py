@@ -27,7 +27,12 @@ import pandas as pd
 from testbed.errors import UserError
 from testbed.tools.studies import published
 from testbed.tools.studies.manual import atlas_tables, link_speed_tables, published_tables
-from testbed.tools.studies.manual.highlights import format_closest_rival, format_highlights, format_netmax_control
+from testbed.tools.studies.manual.highlights import (
+    format_closest_rival,
+    format_highlights,
+    format_nbsync_rivals,
+    format_netmax_control,
+)
 from testbed.tools.studies.manual.learning import LearningResults, format_frameworks, format_mnist
 from testbed.tools.studies.manual.real_networks import (
     Predictions,
@@ -54,6 +59,7 @@ TABLES: dict[str, Callable[..., str]] = {
     **link_speed_tables.TABLES,
     "closest-rival": format_closest_rival,
     "highlights": format_highlights,
+    "nbsync-rivals": format_nbsync_rivals,
     "netmax-control": format_netmax_control,
     "predictions": format_predictions,
     "prediction-groups": format_prediction_groups,

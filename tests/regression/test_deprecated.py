@@ -28,6 +28,7 @@ OLD_PARAMETERS = {
     "analysis.report.curves:score_charts": "results summary",
     "runner.reporting.comparison:OneExperiment": "path results summary subdir",
     "runner.reporting.comparison:WholeSweep": "path sweep configs warnings subdir",
+    "runner.reporting.settle:format_settle_advice": "sweep arguments results",
     "runner.tuner.tuning:keep_rates": "sweep results",
     "runner.tuner.tuning_trials:tried": "sweep results fractions",
     "runner.tuner.tuning_trials:try_out": "trials results executor listener keep_going",
@@ -187,3 +188,8 @@ def test_interpreters_for_workloads(tmp_path):
     resolve("workload.layout:run_builder")(["testbed.workload.layout", "cnn", "digits", str(path)], "cnn", "digits")
     result = resolve("usercode.workload_calls:run_workload_module")([], "json.tool", ["--compact", str(path)], 60)
     assert b'bias",[10]' in result.stdout  # one for each digit
+
+
+def test_settle_advice_is_empty_for_one_algorithm(project):
+    sweep = resolve("runner.reporting.stored_runs:compare_directory")(project / "results" / "small").sweep
+    assert resolve("runner.reporting.settle:format_settle_advice")(sweep, ["small.yaml"], project / "results") == ""

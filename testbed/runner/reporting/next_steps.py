@@ -184,7 +184,7 @@ def format_next_steps(steps: Sequence[NextStep], sweep: SweepSummary, command: R
     heading = "Next steps:" if _misses_target(sweep) else "Before you rely on this:"
     lines = [heading, align_actions(rows)]
     if settings and edits_file:
-        lines.append(_describe_rerun(command, any(step.needs_replace for step in settings)))
+        lines += _describe_rerun(command, any(step.needs_replace for step in settings))
     return "\n".join(lines)
 
 
@@ -216,10 +216,10 @@ def _apply_setting(step: NextStep, command: RunCommand) -> RunCommand:
     return command.with_new_name()  # the file's own results must still agree with the file
 
 
-def _describe_rerun(command: RunCommand, needs_replace: bool) -> str:
-    if not command.arguments:
-        option = " with --replace (replace=True in Python)" if needs_replace else ""
-        return f"After an edit, run the experiment again{option}."
-    if needs_replace:
-        command = command.add("--replace")
-    return f"After an edit, run:  {command}"
+def _describe_rerun(command: RunCommand, needs_replace: bool) -> Iterator[str]:
+    if command.arguments:
+        if needs_replace:
+            command = command.add("--replace")
+        yield f"After an edit, run:  {command}"
+    elif needs_replace:
+        yield "After an edit, run the experiment again with --replace (replace=True in Python)."

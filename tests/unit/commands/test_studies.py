@@ -234,7 +234,7 @@ def test_conflict_is_reported_before_stale_runs(folder: Path) -> None:
         environment["code"]["the testbed's own code"] = "other"
         path.write_text(json.dumps(environment))
     message = expect_error(folder, "run", "x.yaml")
-    assert "with different settings" in message and message.count("\n") == 1
+    assert "with different settings" in message and message.count("\n") == 6  # only the refusal
 
 
 def test_cluster_error_names_source_of_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -48,8 +48,8 @@ def test_six_algorithms_fit_in_20_lines(tmp_path, capsys):
     assert re.split(r"\s{2,}", lines[3]) == ["FedAvg", "36 s", "35\N{EN DASH}37 s", "3.0x", "1 MB", "90.0%", "compute"]
     assert "Untuned speedup" in lines[2]
     warnings = [line for line in lines if line.startswith("Warning: ")]
-    assert len(warnings) == 3 and warnings[0].startswith("Warning: Hyperparameters are untuned")  # it is not minor
-    assert "2 more warnings; see the report or add --verbose." in lines
+    assert len(warnings) == 3 and lines[-4].startswith("  1. Tune the algorithms.")
+    assert "1 more warning; see the report or add --verbose." in lines
     assert lines[-1] == f"Report: {tmp_path / 'report.html'}"
     assert render_blocks(format_result(comparison, verbose=True)).count("Warning: ") == 5
 

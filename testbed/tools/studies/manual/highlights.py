@@ -9,7 +9,9 @@ from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.analysis.measures.summary import Summary
 from testbed.tools.studies.manual.learning import LearningResults
 from testbed.tools.studies.manual.link_speed_tables import LONG_PATH
+from testbed.tools.studies.manual.published_tables import find_claim
 from testbed.tools.studies.manual.real_networks import Predictions, format_median
+from testbed.tools.studies.pages.claim_grid import PARTLY, evaluate_grid
 from testbed.tools.studies.published import Publication
 
 FAST_LINK = 5e9
@@ -37,6 +39,20 @@ def format_closest_rival(publication: Publication) -> str:
     ((_, summary),) = publication.sweep.configs
     leader = summary.ranked[0].algorithm
     return f"{summary.get_name(leader)} {_compare_with_closest_rival(publication, leader)}, its closest rival."
+
+
+def format_nbsync_rivals(publication: Publication) -> str:
+    """State the range of NBSync's speedups over FedAvg and FedAsync in its tuned study."""
+    summaries = [summary for _, summary in publication.sweep.configs]
+    fedavg, fedasync = (
+        format_speedup_range(_compute_speedup(summary, "nbsync", rival) for summary in summaries)
+        for rival in ("fedavg", "fedasync")
+    )
+    return (
+        f"With every algorithm tuned, NBSync is {fedavg} times as fast as FedAvg, "
+        "depending on the bandwidth and on the slowest worker. "
+        f"It is {fedasync} times as fast as FedAsync, an asynchronous form of FedAvg."
+    )
 
 
 def format_netmax_control(*publications: Publication) -> str:
@@ -83,10 +99,14 @@ def _format_tcp(publication: Publication) -> str:
 
 
 def _format_nbsync(publication: Publication) -> str:
+    if not publication.sweep.axes:  # an example tests no claim
+        return format_closest_rival(publication)
+    grid = evaluate_grid(find_claim(publication), [summary for _, summary in publication.sweep.configs])
+    verdicts = {result.verdict for results in grid.values() for result in results}
+    verdict = verdicts.pop() if len(verdicts) == 1 else PARTLY
     return (
-        f"**NBSync {_compare_with_closest_rival(publication, 'nbsync')}**, its closest rival, with "
-        "[heterogeneous workers on slow links](docs/default-experiment.md#one-experiment-per-paper). "
-        "The score is that of the workers' averaged model."
+        f"**NBSync's claimed speedup is {verdict}** in [our study](docs/claims.md#nbsync). "
+        f"{format_nbsync_rivals(publication)}"
     )
 
 
