@@ -7,12 +7,14 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
+import testbed as tb
 from algorithms.prague import Hyper, Prague
 from testbed.api import Node
 from testbed.engines.sim.trial import Trial
 from testbed.network.model import Channel
 from testbed.network.presets import two_racks
 from testbed.spec.run import FlowModel, Jitter
+from tests.support.cli import call_without_report
 from tests.support.gossip import ConstantGradient, perturb, with_perturbed_init
 from tests.support.quadratic import get_models, get_notes, solve
 
@@ -126,3 +128,48 @@ def test_inter_phase_precedes_intra_phase() -> None:
     assert sorted([*inter, *first, *second]) == [f"w{n}" for n in range(1, 7)]  # the other workers stay in their rack
     assert any(set(first) < rack for rack in racks) and any(set(second) < rack for rack in racks)
     assert list(map(set, intra)) == racks
+
+
+def test_groups_change_when_a_reduction_outlasts_many_steps() -> None:
+    racks = two_racks(8, Channel(1e9, 1e-4), (Channel(50e6, 0.1), Channel(50e6, 0.1)))
+    groups: dict[str, list[list[str]]] = {}
+
+    class Instrumented(Prague):
+        def append(self, group: list[str]) -> None:
+            if len(group) > 1:  # a single worker averages nothing
+                for worker in group:
+                    groups.setdefault(worker, []).append(sorted(group))
+            super().append(group)
+
+    solve(Instrumented, workers=8, step=0.02, horizon=20.0, network=racks, jitter=Jitter("lognormal", 0.1))
+    # While a rack's head is busy, its other workers can only meet each other. Groups across racks have a choice.
+    rack = {"w1", "w2", "w3", "w4"}
+    pairs = [pair for history in groups.values() for pair in pairwise(history)]
+    repeats = [first == second for first, second in pairs if 0 < len(rack & set(first)) < len(first)]
+    assert len(repeats) > 30
+    assert np.mean(repeats) < 1 / 4  # the chance of drawing the same one of the other rack's workers
+
+
+def test_groups_rarely_repeat_on_three_sites(tmp_path) -> None:
+    hosts = {"a": ["w1", "w2", "w3"], "b": ["w4", "w5", "w6"], "c": ["w7", "w8"]}
+    lan = {"bandwidth": "100 Mbit/s", "delay": "50 us"}
+    rtts = {"ab": "20 ms", "ac": "30 ms", "bc": "40 ms"}
+    experiment = {
+        "name": "x",
+        "network": {
+            "sites": {site: {"hosts": names, "lan": lan} for site, names in hosts.items()},
+            "links": [{"between": list(pair), "bandwidth": "20 Mbit/s", "rtt": rtt} for pair, rtt in rtts.items()],
+        },
+        "workload": {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.5, "payload": "1 MB"},
+        "compute": {"step": "20 ms", "jitter": {"lognormal": 0.1}},
+        "algorithms": ["prague"],
+        "horizon": {"time": "30 s", "evaluate_every": "10 s", "target": "80%"},
+    }
+    results = call_without_report(tb.run, experiment, engine="sim", results=tmp_path, jobs=1, progress=False)
+    replies = results.records.messages.query("tag == 'group'").sort_values("sent")
+    members = {group_id: set(rows["target"]) for group_id, rows in replies.groupby("version")}
+    repeats = []
+    for _, rows in replies.groupby("target", observed=True):
+        groups = [members[group_id] for group_id in rows["version"] if len(members[group_id]) > 1]
+        repeats += [first == second for first, second in pairwise(groups)]
+    assert np.mean(repeats) < 0.1

@@ -49,7 +49,7 @@ def format_nbsync_rivals(publication: Publication) -> str:
         for rival in ("fedavg", "fedasync")
     )
     return (
-        f"With every algorithm tuned, NBSync is {fedavg} times as fast as FedAvg, "
+        f"With every algorithm tuned and the server's model scored, NBSync is {fedavg} times as fast as FedAvg, "
         "depending on the bandwidth and on the slowest worker. "
         f"It is {fedasync} times as fast as FedAsync, an asynchronous form of FedAvg."
     )
