@@ -74,6 +74,8 @@ class Table:
     """Whether the format always uses a decimal point, as JSON does."""
     measured: tuple[int, ...] = ()
     """Indices of the columns of measurements, if known. The others decide only numbers that these leave ambiguous."""
+    time_unit: str = ""
+    """Unit that the format defines for elapsed times, if any."""
 
     @cached_property
     def body(self) -> tuple[Row, ...]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any
@@ -113,7 +114,8 @@ def _convert_sessions(path: Path, root: Any) -> Table | None:
             if not events or (min(events)[1] == keys[0] and min(events)[0] > origin):
                 events.insert(0, (origin, keys[1]))
             records += [{"time": time, "state": state} | ({"host": name} if name else {}) for time, state in events]
-        return build_table(path, records, [f'JSON lists of "{keys[0]}" and "{keys[1]}" times; other keys are ignored'])
+        table = build_table(path, records, [f'JSON lists of "{keys[0]}" and "{keys[1]}" times; other keys are ignored'])
+        return replace(table, time_unit="s")
     return None
 
 

@@ -92,7 +92,9 @@ def read_times(reader: ColumnReader, column: Column, label: str = "time") -> tup
         hint = ", or else ".join(reader.mapping.suggest(units={"time": name}) for name in (unix_unit, stated))
         raise reader.error(f"{cells[0]} looks like a Unix timestamp in {unix_unit}, not in {stated}; add {hint}.")
     own = next((cell_unit for _, cell_unit in reader.sample(column) if cell_unit in DURATION.units), "")
-    reader.units["time"] = unit = stated or own or unix_unit or _assume_seconds(reader, column)
+    reader.units["time"] = unit = (
+        stated or own or unix_unit or reader.table.time_unit or _assume_seconds(reader, column)
+    )
     reader.use(label, column, f" in {unit}{'' if stated or own else ' (Unix time)' if unix_unit else ' (assumed)'}")
     other_part = _find_date_part(reader, column) if unit == "days" and label == "time" else None
     if other_part:

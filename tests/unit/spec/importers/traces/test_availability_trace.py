@@ -42,6 +42,8 @@ def make_events(down: str, up: str) -> str:
             }),
             {"a": ((10, 30), (50, inf)), "b": ((0, 5),), "c": ((0, inf),)},
         ),
+        ('{"a": {"active": [0], "inactive": [50000]}}', {"a": ((50_000, inf),)}),
+        ('{"a": {"active": [1700000000000], "inactive": [1700000090000]}}', {"a": ((90, inf),)}),
         ("time,state,load\n20,down,0.1\n20,down,0.2\n40,up,0.5\n", ONE),
         ("time,w2,remark\n20,0,power\n40,1,repair\n", {"w2": ONE[""]}),
         ("time,state,reason\n20,down,power\n40,up,repair\n", ONE),
