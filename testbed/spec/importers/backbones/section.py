@@ -25,7 +25,7 @@ from testbed.spec.importers.backbones.graph_file import load_graph
 from testbed.spec.importers.backbones.topohub import load_topohub
 from testbed.spec.network.imports import ImportKeys, MissingValues, import_file
 from testbed.spec.network.links import check_connection_rate
-from testbed.spec.network.placement import parse_worker_counts
+from testbed.spec.network.placement import SERVER, is_worker_name, parse_worker_counts
 from testbed.spec.network.presets import Preset
 from testbed.spec.parsing.diagnostics import field_error, format_expected, format_unknown, quote, raise_issues
 from testbed.spec.parsing.file_formats import GRAPH_SUFFIXES
@@ -85,13 +85,24 @@ class BackboneSection(Preset):
     def build(self) -> Network:
         backbone = self.get_backbone()
         workers = self._assign_workers()
-        server = self.server and self.resolve_site(self.server)
-        if server is not None and server not in backbone.sites:
-            raise field_error(format_unknown(server, _SITE, backbone.sites), "server")
-        if server is None:
-            server = "server" if "server" in backbone.sites else next(site for site, count in workers.items() if count)
-        backbone = self.set_rates(backbone, self.get_default_rate(workers, server))
-        return place_hosts(backbone, workers, server, self.lan.to_channel(), self.name or backbone.name)
+        site, host = self._locate_server(workers)
+        backbone = self.set_rates(backbone, self.get_default_rate(workers, site))
+        network = place_hosts(backbone, workers, site, self.lan.to_channel(), self.name or backbone.name)
+        return replace(network, server=host)
+
+    def _locate_server(self, workers: Mapping[str, int]) -> tuple[str, str]:
+        """Return the site and the host of the server. A name that could be either is a site."""
+        sites = self.get_backbone().sites
+        name = SERVER if self.server is None else self.resolve_site(self.server)
+        if name in sites:
+            return name, SERVER
+        worker_sites = [site for site, count in workers.items() for _ in range(count)]
+        hosts = {SERVER: worker_sites[0]} | {f"w{rank}": site for rank, site in enumerate(worker_sites, 1)}
+        if name in hosts:
+            return hosts[name], name
+        if is_worker_name(name):
+            raise field_error(format_unknown(name, "a host of this network", hosts), "server")
+        raise field_error(format_unknown(name, _SITE, sites), "server")
 
     def _assign_workers(self) -> dict[str, int]:
         sites = self.get_backbone().sites

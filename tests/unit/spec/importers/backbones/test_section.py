@@ -317,3 +317,15 @@ def test_preserves_asymmetric_measurements(tmp_path: Path) -> None:
     (tmp_path / "mine.csv").write_text("to,host,owd_ms\nrome,oslo,21\noslo,rome,20\n")
     (link,) = parse_network("{matrix: mine.csv, rate: 1 Mbit/s}", tmp_path).network.links
     assert (link.a, link.forward.delay, link.backward.delay) == ("oslo", 0.021, 0.020)
+
+
+@pytest.mark.parametrize("source", ["use: aws10", "topohub: topozoo/Abilene", "graph: ./pair.gml"])
+def test_server_can_be_a_host(tmp_path: Path, source: str) -> None:
+    nodes = 'node [ id 0 label "a" ] node [ id 1 label "b" ]'
+    (tmp_path / "pair.gml").write_text(f"graph [ {nodes} edge [ source 0 target 1 delay_ms 5 ] ]")
+    keys = f"{source}, bandwidth: 1 Gbit/s, workers: 2, lan: {{bandwidth: 5 Mbit/s}}"
+    for host in ("w2", "server"):
+        network = parse_network(f"{{{keys}, server: {host}}}", tmp_path).network
+        assert (network.server, network.workers) == (host, ("w1", "w2"))
+        assert network.get_site(host).lan.rate == 5e6
+    assert '"w3" is not a host' in collect_errors(f"{{{keys}, server: w3}}", tmp_path)[0]
