@@ -56,6 +56,12 @@ def evaluate_builtin_traits(name: str, settings: Mapping[str, Any], network: Net
     return _resolve(algorithm.get_traits(), type(algorithm), algorithm.hyper, network)
 
 
+def accepts_quorum(name: str, settings: Mapping[str, Any]) -> bool:
+    """Return whether a quorum lets a built-in algorithm with these settings continue without lost workers."""
+    algorithm = _instantiate_leniently(_find_builtin_class(name), settings)
+    return algorithm.fault_tolerance == "quorum" and algorithm.accepts_restart("worker")
+
+
 def evaluate_traits(cls: type[Algorithm[Any]], hyper: Any, network: Network | None = None) -> ResolvedTraits:
     """Return the traits of any algorithm, which runs its code.
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from testbed.analysis.checks.checked import Checked, name_algorithms
+from testbed.analysis.checks.stall_remedies import find_stall_remedies
 from testbed.analysis.measures.failures.outages import get_host
 from testbed.analysis.measures.peer_selection import PLAN_METRIC, POLICY_METRIC, WAIT_METRIC
 from testbed.analysis.measures.retarget import find_subsampled
@@ -127,8 +128,9 @@ def _describe_unevaluated(comparison: Checked, labels: tuple[str, ...]) -> Cavea
 
 def check_incidents(comparison: Checked) -> Iterator[Caveat]:
     """Find stalls, ignored workers, nodes that could not rejoin, and healthy peers that counted as lost."""
-    yield from describe_incidents(comparison.incidents, comparison.display_names)
     results = comparison.results
+    remedies = find_stall_remedies(results, comparison.incidents)
+    yield from describe_incidents(comparison.incidents, comparison.display_names, remedies)
     losses = results.notes[results.notes["name"] == PEER_LOST]
     suspicions: dict[str, str] = {}
     for label, seed, node, peer, time in losses[["algorithm", "seed", "node", "peer", "time"]].to_numpy():

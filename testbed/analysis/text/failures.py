@@ -160,10 +160,20 @@ INCIDENT_KINDS: dict[str, tuple[Severity, Callable[[Incidents], str], str]] = {
 """For each kind of incident: its severity, a function that describes it or returns "", and the suggested action."""
 
 
-def describe_incidents(incidents: Mapping[str, Incidents], names: Mapping[str, str] | None = None) -> Iterator[Caveat]:
-    """Yield each distinct incident once, prefixed with the display `names` of the algorithms that have it."""
-    for kind, (severity, describe, action) in INCIDENT_KINDS.items():
-        for text, labels in _group({label: describe(entry) for label, entry in incidents.items()}).items():
+def describe_incidents(
+    incidents: Mapping[str, Incidents], names: Mapping[str, str] | None = None, remedies: Mapping[str, str] = {}
+) -> Iterator[Caveat]:
+    """Yield each distinct incident once, prefixed with the display `names` of the algorithms that have it.
+
+    `remedies` has the action for each algorithm's stall, by label.
+    """
+    for kind, (severity, describe, usual_action) in INCIDENT_KINDS.items():
+        groups: dict[tuple[str, str], list[str]] = {}
+        for label, entry in incidents.items():
+            if text := describe(entry):
+                action = remedies.get(label, "") if kind == "stall" else usual_action
+                groups.setdefault((text, action), []).append(label)
+        for (text, action), labels in groups.items():
             subject = _join([(names or {}).get(label, label) for label in labels])
             yield Caveat(kind, severity, f"{subject}: {text}", tuple(labels), action)
 

@@ -30,6 +30,7 @@ from tests.support.failure_runs import END, RoundLog
 pytestmark = pytest.mark.exhaustive
 
 STALL = "stalled at 12 s waiting for w2"
+ERROR = f'SSGD: {STALL}; to continue without lost workers, add "quorum: 1" to the algorithm\'s entry'
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +51,7 @@ def test_stalled_run_is_done_and_misses_the_target(results):
     assert results.outages["recovery"].tolist() == [1.0, math.inf]
     assert results.contributions["accepted"].tolist()[:3] == [20, 20, 12]
     assert f"SSGD {STALL}." in results.answer
-    assert f"SSGD: {STALL}." in str(results)
+    assert f"{ERROR}." in str(results)
 
 
 def test_exports_name_the_stall(results):
@@ -66,7 +67,7 @@ def test_sweep_names_the_stall_and_its_configuration(results):
     )
     assert sweep.to_frame()["stalled"].tolist() == [0, 0, 1]
     assert "1 of 3 runs stalled (SSGD)." in format_sweep_headline(sweep)
-    assert f"With churn=high: SSGD: {STALL}." in render_blocks(format_sweep_answer(sweep))
+    assert f"With churn=high: {ERROR}." in render_blocks(format_sweep_answer(sweep))
 
 
 def test_runs_without_failures_have_no_additional_columns():
@@ -99,7 +100,7 @@ def test_narrow_logarithmic_axis_has_plain_labels():
 
 def test_dashboard_shows_the_stall(results):
     data = load_summary(results.folder, (), "")
-    assert data.warnings[0] == f"SSGD: {STALL}"
+    assert data.warnings[0] == ERROR
     styles, summary = assign_line_styles(data.specs), data.summary
     chart = plot_curves("", [(styles[curve.label], curve) for curve in data.curves], summary.metric, [0.8], END)
     assert [[x for x, _ in line.stalls] for line in chart.lines] == [[], [60.0]]
