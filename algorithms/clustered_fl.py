@@ -11,8 +11,8 @@ The first round has one model. Its k most dissimilar local models, chosen by far
 x_k. A round sends k models down and one up, and the choice of j takes k step times. Momentum is the workload's in local
 steps, and that of `server_optimiser` across rounds. Client sampling and rejoining workers are extensions.
 
-Each worker submits the model of its cluster for evaluation. The rows of the `by_worker` table in which `node` equals
-`worker` score it on that worker's distribution, and the note `cluster` records j.
+Each worker submits the model of its cluster for evaluation. The metric `personal` scores it on that worker's
+distribution, and adds the rows of the `by_worker` table in which `node` equals `worker`. The note `cluster` records j.
 """
 
 from collections.abc import Iterator, Sequence
@@ -57,8 +57,9 @@ class Hyper(ServerOptimiserOptions, SelectionOptions, EpochOptions):
         yield from super().iter_warnings(run)
         if self.clusters > run.num_workers:
             yield f"clusters is {self.clusters}, so at least {self.clusters - run.num_workers} will have no worker"
-        if self.clusters > 1 and not run.is_iid:
-            yield "scores use the whole test set; for each cluster's own data, see by_worker where node equals worker"
+        if self.clusters > 1 and not run.is_iid and run.metric != "personal":
+            action = 'use a target such as "{personal: 90%}", and then see by_worker where node equals worker'
+            yield f"scores use the whole test set; for the accuracy on each worker's own data, {action}"
 
 
 class ClusteredFL(Algorithm[Hyper]):

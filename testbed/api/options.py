@@ -34,6 +34,8 @@ class RunSettings:
     """Function that returns the number of the model's layers, or raises `ValueError` if they are unknown."""
     max_rounds: int | None = None
     """The value of `horizon.rounds`. Only `iter_warnings` receives it."""
+    metric: str = "accuracy"
+    """The metric of `horizon.target`. Only `iter_warnings` receives it."""
 
 
 @cache  # every node validates its hyperparameters

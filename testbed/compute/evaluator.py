@@ -20,7 +20,7 @@ from typing import Any
 import numpy as np
 
 from testbed.compute.replicas import Replicas, evaluate_submission, list_models
-from testbed.compute.snapshot import EVAL_CHUNK_SIZE, Evaluation, Snapshot, summarise_sums
+from testbed.compute.snapshot import EVAL_CHUNK_SIZE, Evaluation, Snapshot, evaluate, summarise_sums
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import ADAPTIVE, TIME_RTOL, WORKERS, Horizon
 from testbed.spec.metric import METRICS
@@ -53,8 +53,16 @@ Rows = Generator[None, None, list[Evaluation]]
 class RunEvaluator:
     """Evaluator of the snapshots and replicas that one process receives from a run."""
 
-    def __init__(self, objective: Objective, horizon: Horizon, seed: int, isolated: Sequence[str] = ()) -> None:
-        """Create an evaluator. `isolated` lists all workers in rank order if they never communicate."""
+    def __init__(
+        self,
+        objective: Objective,
+        horizon: Horizon,
+        seed: int,
+        isolated: Sequence[str] = (),
+        workers: Sequence[str] = (),
+    ) -> None:
+        """Create an evaluator. `workers` lists them in rank order, and so does `isolated` if they never communicate."""
+        self._ranks = {name: rank for rank, name in enumerate(workers)}
         self._isolated = {name: rank for rank, name in enumerate(isolated)}
         self._objective, self._horizon, self._seed = objective, horizon, seed
         self._metric, self._size = METRICS[horizon.metric], len(objective.data.test_labels)
@@ -71,12 +79,35 @@ class RunEvaluator:
         if self._isolated and isinstance(item, Replicas):
             item = replace(item, isolated_ranks=tuple(self._isolated[node] for node in item.nodes))
         if self._horizon.evaluation != ADAPTIVE:
-            yield from evaluate_submission(self._objective, item)
+            for row in evaluate_submission(self._objective, item):
+                if row is not None and isinstance(item, Replicas) and self._objective.workload.records_personal:
+                    yield from self._rescore_with_own_statistics(item, row)
+                else:
+                    yield row
             return
         rows = yield from self._evaluate_adaptively(item, final=False)
         if rows[0].version and item.time <= self._horizon.time * (1 + TIME_RTOL):
             self._latest[item.node if isinstance(item, Snapshot) else MEAN] = item, rows
         yield from rows
+
+    def _rescore_with_own_statistics(self, item: Replicas, row: Evaluation) -> Iterator[Evaluation | None]:
+        """Yield a row in which a replica's score for its own worker uses only that worker's BatchNorm statistics."""
+        if row.node == MEAN or len(item.nodes) == 1 or self._isolated or not self._has_batch_norm:
+            yield row
+            return
+        rank = self._ranks[row.node]
+        model = item.models[item.nodes.index(row.node)]
+        snapshot = Snapshot(row.node, row.time, row.version, row.samples, model, trained=(rank,))
+        by_worker = list(row.by_worker)
+        for own in evaluate(self._objective, snapshot):
+            if own is not None:
+                by_worker[rank] = own.by_worker[rank]
+            yield None
+        yield replace(row, by_worker=tuple(by_worker))
+
+    @cached_property
+    def _has_batch_norm(self) -> bool:
+        return bool(self._objective.recalibrate(self._objective.initial, MIN_BN_SAMPLES))
 
     def finish(self, is_last: Callable[[Snapshot | Replicas], bool] = lambda _: True) -> Iterator[Evaluation | None]:
         """Evaluate the last models again on the whole test set, once the run has ended.

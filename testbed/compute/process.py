@@ -210,7 +210,7 @@ class ComputeProcess:
         guest.label = label_workload(workload)
         guest.workers = config["workers"]
         horizon = deserialise(Horizon, config["horizon"])
-        guest.evaluator = RunEvaluator(objective, horizon, config["seed"], config["isolated"])
+        guest.evaluator = RunEvaluator(objective, horizon, config["seed"], config["isolated"], guest.workers)
         if config["run_dir"] is not None:
             guest.final_model = FinalModel(objective, Path(config["run_dir"]), horizon.time)
         self._connected[request_fd] = guest

@@ -13,11 +13,16 @@ from testbed.images.archive import open_archive
 from testbed.images.errors import ImageError
 from testbed.record.provenance.collect import Provenance, hash_user_files, list_content_digests
 from testbed.spec.engines import ENGINES
-from testbed.spec.run import RunSpec
+from testbed.spec.run import RunSpec, Workload
 from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.base import needs_torch
-from testbed.workload.checks import has_baseline, list_corrections, list_rescorings
-from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_installed_digest
+from testbed.workload.checks import has_baseline, list_corrections, list_rescorings, scores_labels
+from testbed.workload.datasets.registry import (
+    get_dataset_digest,
+    get_dataset_info,
+    get_installed_digest,
+    get_partition_info,
+)
 from testbed.workload.feature_scale import find_unscaled_features, score_mean
 from testbed.workload.rescorings import SCORING_REVISION
 from testbed.workload.task import iter_data_caveats, score_majority
@@ -61,7 +66,26 @@ def describe_data(run: RunSpec) -> dict[str, Any]:
         facts["data_caveats"] = list(iter_data_caveats(workload))
         facts["unscaled"] = find_unscaled_features(workload)
         facts["mean_prediction"] = score_mean(workload) if is_known else {}
+    if workload.records_personal and (caveat := _find_missing_test_groups(workload)):
+        facts.setdefault("data_caveats", []).append(caveat)
     return facts
+
+
+def _find_missing_test_groups(workload: Workload) -> tuple[str, str] | None:
+    """Return the text and the action of a caveat if the test set cannot represent each worker's distribution."""
+    if workload.partition == "iid":
+        return None
+    info = get_partition_info(workload.data, workload.partition)
+    is_natural = workload.partition == "natural"
+    if is_natural and info.load().test_groups is not None:
+        return None
+    action = 'use "partition: natural" with test data for each site or group'
+    ignores_labels = isinstance(workload.partition, str) and not scores_labels(workload)
+    if ignores_labels or not info.has_class_labels:
+        return "the personal accuracy uses the whole test set, as it cannot be divided by class or by site", action
+    if is_natural:
+        return "the test set has no sites, so the personal accuracy reflects only each worker's mix of classes", action
+    return None
 
 
 def describe_misread_outputs(run: RunSpec, environment: Mapping[str, Any]) -> str:

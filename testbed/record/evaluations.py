@@ -7,9 +7,10 @@ from bisect import bisect_left, insort
 from collections import defaultdict
 from typing import Any
 
+from testbed.record.personal_scores import PersonalScores, is_replica
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import WORKERS
-from testbed.spec.metric import CROSS_ENTROPY_ACCURACY, METRICS
+from testbed.spec.metric import CROSS_ENTROPY_ACCURACY, METRICS, PERSONAL
 from testbed.spec.run import RunSpec
 
 Row = dict[str, Any]
@@ -59,6 +60,7 @@ class Evaluations:
         self._replica_scores: defaultdict[float, dict[str, float]] = defaultdict(dict)
         self._versions: defaultdict[tuple[float, str], dict[int, float]] = defaultdict(dict)
         self._positions: dict[tuple[float, str, int], int] = {}
+        self._personal = PersonalScores(run) if run.workload.records_personal else None
 
     def add(self, evaluation: Row) -> None:
         """Add a `testbed.compute.snapshot.Evaluation`, given as a dict.
@@ -70,14 +72,42 @@ class Evaluations:
         evaluation.update(evaluation.pop("metrics", {}))
         if CROSS_ENTROPY_ACCURACY in evaluation and CROSS_ENTROPY_ACCURACY not in self.metric_names:
             self.metric_names.append(CROSS_ENTROPY_ACCURACY)
-        time, node, score = evaluation["time"], evaluation["node"], float(self._metric.extract(evaluation))
+        time, node = evaluation["time"], evaluation["node"]
         position = self._positions.setdefault((time, node, evaluation["version"]), len(self.metrics))
         is_repeated = position < len(self.metrics)
         if is_repeated and (evaluation.get("test_samples") or 0) <= (self.metrics[position].get("test_samples") or 0):
             return
         self.metrics[position : position + 1] = [evaluation]
-        score_per_worker = self._horizon.score == WORKERS
-        if evaluation["distance"] is not None and node != MEAN:  # one replica of several
+
+        scored = [evaluation]
+        if self._personal is not None:
+            accuracies = {worker: accuracy for worker, (_, accuracy) in zip(self._workers, by_worker, strict=True)}
+            changed = self._personal.add(evaluation, accuracies)
+            if self._metric == PERSONAL:
+                scored = changed
+        for row in scored:
+            self._track(row)
+
+        if is_replica(evaluation) and self._personal is None:
+            return
+        if is_repeated:
+            self.by_worker = [row for row in self.by_worker if (row["time"], row["node"]) != (time, node)]
+        only_own_row = is_replica(evaluation) and node in self._workers
+        for worker, (loss, accuracy), metrics in zip(self._workers, by_worker, worker_metrics, strict=True):
+            if only_own_row and worker != node:
+                continue
+            row = {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy, **metrics}
+            if self._personal is not None and node != MEAN:
+                row[PERSONAL.column] = accuracy
+            self.by_worker.append(row)
+
+    def _track(self, evaluation: Row) -> None:
+        """Update the run's score with a row of `metrics`."""
+        time, node = evaluation["time"], evaluation["node"]
+        score = float(self._metric.extract(evaluation))
+        # The personal accuracy in a `(mean)` row is already that of the workers' own models.
+        score_per_worker = self._horizon.score == WORKERS and self._metric != PERSONAL
+        if is_replica(evaluation):
             if score_per_worker:
                 scores = self._replica_scores[time]
                 scores[node] = score
@@ -92,12 +122,6 @@ class Evaluations:
                 versions = self._versions[time, node]
                 hits = [key for key in versions if self._metric.meets_target(versions[key], self._horizon.target, 0.0)]
                 self.score = versions[max(hits or versions)]
-        if is_repeated:
-            self.by_worker = [row for row in self.by_worker if (row["time"], row["node"]) != (time, node)]
-        self.by_worker += [
-            {"time": time, "node": node, "worker": worker, "loss": loss, "accuracy": accuracy, **metrics}
-            for worker, (loss, accuracy), metrics in zip(self._workers, by_worker, worker_metrics, strict=True)
-        ]
 
     def _record_score(self, node: str, time: float, score: float, trained: bool) -> None:
         if time >= self.score_time:

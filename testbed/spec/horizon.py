@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
 from testbed.listing import format_count
+from testbed.spec.metric import PERSONAL
 
 STOP_GRACE_PERIOD = 0.01
 """Seconds allowed for notifying all nodes after the last round or sample; sufficient in virtual time."""
@@ -89,7 +90,8 @@ class Horizon:
         """Return the horizon with which to analyse a finished run for another target."""
         original = self.sampled_for or f"{self.metric} {self.target!r}"
         differs = self.evaluation == ADAPTIVE and original != f"{metric} {target!r}"
-        return replace(self, metric=metric, target=target, sampled_for=original if differs else "")
+        score = WORKERS if metric == PERSONAL.name else self.score
+        return replace(self, metric=metric, target=target, score=score, sampled_for=original if differs else "")
 
     def get_interval(self, time: float) -> float:
         """Return the seconds between two evaluations at `time`. They take place at the multiples of this interval."""

@@ -32,7 +32,7 @@ class Metric:
     @property
     def is_percentage(self) -> bool:
         """Whether values are displayed as percentages."""
-        return self.name in ("accuracy", "worst")
+        return self.name in ("accuracy", "worst", "personal") and not self.custom
 
     @property
     def worst_value(self) -> float:
@@ -68,7 +68,8 @@ class Metric:
         if self == STEP_TIME:
             return "complete a step"
         if self.is_percentage:
-            return self.format_value(value) + (" for every worker" if self.name == "worst" else "")
+            suffixes = {"worst": " for every worker", "personal": " personal accuracy"}
+            return self.format_value(value) + suffixes.get(self.name, "")
         return f"{self.label.removeprefix('test ')} {self.format_value(value)}"
 
 
@@ -105,9 +106,12 @@ class _MetricRegistry(dict[str, Metric]):
 ACCURACY = Metric("accuracy", "test accuracy", "accuracy", higher_is_better=True)
 STEP_TIME = Metric("step time", "step time", "step time", higher_is_better=False, custom=True)
 """Stands in for the metric of timing-only programs, whose time to target is the time of one step."""
+PERSONAL = Metric("personal", "personal test accuracy", "personal", higher_is_better=True)
+"""Mean accuracy of each worker's model on its own distribution. A custom metric may have its name, but not its key."""
 METRICS = _MetricRegistry(
     accuracy=ACCURACY,
     worst=Metric("worst", "worst-worker test accuracy", "worst", higher_is_better=True),
+    personal=PERSONAL,
     loss=Metric("loss", "test loss", "loss", higher_is_better=False),
     perplexity=Metric("perplexity", "test perplexity", "loss", higher_is_better=False),
     auc=Metric("auc", "test AUC", "auc", higher_is_better=True),
@@ -119,5 +123,5 @@ METRICS = _MetricRegistry(
 CROSS_ENTROPY_ACCURACY = "cross_entropy_accuracy"
 """Column with the accuracy of what a step passes to cross-entropy, where that of its predictions is far from it."""
 CLASSIFICATION_METRICS, REGRESSION_METRICS = ("auc", "f1", "dice"), ("mae", "rmse")
-OPTIONAL_METRICS = (*CLASSIFICATION_METRICS, *REGRESSION_METRICS)
+OPTIONAL_METRICS = (*CLASSIFICATION_METRICS, *REGRESSION_METRICS, PERSONAL.name)
 """Built-in metrics that are computed only if they are listed in `workload.metrics` or are the target."""

@@ -21,7 +21,7 @@ from testbed.network.traffic import Traffic, generate_transfers
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.gpu import Gpu
 from testbed.spec.horizon import WORKERS, Horizon
-from testbed.spec.metric import MetricConfig
+from testbed.spec.metric import PERSONAL, MetricConfig
 from testbed.spec.rng import RngStream, make_rng
 from testbed.spec.shell import needs_shell, split_words
 from testbed.spec.throughput import Compression
@@ -112,6 +112,16 @@ class Workload:
     def metric_names(self) -> list[str]:
         """Names of the additional columns of the `metrics` and `by_worker` tables."""
         return [metric.name for metric in self.metrics]
+
+    @property
+    def output_metrics(self) -> tuple[MetricConfig, ...]:
+        """The metrics that need the model's outputs. The personal accuracy follows from the scores per worker."""
+        return tuple(metric for metric in self.metrics if metric.key != PERSONAL.name)
+
+    @property
+    def records_personal(self) -> bool:
+        """Whether the built-in personal accuracy is one of the metrics."""
+        return MetricConfig(PERSONAL.name) in self.metrics
 
     @property
     def functions(self) -> dict[str, str]:
@@ -552,6 +562,8 @@ class RunSpec:
         Tuning trials skip per-worker evaluation unless `horizon.score` requires it.
         """
         horizon = self.horizon
+        if self.workload.records_personal and not self.workload.validation:
+            return True
         return horizon.score == WORKERS or (not self.workload.validation and horizon.evaluates_each_worker(time))
 
     @property

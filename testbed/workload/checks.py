@@ -160,7 +160,7 @@ def check_workload_metric(workload: Workload, metric: str) -> str:
             return check_metric(workload.data, metric)
         defined = not info.num_classes
     else:
-        defined = ("accuracy" if metric in ("worst", "perplexity") else metric) in report.metrics
+        defined = ("accuracy" if metric in ("worst", "personal", "perplexity") else metric) in report.metrics
         if metric == "perplexity" and not report.metrics:
             defined = True
     if defined:

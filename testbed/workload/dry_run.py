@@ -244,7 +244,7 @@ def _try_evaluation(workload: Workload, backend: TorchBackend, reader: BatchRead
         parts = map(reader.pad_odd_batch, np.array_split(np.arange(size), math.ceil(size / EVAL_BATCH_SIZE)))
         batches = ((*reader.read_test_rows(part), np.zeros_like(part)) for part in parts)
         scores = list(backend.score(backend.initial, batches, stats))
-        outputs = TestOutputs(scores, workload.metrics, workload.ignore_index)
+        outputs = TestOutputs(scores, workload.output_metrics, workload.ignore_index)
         outputs.compute(multi_label=backend.step.multi_label)
         return outputs
 

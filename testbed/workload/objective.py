@@ -148,7 +148,7 @@ class Objective:
 
     def _seed_evaluation(self, start: int) -> AbstractContextManager[None]:
         """Seed custom code identically for every evaluation."""
-        return seed_global_rngs(start) if self._is_customised or self.workload.metrics else nullcontext()
+        return seed_global_rngs(start) if self._is_customised or self.workload.output_metrics else nullcontext()
 
     # Training
 
@@ -332,7 +332,7 @@ class Objective:
     def evaluate_rows(self, model: Vector, rows: slice | Indices, statistics: Sequence[Any] = ()) -> ScoreSums:
         """Like `evaluate`, for a slice of the test set or for the indices of a subsample."""
         strata, indices = self.strata, np.arange(rows.start, rows.stop) if isinstance(rows, slice) else rows
-        if self._uses_numpy and not self.workload.metrics:
+        if self._uses_numpy and not self.workload.output_metrics:
             samples = self.reader.read_test_rows(rows, copy=not self.evaluates_batches)
             losses, correct = (values.astype(np.float64) for values in self._net.evaluate(model, *samples, statistics))
             total, terms = strata.accumulate(losses, correct, rows), [np.stack([losses, np.ones_like(losses)])]
@@ -356,7 +356,7 @@ class Objective:
         totals = self.strata.sum_by_id(loss_weights, batch.weights, batch.strata)
         return replace(
             sums, weights=totals.correct, loss_weights=totals.losses, total_loss=batch.loss_sum,
-            batches=(batch,) if self.workload.metrics else (), loss_hits=batch.loss_hits,
+            batches=(batch,) if self.workload.output_metrics else (), loss_hits=batch.loss_hits,
         )  # fmt: skip
 
     def _divide_into_batches(self, indices: Indices, *, is_subsample: bool) -> list[Indices]:
@@ -409,12 +409,12 @@ class Objective:
     def depends_on_order(self) -> bool:
         """Whether scores may depend on the order of the test samples, or on their division into batches."""
         is_custom_loss = self._is_customised and not self._torch_net.step.is_built_in
-        return is_custom_loss or any(metric.function for metric in self.workload.metrics)
+        return is_custom_loss or any(metric.function for metric in self.workload.output_metrics)
 
     @property
     def evaluates_batches(self) -> bool:
         """Whether `evaluate_batch` is supported."""
-        return isinstance(self._net, NumpyMLP) and not self.workload.metrics
+        return isinstance(self._net, NumpyMLP) and not self.workload.output_metrics
 
     def evaluate_batch(self, models: npt.NDArray[np.float32], start: int, stop: int) -> list[ScoreSums]:
         """Compute `evaluate` for each row of `models` in one pass over the samples."""
@@ -444,11 +444,11 @@ class Objective:
 
     def compute_metrics(self, sums: ScoreSums) -> tuple[dict[str, float], tuple[dict[str, float], ...]]:
         """Compute the additional metrics on all samples and, if the test set has groups, on each worker's groups."""
-        if not self.workload.metrics:
+        if not self.workload.output_metrics:
             return {}, ()
         from testbed.workload.metrics import TestOutputs
 
-        outputs = TestOutputs(sums.batches, self.workload.metrics, self.workload.ignore_index)
+        outputs = TestOutputs(sums.batches, self.workload.output_metrics, self.workload.ignore_index)
         multi_label = self._torch_net.step.multi_label
         with self._seed_evaluation(0):
             by_worker = (
@@ -463,7 +463,7 @@ class Objective:
         """Compute an additional metric on subsets of the evaluated samples, which are given by their positions."""
         from testbed.workload.metrics import TestOutputs
 
-        configs = [config for config in self.workload.metrics if config.name == name]
+        configs = [config for config in self.workload.output_metrics if config.name == name]
         outputs = TestOutputs(sums.batches, configs, self.workload.ignore_index)
         multi_label = self._torch_net.step.multi_label
         with self._seed_evaluation(0):

@@ -28,6 +28,7 @@ from testbed.analysis.checks.network import (
     check_network,
     check_script,
 )
+from testbed.analysis.checks.personal import check_personal_models
 from testbed.analysis.checks.programs import check_programs
 from testbed.analysis.checks.queues import check_queues
 from testbed.analysis.checks.runs import (
@@ -61,6 +62,7 @@ CHECKS = (
     check_algorithms,
     check_policies,
     check_saved_models,
+    check_personal_models,
     # Learning
     check_task,
     check_control,

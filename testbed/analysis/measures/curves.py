@@ -18,7 +18,7 @@ from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import CONSENSUS, WORKERS
-from testbed.spec.metric import ACCURACY, METRICS, Metric
+from testbed.spec.metric import ACCURACY, METRICS, PERSONAL, Metric
 
 SCORE_TOLERANCE = 1e-9
 """Tolerance for comparing scores: well below one test sample and well above the rounding error of a mean."""
@@ -34,6 +34,8 @@ def compute_scores(
     There is one row per evaluation up to `horizon` seconds, sorted by time. NaN is treated as the worst possible score.
     `score` selects how replicas are scored; see `Horizon.score`.
     """
+    if metric in (PERSONAL, PERSONAL.as_reported()):
+        score = CONSENSUS  # the `(mean)` rows hold the mean over all workers, including those without a row
     rows = metrics[metrics["time"] <= horizon]
     rows = rows.assign(score=metric.extract(rows).fillna(metric.worst_value))
     frames = []

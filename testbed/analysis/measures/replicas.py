@@ -13,7 +13,7 @@ from testbed.analysis.measures.curves import RUN_KEY, compute_lower_bounds, comp
 from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import SCORES, Horizon
-from testbed.spec.metric import ACCURACY, METRICS, Metric
+from testbed.spec.metric import ACCURACY, METRICS, PERSONAL, Metric
 
 
 @dataclass(frozen=True)
@@ -66,6 +66,8 @@ def compare_scores(metrics: pd.DataFrame, horizon: Horizon, ends: Mapping[int, f
     `CONSENSUS` is the average of the workers' models. `WORKERS` is the models that are held, which may be a server's.
     `ends` has the end time of each seed that stopped before the horizon.
     """
+    if horizon.metric == PERSONAL.name:  # it never scores an averaged model
+        return {}
     if not (metrics["distance"].notna() & (metrics["node"] != MEAN)).any():
         return {}
     metric, outcomes = METRICS[horizon.metric], {}

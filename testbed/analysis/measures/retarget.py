@@ -11,7 +11,7 @@ from testbed.analysis.measures.curves import RUN_KEY, compute_scores, compute_ti
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import WORKERS, Horizon
-from testbed.spec.metric import METRICS, Metric
+from testbed.spec.metric import METRICS, PERSONAL, Metric
 
 NEAR_MISS = 0.05
 """Relative distance from the target within which a run may have missed it because of sampling error."""
@@ -28,6 +28,9 @@ def retarget(results: Results, metric: str, target: float) -> Results:
     if any(run.is_timed for run in results.specs.values()):
         subject = "runs without a dataset" if results.lacks_dataset else "timing-only programs"
         raise ValueError(f"{results.experiment}: {subject} compute no accuracy or loss; omit the target")
+    if requested == PERSONAL and not all(run.workload.records_personal for run in results.specs.values()):
+        action = 'add "personal" to workload.metrics, and run with --replace'
+        raise ValueError(f"{results.experiment}: runs did not record {requested.label}; {action}")
     if len(results.metrics) and requested.extract(results.metrics).isna().all():
         raise ValueError(f"{results.experiment}: runs did not record {requested.label}")
     for run in results.specs.values():

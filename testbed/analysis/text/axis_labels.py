@@ -12,6 +12,7 @@ from testbed.analysis.text.formatting import (
     capitalise,
     format_label,
 )
+from testbed.spec.metric import PERSONAL
 from testbed.spec.parsing.units import DURATION, FLOP_RATE, PERCENTAGE, RATE, SIZE, format_quantity, parse_quantity
 
 AXIS_NAMES = {
@@ -27,7 +28,7 @@ def format_time_label(summary: Summary | SweepSummary) -> str:
     goal = summary.goal
     if isinstance(summary, SweepSummary):
         _, summary = summary.configs[0]
-    if summary.metric.is_percentage:
+    if summary.metric.is_percentage and summary.metric.name != PERSONAL.name:
         goal = goal.replace("%", "% accuracy")
     return f"Time to {goal} (s)"
 

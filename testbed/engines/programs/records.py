@@ -19,7 +19,7 @@ from testbed.record.host_usage import DEPENDENCE_ACTION, DEPENDENCE_WARNING, NO_
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import EXIT_CODE, TABLES, jsonl_to_parquet, write_rows
 from testbed.spec.hidden_values import list_hidden_values
-from testbed.spec.metric import METRICS
+from testbed.spec.metric import METRICS, PERSONAL
 from testbed.spec.run import RunSpec
 from testbed.usercode.credentials import mask_text
 
@@ -69,6 +69,9 @@ class ProgramRecords:
         self._maps_cuda = all(program.cuda_as_cpu for program in run.algorithm.programs)
         self._is_timing_only = run.algorithm.is_timing_only
         self._metric_names = run.workload.metric_names
+        self._fraction_keys: tuple[str, ...] = FRACTION_KEYS
+        if run.workload.records_personal:
+            self._fraction_keys += (PERSONAL.name,)
         self._patterns = [re.compile(program.metrics) for program in run.algorithm.programs if program.metrics]
         self._seen: dict[tuple[str, str], tuple[float, bool]] = {}
         """When each process last reported each set of values, and whether the line had a prefix."""
@@ -128,7 +131,7 @@ class ProgramRecords:
         for name, value in values.items():
             if type(value) not in (int, float):
                 raise ValueError(f'"{name}" is not a number')
-            if name in FRACTION_KEYS and not 0 <= value <= 1:
+            if name in self._fraction_keys and not 0 <= value <= 1:
                 raise ValueError(f'"{name}" must be between 0 and 1')
             if name in COUNTER_KEYS and not (value >= 0 and float(value).is_integer()):
                 raise ValueError(f'"{name}" must be a non-negative integer')

@@ -20,7 +20,8 @@ class Evaluator:
     def __init__(self, run: RunSpec, objective: Objective, final_model: FinalModel) -> None:
         self.evaluations = Evaluations(run)
         isolated = run.network.workers if run.algorithm.is_control else ()
-        self._evaluator, self._final_model = RunEvaluator(objective, run.horizon, run.seed, isolated), final_model
+        self._evaluator = RunEvaluator(objective, run.horizon, run.seed, isolated, run.network.workers)
+        self._final_model = final_model
         self._latest = LatestReplicas(run)
         self._last_capture: Replicas | None = None
 

@@ -53,7 +53,7 @@ def _inspect(runs: Sequence[RunSpec], *, may_use_torch: bool) -> WorkloadPreview
         return WorkloadPreview()
 
     # A built-in PyTorch model is slow to evaluate, and scores at chance.
-    is_custom = workload.metrics or is_customised(workload, resolve_task(workload))
+    is_custom = workload.output_metrics or is_customised(workload, resolve_task(workload))
     try:
         samples = _count_samples(runs)
         scores = []

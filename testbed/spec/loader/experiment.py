@@ -22,10 +22,10 @@ from pydantic import (
 
 from testbed.spec.builtin_algorithms import resolve_label
 from testbed.spec.catalogue import Context
-from testbed.spec.horizon import AVERAGE
+from testbed.spec.horizon import ADAPTIVE, AVERAGE, WORKERS
 from testbed.spec.loader.experiment_name import validate_name
 from testbed.spec.loader.matrix import KEY as MATRIX
-from testbed.spec.metric import METRICS
+from testbed.spec.metric import METRICS, PERSONAL
 from testbed.spec.network.host_names import rename_hosts
 from testbed.spec.network.presets import LINK_EXAMPLE
 from testbed.spec.network.topology import Topology, parse_topology
@@ -275,6 +275,24 @@ class Experiment(Section):
         if problem := Context.get(info).catalogue.find_metric_error(workload.to_workload(), metric):
             raise field_error(problem, "target")
         return horizon
+
+    @field_validator("horizon")
+    @classmethod
+    def _resolve_personal(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+        if "workload" not in info.data:
+            return horizon
+        metric = horizon.target[0]
+        workload = info.data["workload"].to_workload(metric)
+        if workload.metric_names.count(PERSONAL.name) > 1:
+            raise field_error('workload.metrics defines "personal"; write its name in lower case.', "target")
+        if workload.records_personal and horizon.evaluation == ADAPTIVE:
+            problem = 'the metric "personal" needs the whole test set, as a sample may lack a worker\'s data'
+            raise field_error(f"{problem}; remove this key.", "evaluation")
+        if metric != PERSONAL.name:
+            return horizon
+        if "score" in horizon.model_fields_set and horizon.score != WORKERS:
+            raise field_error("a personal target always scores the workers' own models; remove this key.", "score")
+        return horizon.model_copy(update={"score": WORKERS})  # it now counts as set, so `fair` keeps it
 
     @field_validator("horizon")
     @classmethod

@@ -41,6 +41,8 @@ class _TargetSection(Section):
     accuracy: Annotated[Accuracy, Field(gt=0, examples=["80%"])] = 0.0
     worst: Annotated[Accuracy, Field(gt=0, examples=["70%"])] = 0.0
     """Lowest per-worker accuracy."""
+    personal: Annotated[Accuracy, Field(gt=0, examples=["90%"])] = 0.0
+    """Mean accuracy of each worker's model on its own distribution."""
     loss: Annotated[float, Field(gt=0, examples=["0.5"])] = 0.0
     perplexity: Annotated[float, Field(gt=1, examples=["6"])] = 0.0
     auc: Fraction = 0.0

@@ -32,6 +32,7 @@ from testbed.spec.catalogue import is_path
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import ADAPTIVE, AVERAGE
 from testbed.spec.loader.overrides import apply_overrides, attribute_errors
+from testbed.spec.metric import PERSONAL
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.units import DURATION, SIZE, Quantity, parse_quantity
 from testbed.spec.parsing.yaml_loader import Document, read_yaml
@@ -241,6 +242,11 @@ def _plan(
     check_symlinks(first_stage)
     stored = next(first_stage.glob("*/seed=*/DONE"), None)
     defaults = {"samples": MAX_SAMPLES, "evaluation": ADAPTIVE, "score": AVERAGE}
+    (run, *_) = _build_sweep({"algorithms": ["allreduce"], **sections}, name, base_dir).runs
+    if run.workload.records_personal:
+        del defaults["evaluation"]
+    if run.horizon.metric == PERSONAL.name:
+        del defaults["score"]
     if stored is not None:  # runs that were stored with other defaults must resume
         earlier = read_spec_yaml(stored.with_name("spec.yaml").read_text()).horizon
         defaults |= {"evaluation": earlier.evaluation, "score": earlier.score}

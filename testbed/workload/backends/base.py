@@ -52,7 +52,7 @@ def list_slow_imports(runs: Iterable[RunSpec]) -> list[str]:
 def needs_torch(run: RunSpec) -> bool:
     """Return whether PyTorch trains or evaluates a run's workload."""
     workload = run.workload
-    return bool(workload.metrics) or not uses_numpy(workload, get_dataset_info(workload.data), run.torch.device)
+    return bool(workload.output_metrics) or not uses_numpy(workload, get_dataset_info(workload.data), run.torch.device)
 
 
 def is_customised(workload: Workload, data: DatasetInfo) -> bool:
