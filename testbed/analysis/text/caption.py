@@ -41,6 +41,7 @@ from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, SCORES
+from testbed.spec.metric import PERSONAL
 from testbed.spec.run import RunSpec, Workload
 
 ENGINE_CAPTIONS = {
@@ -299,6 +300,8 @@ def _merge_numbers(numbers: Iterable[str]) -> str:
 
 def describe_replica_scores(results: Results) -> str:
     """Describe how the algorithms that are not scored by a global model are scored, or return "" if there are none."""
+    if results.specs and results.horizon.metric == PERSONAL.name:
+        return "Personal accuracy is the mean test accuracy of each worker's model on that worker's data distribution"
     names = get_display_names(results)
     trained = results.metrics[results.metrics["version"] > 0]
     parts = []
