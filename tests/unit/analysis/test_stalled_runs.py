@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import json
 import math
 
@@ -121,7 +122,7 @@ def test_trace_has_the_outage(results, tmp_path):
 
 def test_report_and_paper_figures_show_the_outage(results, tmp_path):
     page = write_report(results.records, tmp_path / "report.html").read_text()
-    assert f"<b>Error:</b> SSGD: {STALL}.</p>" in page
+    assert f"<b>Error:</b> {ERROR}.</p>" in html.unescape(page)
     assert page.count('<path class="down"') == 2
     assert 'id="outages"' in page
     assert 'id="shares"' in page
