@@ -242,7 +242,8 @@ def _plan(
     check_symlinks(first_stage)
     stored = next(first_stage.glob("*/seed=*/DONE"), None)
     defaults = {"samples": MAX_SAMPLES, "evaluation": ADAPTIVE, "score": AVERAGE}
-    (run, *_) = _build_sweep({"algorithms": ["allreduce"], **sections}, name, base_dir).runs
+    task = {key: value for key, value in sections.items() if key != "tune"}  # `tune` may name any candidate
+    (run, *_) = _build_sweep({"algorithms": ["allreduce"], **task}, name, base_dir).runs
     if run.workload.records_personal:
         del defaults["evaluation"]
     if run.horizon.metric == PERSONAL.name:
