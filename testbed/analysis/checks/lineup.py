@@ -88,12 +88,28 @@ def compare_weightings(lineup: Lineup) -> Iterator[Caveat]:
 
 
 def _describe_ignored_weighting(lineup: Lineup, differing: Sequence[str], cause: str) -> Iterator[Caveat]:
-    unknown = [label for label in differing if lineup.traits[label].follows_weighting is None]
-    ignoring = tuple(label for label in differing if label not in unknown)
+    requested = lineup.first.workload.weighting
+    unknown = []
+    undeclared = []
+    ignoring = []
+    for label in differing:
+        traits = lineup.traits[label]
+        if traits.follows_weighting is None:
+            unknown.append(label)
+        elif requested == EQUAL and not traits.weighting:  # a plain mean has equal weights without asking for them
+            undeclared.append(label)
+        else:
+            ignoring.append(label)
     if ignoring:
         text = f"workload.weighting is ignored by {lineup.join_names(ignoring)}, although {cause}"
-        yield Caveat("weighting", "warning", text, ignoring, "remove them, or apply node.get_weight in their code")
-    yield from describe_unknown_trait(unknown, lineup.names, "follows_weighting", "ignore workload.weighting")
+        if requested == EQUAL:  # `fair` may have set it, so the file need not have that key
+            text = f"Workers should count equally, but count by their samples in {lineup.join_names(ignoring)}"
+            text += f", and {cause}"
+        action = "remove those algorithms, or apply node.get_weight in their code"
+        yield Caveat("weighting", "warning", text, tuple(ignoring), action)
+    risk = f"not weight the workers {WEIGHTING_TEXTS[requested]}"
+    yield from describe_unknown_trait(unknown, lineup.names, "follows_weighting", risk)
+    yield from describe_unknown_trait(undeclared, lineup.names, "weighting", risk)
 
 
 def _describe_different_losses(lineup: Lineup, weightings: Mapping[str, str], cause: str) -> Iterator[Caveat]:
