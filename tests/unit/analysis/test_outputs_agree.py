@@ -86,7 +86,7 @@ def test_baseline_is_the_slowest_algorithm_even_if_it_misses_the_target(tmp_path
     assert "> 5.45" in export(results, tmp_path)[1].read_text()
     report = read_html(write_report(results, tmp_path / "report.html"))
     assert "speedup over never" in report and "FedAvg 22 s 20 to 24 s > 5.4x" in report
-    assert "at least 5.45 times faster than never" in plot_speedups(results).caption
+    assert "> 5.45x" in [text.get_text() for text in plot_speedups(results).axes[0].texts]
 
 
 CAVEATS = {

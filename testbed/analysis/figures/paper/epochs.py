@@ -13,7 +13,6 @@ from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, SMALL_SIZE, PaperFigure
 from testbed.analysis.figures.drawing.styles import BLACK, get_styles
 from testbed.analysis.measures.algorithm_summary import Estimate, describe_interval
-from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import format_number
 from testbed.record.results import Results
 
@@ -39,7 +38,8 @@ def plot_epochs(results: Results | Comparison, width: float = PAGE_WIDTH) -> Pap
     height = (0.5 + 0.18 * len(ranked)) * 2 / columns
     epoch_times = {row.algorithm: (row.epoch_times, row.epoch) for row in ranked if row.epoch}
     num_epochs = {label: comparison.epochs_to_target[label] for label in epoch_times}
-    fig = paper.create_figure(comparison, _format_title(summary, epoch_times, num_epochs), height, width, notes)
+    title = f"Time per epoch, and the number of epochs to reach {summary.goal}"
+    fig = paper.create_figure(comparison, title, height, width, notes)
     grid = paper.add_panels(fig, 2, columns)
     _draw_rows(grid[0], epoch_times, results)
     _draw_rows(grid[1], num_epochs, results)
@@ -48,17 +48,6 @@ def plot_epochs(results: Results | Comparison, width: float = PAGE_WIDTH) -> Pap
     for axes in grid:
         axes.tick_params(labelbottom=True)
     return fig
-
-
-def _format_title(summary: Summary, epoch_times: Samples, num_epochs: Samples) -> str:
-    """Name the algorithms with the lowest median time per epoch and the fewest epochs to target."""
-    times, counts = ({label: median.value for label, (_, median) in rows.items()} for rows in (epoch_times, num_epochs))
-    fastest, fewest = min(times, key=times.__getitem__), min(counts, key=counts.__getitem__)
-    prefix = f"{summary.display_names[fastest]} has the lowest epoch time ({format_number(times[fastest])} s)"
-    if math.isinf(counts[fewest]):
-        return f"{prefix}, and no algorithm reaches {summary.goal}"
-    subject = "it" if fewest == fastest else summary.display_names[fewest]
-    return f"{prefix}, and {subject} needs the fewest epochs to reach {summary.goal} ({format_number(counts[fewest])})"
 
 
 def _draw_rows(axes: Axes, samples: Samples, results: Results) -> None:

@@ -54,11 +54,7 @@ def compute_progress_curves(results: Results) -> pd.DataFrame:
 
 
 def _format_title(summary: Summary) -> str:
-    """Name the algorithms with the lowest median rounds and samples to target."""
-    if not (rows := [row for row in summary.ranked if row.rounds is not None]):
+    """Describe the figure. It names no leader, since differences in rounds and samples are not tested."""
+    if all(row.rounds is None for row in summary.ranked):
         return f"Rounds and samples: no algorithm reaches {summary.goal}"
-    minima = []
-    for column in X_LABELS:
-        if known := {row.algorithm: value for row in rows if (value := getattr(row, column)) is not None}:
-            minima.append(f"{min(known.values()):,.0f} {column} ({min(known, key=known.__getitem__)})")
-    return f"Minimum to reach {summary.goal}: {', '.join(minima)}"
+    return f"Rounds and samples to reach {summary.goal}"

@@ -15,7 +15,6 @@ from testbed.analysis.figures.drawing.point_labels import HALO
 from testbed.analysis.figures.drawing.styles import BLACK, get_styles
 from testbed.analysis.measures.inference.significance import RATIO_INTERVAL_NAME
 from testbed.analysis.measures.inference.speedup import Speedup
-from testbed.analysis.quantities import round_bound
 from testbed.analysis.text.outcomes import format_short_speedup
 from testbed.record.results import Results
 
@@ -44,9 +43,8 @@ def plot_speedups(results: Results | Comparison, baseline: str = "", width: floa
         notes.append("arrows mark bounds, where the algorithm or the baseline missed the target")
     if 0 in ends or math.inf in ends:
         notes.append("a whisker that ends in an arrow is unbounded, because some runs missed the target")
-    best = rows[0].algorithm
     action = "complete a step" if comparison.summary.is_timing_only else f"reach {comparison.summary.goal}"
-    title = _format_title(styles[best].name, factors.get(best), styles[base].name, action)
+    title = f"Speedup over {styles[base].name} in the time to {action}"
     if comparison.summary.is_untuned:
         title += " (untuned)"
     fig = paper.create_figure(comparison, title, 0.45 + 0.2 * len(others), width, notes)
@@ -75,15 +73,6 @@ def set_speedup_axis(axes: Axes, values: list[float]) -> None:
     axes.set_xticks(_choose_ticks(*limits))
     axes.xaxis.set_minor_locator(NullLocator())
     axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}x"))
-
-
-def _format_title(best: str, speedup: Speedup | None, base: str, action: str) -> str:
-    """Describe the speedup of the fastest algorithm over the baseline, at an `action` such as "reach 80%"."""
-    if speedup is None or f"{speedup.factor:.3g}" == "1":
-        return f"To {action}, no algorithm is faster than {base}"
-    qualifier = "at least " if speedup.bound else ""
-    factor = round_bound(speedup.factor, speedup.bound, 2 if speedup.factor < 10 else 1 if speedup.factor < 100 else 0)
-    return f"To {action}, {best} is {qualifier}{factor:{'g' if speedup.bound else '.3g'}} times faster than {base}"
 
 
 def _compute_limits(values: list[float]) -> tuple[float, float]:

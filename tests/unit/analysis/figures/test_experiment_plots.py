@@ -38,7 +38,8 @@ def test_speedup_bar_and_whisker(tmp_path: Path) -> None:
     # Medians 22 and 55 s. The interval is derived in test_summary.py.
     write_demo_results(tmp_path)
     figure = plot_speedups(load_results(tmp_path, "demo"))
-    assert "To reach 80%, FedAvg is 2.5 times faster than SSGD" in get_caption(figure)
+    assert "Speedup over SSGD in the time to reach 80%" in get_caption(figure)
+    assert "FedAvg" not in figure.caption  # only the verdict may name a leader
     assert figure is not None
     (axes,) = figure.axes
     assert [(x, width) for x, width, _ in get_bars(axes)] == [(1, pytest.approx(1.5))]
@@ -73,7 +74,7 @@ def test_plots_score_against_rounds_and_samples(tmp_path: Path) -> None:
     # Versions 1 to 3 have 320 samples each. FedAvg ends at 91%, 92% and 93%.
     write_demo_results(tmp_path)
     figure = plot_metric_vs_rounds(load_results(tmp_path, "demo"))
-    assert "Minimum to reach 80%: 2 rounds (FedAvg), 640 samples (FedAvg)" in get_caption(figure)
+    assert "Rounds and samples to reach 80%" in get_caption(figure)
     assert figure is not None
     assert [text.get_text() for text in figure.legends[0].texts][:2] == ["FedAvg", "SSGD"]
     for axes, unit in zip(figure.axes, (1, 320), strict=True):

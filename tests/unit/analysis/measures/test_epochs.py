@@ -78,9 +78,7 @@ def test_figure_shows_epoch_time_and_count(results: Results) -> None:
     """960 samples are 0.6 epochs."""
     figure = plot_epochs(results)
     assert figure is not None
-    assert figure.caption.startswith(
-        "fast has the lowest epoch time (55 s), and it needs the fewest epochs to reach 80% (0.6)."
-    )
+    assert figure.caption.startswith("Time per epoch, and the number of epochs to reach 80%.")
     assert [text.get_text() for text in figure.axes[1].texts] == ["0.6", "-"]
 
 
