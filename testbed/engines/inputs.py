@@ -37,7 +37,7 @@ def get_arithmetic(run: RunSpec) -> str:
 
 
 def describe_inputs(run: RunSpec) -> dict[str, Any]:
-    """Return the arithmetic, the digests and the data's caveats for `env.json`. Unknown digests are empty."""
+    """Return the arithmetic, the digests and facts about the data for `env.json`. Unknown digests are empty."""
     arithmetic = get_arithmetic(run)
     image = run.container.image if run.container and ENGINES[run.engine].emulated else ""
     digests: dict[str, Any] = {
@@ -50,6 +50,8 @@ def describe_inputs(run: RunSpec) -> dict[str, Any]:
     info = get_dataset_info(run.workload.data)
     if info.objects_digest:
         digests["object_data"] = info.objects_digest
+    if info.class_names and not info.multi_label:
+        digests["class_names"] = list(info.class_names)
     if run.workload.validation and info.lazy:
         digests["validation_data"] = info.validation_digest or "held out"  # adding a split makes trials stale
     return digests | describe_data(run) | {CHECKED_OUTPUTS: SCORING_REVISION}

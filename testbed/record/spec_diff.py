@@ -18,6 +18,7 @@ from testbed.spec.metric import METRICS
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
 from testbed.spec.shown_settings import serialise_settings
+from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.throughput import COMPRESSION_METHODS
 
 MAX_CHANGES = 3
@@ -232,6 +233,8 @@ def _format_value(value: Any, path: tuple[str, ...]) -> str:
             limits = {key: item for key, item in value.items() if key != "image" and item is not None}
             value = {"container": value["image"] or "installed", **limits}
         return f"{{{', '.join(f'{key}: {_format_value(item, (*path, key))}' for key, item in value.items())}}}"
+    if path == ("workload", "data") and is_table(value):
+        return TableReference.parse(value).format_mapping()
     return str(value)
 
 

@@ -114,7 +114,7 @@ def _add_seeds(experiment: Experiment, results: Path, rerun_stale: bool) -> Expe
         run_dir = RunDir.for_run(results, run)
         if not run_dir.done or run_dir.spec.find_conflicts(run):
             return experiment
-    if find_missing_or_stale(runs, results, rerun_stale):
+    if find_missing_or_stale(runs, results, rerun_stale, quiet=True):  # the plan announces all reruns at once
         return experiment
     records = load_runs(results, experiment.name, runs, {}, experiment.stopping_rule, DECIDING_TABLES)
     counts = {entry.label: len(experiment.get_seeds(entry)) for entry in experiment.algorithms}

@@ -103,9 +103,13 @@ def check_conflicts(runs: Sequence[RunSpec], results: Path) -> None:
 
 
 def find_missing_or_stale(
-    runs: Sequence[RunSpec], results: Path, rerun_stale: bool = False, may_keep: KeepRule | None = None
+    runs: Sequence[RunSpec],
+    results: Path,
+    rerun_stale: bool = False,
+    may_keep: KeepRule | None = None,
+    quiet: bool = False,
 ) -> WorkItems:
-    """Return the runs to execute, without checking for conflicts, and log a warning about stale runs.
+    """Return the runs to execute, without checking for conflicts. Unless `quiet`, log a warning about stale runs.
 
     A finished run is repeated if its tuned learning rate or its custom code, data or image has changed. Other stale
     runs are kept unless `rerun_stale` is set or they would be pooled with new runs.
@@ -130,8 +134,9 @@ def find_missing_or_stale(
                 log.debug("%s is outdated: produced by %s", path, decision.cause)
                 stale.setdefault(decision, []).append(path)
 
-    for decision, paths in stale.items():
-        _warn_about_stale_runs(paths, decision)
+    if not quiet:
+        for decision, paths in stale.items():
+            _warn_about_stale_runs(paths, decision, runs[0], results)
     log_cpu_types(frozenset(checker.cpu_types))
     return [(run, run_dir) for run, run_dir in work if run_dir.path in pending]
 
@@ -161,6 +166,8 @@ class _Decision:
     rerun: bool
     cause: str = ""
     hint: str = ""
+    edits: str = ""
+    """The user's files that have changed, if they are the cause."""
 
 
 def _decide_group(group: WorkItems, checker: _StalenessChecker, rerun_stale: bool) -> Iterator[tuple[Path, _Decision]]:
@@ -176,10 +183,18 @@ def _decide_group(group: WorkItems, checker: _StalenessChecker, rerun_stale: boo
         yield run_dir.path, _Decision(rerun=True)
 
 
-def _warn_about_stale_runs(paths: Sequence[Path], decision: _Decision) -> None:
+def _warn_about_stale_runs(paths: Sequence[Path], decision: _Decision, example: RunSpec, results: Path) -> None:
+    root = results / example.experiment.partition("/")[0]
+    location = os.path.commonpath(paths)
+    runs = format_count(len(paths), "run")
+    if _is_trial(example):  # trials are planned in many batches, which must share one message
+        location = str(root)
+        runs = "tuning trials"
+    if decision.edits:
+        warn_once(f"{decision.edits} changed; repeating {runs}.", root.absolute())
+        return
     action = "repeating" if decision.rerun else "keeping"
-    count = f"{len(paths)} runs" if len(paths) > 1 else "1 run"
-    message = f"{os.path.commonpath(paths)}: {action} {count} produced by {decision.cause}"
+    message = f"{location}: {action} {runs} produced by {decision.cause}"
     if decision.hint:
         message += f"; {decision.hint}"
     warn_once(message)
@@ -190,7 +205,7 @@ class _StalenessChecker:
 
     def __init__(self, may_keep: KeepRule | None = None) -> None:
         self._may_keep = may_keep or (lambda label: True)
-        self._user_changes: dict[Path, str] = {}
+        self._user_changes: dict[Path, _Decision | None] = {}
         self._cache: dict[tuple[object, int], Provenance] = {}
         self.cpu_types: set[str] = set()
         """The CPU types of the runs that were kept although this machine has another, and this machine's."""
@@ -209,15 +224,15 @@ class _StalenessChecker:
             return False
         return not any(self._get_user_changes(run, run_dir, stored[run_dir.path]) for run, run_dir in group)
 
-    def _get_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
+    def _get_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> _Decision | None:
         if run_dir.path not in self._user_changes:
-            self._user_changes[run_dir.path] = self._describe_user_changes(run, run_dir, stored)
+            self._user_changes[run_dir.path] = self._decide_by_user_changes(run, run_dir, stored)
         return self._user_changes[run_dir.path]
 
     def decide(self, run: RunSpec, run_dir: RunDir, stored: Provenance, rerun_stale: bool, can_pool: bool) -> _Decision:
         """Decide whether to repeat a finished run. `can_pool` is whether its group could be kept as it is."""
-        if cause := self._get_user_changes(run, run_dir, stored):
-            return _Decision(rerun=True, cause=cause)
+        if decision := self._get_user_changes(run, run_dir, stored):
+            return decision
 
         if cause := self._describe_upgrades(run, run_dir, stored):
             if rerun_stale:
@@ -246,20 +261,21 @@ class _StalenessChecker:
         self.cpu_types |= {old, new}
         return _Decision(rerun=False)
 
-    def _describe_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
-        """Describe what changed in the tuned settings, the user's files or their interpretation; empty if nothing."""
+    def _decide_by_user_changes(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> _Decision | None:
+        """Repeat a run if the user's files, their interpretation or the tuned settings changed; otherwise None."""
         from testbed.engines.inputs import collect_user_inputs, describe_misread_outputs
 
-        if lr_changes := run_dir.spec.find_conflicts(run):
-            return f"an earlier choice of learning rates ({summarise_changes(lr_changes)})"
         if run_dir.spec.has_other_exports(run):
-            return "an earlier version of the files that the Mininet script exports"
+            return _Decision(rerun=True, cause="an earlier version of the files that the Mininet script exports")
         if misreading := describe_misread_outputs(run, read_json(run_dir.path / "env.json")):
-            return misreading  # its correction may also change the data's digest
+            return _Decision(rerun=True, cause=misreading)  # its correction may also change the data's digest
         current = self._get(collect_user_inputs, _strip_settings(run))
         if edits := run_dir.find_edits(run, stored, current):
-            return f"an earlier version of {summarise_changes(edits)}"
-        return ""
+            names = summarise_changes(edits)
+            return _Decision(rerun=True, cause=f"an earlier version of {names}", edits=names)
+        if lr_changes := run_dir.spec.find_conflicts(run):  # last, since an edit also changes what tuning chooses
+            return _Decision(rerun=True, cause=f"an earlier choice of learning rates ({summarise_changes(lr_changes)})")
+        return None
 
     def _describe_upgrades(self, run: RunSpec, run_dir: RunDir, stored: Provenance) -> str:
         """Describe what changed in the testbed or the libraries, or the files that are gone; empty if nothing."""
@@ -371,6 +387,6 @@ def _get_group_key(run: RunSpec) -> tuple[str, str]:
 
 
 @cache
-def warn_once(text: str) -> None:
-    """Log a warning only once, although the plan is recomputed after each batch."""
+def warn_once(text: str, experiment: Path | None = None) -> None:
+    """Log a warning only once (for each `experiment`, if given), although the plan is recomputed after each batch."""
     log.warning(text)

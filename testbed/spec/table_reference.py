@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict, dataclass, field
+from pathlib import PurePosixPath
 from urllib.parse import parse_qsl, quote, unquote, urlencode
 
 TABLE_SUFFIXES = (".csv", ".csv.gz", ".tsv", ".tsv.gz", ".parquet", ".pq")
@@ -34,11 +35,32 @@ class TableReference:
     missing_values: list[str] = field(default_factory=list)
     """Cells that stand for a missing value, besides the usual ones."""
 
-    def __str__(self) -> str:
+    def _format_options(self) -> dict[str, str]:
         defaults = asdict(TableReference(self.path, self.labels))
-        options = {key: json.dumps(value) for key, value in asdict(self).items() if value != defaults[key]}
+        return {key: json.dumps(value) for key, value in asdict(self).items() if value != defaults[key]}
+
+    def format_mapping(self) -> str:
+        """Format the reference as an experiment file has it, such as "{files: a.csv, label: crop}"."""
+        keys = {"files": self.path, "label": ", ".join(self.labels), **self._format_options()}
+        return "{" + ", ".join(f"{key}: {value}" for key, value in keys.items()) + "}"
+
+    def __str__(self) -> str:
+        options = self._format_options()
         labels = ",".join(quote(label, safe="") for label in self.labels)
         return f"{self.path}:{labels}" + (f"?{urlencode(options)}" if options else "")
+
+    def list_files(self) -> list[str]:
+        """Name the files or patterns that hold the data, such as "data/*.csv", without the directories above them."""
+        parts = PurePosixPath(self.path).parts
+        start = len(parts) - 1
+        for index, part in enumerate(parts):
+            if "*" in part:  # a pattern says little without its directory
+                start = max(0, index - 1)
+                break
+        files = list(self.sites.values()) or [str(PurePosixPath(*parts[start:]))]
+        if isinstance(self.test, str):
+            files.append(self.test)
+        return files
 
     @classmethod
     def parse(cls, name: str) -> TableReference:
@@ -52,3 +74,11 @@ class TableReference:
 def is_table(name: str) -> bool:
     """Return whether a dataset name refers to CSV or Parquet files."""
     return name.rpartition(":")[0].lower().endswith(TABLE_SUFFIXES)
+
+
+def strip_options(name: str) -> str:
+    """Return a dataset name for people: a table has only its files and its label, and other names are unchanged."""
+    if not is_table(name):
+        return name
+    path, _, rest = name.rpartition(":")
+    return f"{path}:{unquote(rest.partition('?')[0])}"

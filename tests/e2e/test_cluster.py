@@ -192,4 +192,4 @@ def test_workers_receive_every_kind_of_dependency(cluster: DaskCluster, tmp_path
     assert "already done" in result.stdout + result.stderr
     (root / "v2/algorithm/settings.json").write_text("1")
     result = run_without_report(root, *arguments, "--dry-run", PYTHONPATH=search_path)
-    assert "repeating 1 run produced by an earlier version of the algorithm input settings.json" in result.stderr
+    assert "the algorithm input settings.json changed; repeating 1 run." in result.stderr

@@ -11,10 +11,11 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
 from testbed.analysis.figures.comparison import save_figure
-from testbed.analysis.figures.drawing.fonts import escape_text
+from testbed.analysis.figures.drawing.fonts import elide, escape_text, measure_text
 from testbed.analysis.figures.drawing.inline import InlineFigure
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, SLATE, style_axes
 from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS, average_similar_workers
+from testbed.analysis.measures.classes import name_classes, varies_by_seed
 from testbed.analysis.measures.label_skew import describe_skew
 from testbed.analysis.quantities import format_number
 from testbed.analysis.text.workload import describe_partition, strip_directory
@@ -26,6 +27,9 @@ FIGSIZE = (10.0, 5.2)
 """Figure size in inches."""
 WIDTH, HEIGHT = 0.9, 0.56
 """Panel size as a fraction of the figure size."""
+NAME_SIZE = 9.0
+MAX_NAME_WIDTH = 130.0
+"""Font size of a class's name, and the width at which it is elided, in points."""
 
 
 def save_class_distribution(results: Results, out_dir: Path) -> list[Path]:
@@ -53,10 +57,7 @@ def plot_class_distribution(results: Results) -> Figure | None:
     partition = describe_partition(run.workload.partition, run.workload.partition_by)
     title = f"Data partition: {strip_directory(run.workload.data)}, {partition}"
     figure.text(0.015, 0.97, title, fontsize=11.5, fontweight="bold", color=BLACK, va="top")
-    is_fixed = run.workload.partition == "natural" and len(
-        results.classes[["node", "label", "samples"]].drop_duplicates()
-    ) == len(rows)
-    suffix = "; the partition varies by seed" if results.done["seed"].nunique() > 1 and not is_fixed else ""
+    suffix = "; the partition varies by seed" if varies_by_seed(results) else ""
     text = f"{results.experiment}, seed {seed}{suffix}."
     skew, num_workers = describe_skew(counts, run.workload.partition), counts.shape[1]
     if num_workers > MAX_LABELS:
@@ -64,9 +65,14 @@ def plot_class_distribution(results: Results) -> Figure | None:
     if len(counts) > 1:
         text += f" Bubble area is proportional to the sample count (maximum {format_number(counts.to_numpy().max())})."
         text += f"\n{skew}"
-        bubble_axes = figure.add_axes((0.075, 0.12, WIDTH, HEIGHT))
+        names = name_classes(results, label, seed, counts.index)
+        counts.index = pd.Index([elide(name, NAME_SIZE, MAX_NAME_WIDTH) for name in names])
+        name_width = max(measure_text(name, NAME_SIZE) for name in counts.index) / 72 / FIGSIZE[0]
+        left = max(0.075, 0.045 + name_width)
+        width = WIDTH - (left - 0.075)
+        bubble_axes = figure.add_axes((left, 0.12, width, HEIGHT))
         _draw_bubbles(bubble_axes, counts)
-        _draw_totals(figure.add_axes((0.075, 0.71, WIDTH, 0.11), sharex=bubble_axes), counts)
+        _draw_totals(figure.add_axes((left, 0.71, width, 0.11), sharex=bubble_axes), counts)
     else:
         bar_axes = figure.add_axes((0.075, 0.12, WIDTH, 0.7))
         _draw_totals(bar_axes, counts)
@@ -81,7 +87,7 @@ def plot_class_distribution(results: Results) -> Figure | None:
 def _draw_bubbles(axes: Axes, counts: pd.DataFrame) -> None:
     """Draw a bubble per worker and class, scaled so that the largest fills its cell."""
     num_classes, num_workers = counts.shape
-    cell = 72 * min(FIGSIZE[0] * WIDTH / num_workers, FIGSIZE[1] * HEIGHT / num_classes)  # points
+    cell = 72 * min(FIGSIZE[0] * axes.get_position().width / num_workers, FIGSIZE[1] * HEIGHT / num_classes)  # points
     values = counts.to_numpy(dtype=float)
     row, column = np.nonzero(values)
     areas = (0.95 * cell) ** 2 * values[row, column] / values.max()

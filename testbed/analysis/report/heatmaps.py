@@ -11,6 +11,7 @@ import plotly.graph_objects as go
 
 from testbed.analysis.figures.drawing.link_rates import format_port_rates, get_leaf_labels
 from testbed.analysis.figures.drawing.worker_groups import MAX_WORKERS, average_similar_workers
+from testbed.analysis.measures.classes import name_classes, varies_by_seed
 from testbed.analysis.measures.label_skew import describe_skew
 from testbed.analysis.measures.network_bytes import get_network_messages
 from testbed.analysis.report.plotly_helpers import MAX_ROWS, Chart, build_figure, escape
@@ -89,9 +90,14 @@ def plot_class_counts(results: Results) -> Chart | None:
         skew += f" Columns are means over groups of the {count:,} workers, sorted by their most frequent class."
     if len(table) > MAX_ROWS:
         table = table.loc[table.sum(axis=1).nlargest(MAX_ROWS).index].sort_index()
-    table.index = pd.Index([f"class {name}" if len(table) > 1 else "samples" for name in table.index])
-    figure = plot_heatmap(table, "%{x}, %{y}: %{z:,}<extra></extra>", "samples")
-    note = " Other seeds partition differently." if results.done["seed"].nunique() > 1 else ""
+    names = ["samples"]
+    if len(table) > 1:
+        names = [
+            f"class {name}" if name.isdigit() else name for name in name_classes(results, label, seed, table.index)
+        ]
+    table.index = pd.Index(names)
+    figure = plot_heatmap(table, "%{x}, %{y}: %{z:,}<extra></extra>", "samples", yaxis={"type": "category"})
+    note = " Other seeds partition differently." if varies_by_seed(results) else ""
     return Chart("classes", "Training data per worker", figure, f"Samples per class, seed {seed}.{note} {skew}")
 
 

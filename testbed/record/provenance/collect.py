@@ -32,6 +32,7 @@ from testbed.record.revisions import CORE, find_algorithm_component, get_revisio
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.spec.table_reference import strip_options
 from testbed.spec.user_files import DATA, build_manifest
 from testbed.usercode.ast_digest import hash_code
 from testbed.usercode.manifest import Manifest
@@ -102,9 +103,14 @@ def _hash_built_in_sources(manifest: Manifest) -> Provenance:
     return {file.name: file.digest for file in manifest.files if find_component(file)}
 
 
+def get_data_key(data: str) -> str:
+    """Return the provenance key of a custom dataset."""
+    return f"data:{Path(data).name}"
+
+
 def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
     """Return the available provenance entries for a run's custom dataset and container image."""
-    digests = {f"data:{Path(run.workload.data).name}": environment.get("data")}
+    digests = {get_data_key(run.workload.data): environment.get("data")}
     digests[f"validation split:{Path(run.workload.data).name}"] = environment.get("validation_data")
     digests[f"data objects:{Path(run.workload.data).name}"] = environment.get("object_data")
     if run.container is not None:
@@ -179,7 +185,7 @@ def diff_provenance(old: Provenance, new: Provenance) -> list[str]:
 def format_key(key: str) -> str:
     """Return the name of a provenance key in messages."""
     kind, colon, name = key.partition(":")
-    return f"the {kind} {name}" if colon else _LABELS.get(key, key)
+    return f"the {kind} {strip_options(name)}" if colon else _LABELS.get(key, key)
 
 
 def _format_change(key: str, old: str, new: str) -> str:

@@ -11,11 +11,13 @@ from pathlib import Path
 from typing import Any
 
 from testbed.atomic_write import write_atomically
+from testbed.listing import join_truncated
 from testbed.paths import ALGORITHMS
 from testbed.record.json_file import read_json
-from testbed.record.provenance.collect import Provenance, diff_provenance, format_key
+from testbed.record.provenance.collect import Provenance, diff_provenance, find_changed_keys, format_key, get_data_key
 from testbed.record.provenance.opened_files import MORE_INPUTS_FILE, OUTPUTS_KEY, RECORDED_KEY
 from testbed.spec.run import RunSpec
+from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.user_files import PROGRAM, list_role_dirs
 from testbed.usercode.file_kinds import UserFileFilter, is_saved_model
 from testbed.usercode.file_references import get_file_stamp
@@ -35,6 +37,7 @@ class StoredFiles:
 
     def __init__(self, environment: Mapping[str, Any], run: RunSpec, program_dir: str = "") -> None:
         self._directories = list_role_dirs(run)
+        self._data = run.workload.data
         self._original_program_dir = program_dir or run.algorithm.folder
         self._entries = _select_entries(environment.get("manifest"))
         self.is_recorded = bool(environment.get(RECORDED_KEY))
@@ -55,7 +58,13 @@ class StoredFiles:
             current: Digests of the code and data that the spec now names.
             more_inputs: Content of the run's `MORE_INPUTS_FILE`.
         """
-        edits = diff_provenance(stored, {**self.hash_files(), **self.drop_guesses(current)})
+        present = {**self.hash_files(), **self.drop_guesses(current)}
+        edits = []
+        data_key = get_data_key(self._data)
+        if is_table(self._data) and data_key in find_changed_keys(stored, present):
+            edits.append(_name_table(self._data))  # the key names neither the directory nor the other files
+            del present[data_key]
+        edits += diff_provenance(stored, present)
         entries = _select_entries(more_inputs)
         digests = {key: str(entry.get("digest")) for key, entry in entries.items()}
         return edits + diff_provenance(digests, self._hash_entries(entries))
@@ -99,6 +108,14 @@ class StoredFiles:
                 exists = os.path.exists
         moved_path = os.path.normpath(os.path.join(self._directories[role], relative_path))
         return next(filter(exists, (moved_path, entry["path"])), None)
+
+
+def _name_table(data: str) -> str:
+    """Name the files of a table. They share one digest, which does not tell which of them has changed."""
+    files = TableReference.parse(data).list_files()
+    if len(files) == 1:
+        return files[0]
+    return f"the data ({join_truncated(files)})"
 
 
 def _select_entries(manifest: object) -> dict[str, dict[str, Any]]:

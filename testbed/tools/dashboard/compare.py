@@ -16,7 +16,7 @@ from testbed.analysis.report.curves import AXES, find_log_start
 from testbed.analysis.text.failures import format_short_stalls
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.outcomes import format_outcome, format_score_range, format_time_range
-from testbed.analysis.text.workload import describe_model_size
+from testbed.analysis.text.workload import describe_model_size, strip_directory
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.provenance.collect import diff_provenance
 from testbed.record.provenance.experiment_file import describe_edited_file
@@ -58,6 +58,8 @@ class Experiment:
     """File name of the report; empty if there is none yet."""
     names: Mapping[str, str] = field(default_factory=dict)
     """Display name of each algorithm label."""
+    partial_note: str = ""
+    """The sentence with which the report is marked as partial, if it is."""
 
     def list_edits(self) -> list[str]:
         """Return a warning for each algorithm whose user code has been edited since it ran."""
@@ -139,7 +141,9 @@ def describe_workload(spec: RunSpec) -> str:
     """Describe the model and dataset of a run. Both are unknown for external programs."""
     if spec.workload.parameters:
         return describe_model_size(spec.workload)
-    return "custom programs" if spec.algorithm.programs else f"{spec.workload.model} on {spec.workload.data}"
+    if spec.algorithm.programs:
+        return "custom programs"
+    return f"{strip_directory(spec.workload.model)} on {strip_directory(spec.workload.data)}"
 
 
 def format_headings(experiment: Experiment) -> tuple[str, ...]:

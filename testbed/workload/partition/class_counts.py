@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 
 from testbed.spec.run import Partition, RunSpec
-from testbed.spec.table_reference import is_table
+from testbed.spec.table_reference import is_table, strip_options
 from testbed.spec.user_code import is_user_code
 from testbed.usercode.errors import UserCodeError
 from testbed.workload.datasets.base import DatasetInfo, Encoding, Modality, get_class_labels
@@ -39,6 +39,7 @@ def check_partition(
         info = get_partition_info(data, partition)
     except UserCodeError as failure:
         return str(failure)
+    data = strip_options(data)  # only messages use it from here on
     if validation and not (info := subtract_validation(info, partition, validation)).num_samples:
         return f"{data} has too few samples per class or group for a validation split; use more data."
     if num_parts > info.num_samples:
@@ -64,7 +65,7 @@ def check_partition(
 def check_metric(data: str, metric: str) -> str:
     """Return an error message if a metric is undefined on a dataset, otherwise an empty string."""
     if metric != "loss" and not (info := get_dataset_info(data)).num_classes:
-        error = f"{data} has no classes, so {metric} is undefined{_format_label_hint(data, info)}"
+        error = f"{strip_options(data)} has no classes, so {metric} is undefined{_format_label_hint(data, info)}"
         return f"{error}; use a loss target such as {{loss: 0.01}}."
     return ""
 

@@ -95,7 +95,7 @@ def test_reruns_only_changed_algorithm(project: Path) -> None:
     assert warning in print_comparison(project, "x.yaml").stdout.splitlines()
     before = [get_mtime(project, label) for label in ("mine", "ssgd")]
     result = run_without_report(project, "x.yaml")
-    line = "results/x/mine/seed=1: repeating 1 run produced by an earlier version of steps.py\n"
+    line = "steps.py changed; repeating 1 run.\n"
     assert (result.returncode, result.stderr) == (0, line) and warning not in result.stdout
     assert [get_mtime(project, label) == time for label, time in zip(("mine", "ssgd"), before, strict=True)] == [
         False,
