@@ -28,6 +28,19 @@ MARKER_MARGIN = 0.03
 """Minimum distance of a marker from the frame, as a fraction of the axes height."""
 MAX_HELD = 5
 """Number of algorithms whose held models a sentence lists."""
+PHRASES = {
+    r"\S+( \w?bit/s\S+)? \w?bit/s": r"a bandwidth of \g<0>",
+    r"RTT( to the server)? (\d.*)": r"a round-trip time\1 of \2",
+    r"loss (\d\S*%)": r"a packet loss of \1",
+    r"(batch size|learning rate|momentum|weight decay) (\d.*)": r"a \1 of \2",
+    r"modelled compute (\S+ ms)/step(.*)": r"a modelled time of \1 per step\2",
+    r"slowdown (\S+)x": r"a slowdown factor of \1",
+    r"stragglers (\S+)x": r"stragglers that are \1 times slower",
+    r"cubic": "Cubic congestion control",
+    r"bbr": "BBR congestion control",
+    r"reno": "Reno congestion control",
+}
+"""Patterns of the short descriptions of settings, and their form in a sentence."""
 
 
 def save_energy_figure(results: Results, out_dir: Path, summary: Summary | None = None) -> list[Path]:

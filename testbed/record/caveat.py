@@ -18,6 +18,8 @@ PROBLEMS: tuple[Severity, ...] = ("error", "warning")
 """The severities that every output displays."""
 NOTE_PREFIX = "caveat:"
 """Prefix of a note's name, which continues with the severity, text and action as a JSON array."""
+PARTIAL = "partial"
+"""Kind of the note that a comparison covers only a part of its experiment."""
 FILE = "caveats.json"
 """The file in an experiment directory that stores the findings of the checks of its settings."""
 
@@ -38,6 +40,11 @@ def select_caveats(
 def select_caption_notes(caveats: Iterable[Caveat]) -> list[Caveat]:
     """Return the notes that belong in a figure's caption."""
     return [note for note in select_caveats(caveats, ["note"]) if get_kind(note.kind).is_captioned]
+
+
+def format_partial_note(caveats: Iterable[Caveat]) -> str:
+    """Return the sentence that marks a comparison as partial and says how to restore the whole, or else ""."""
+    return next((f"{caveat}." for caveat in caveats if caveat.kind == PARTIAL), "")
 
 
 def is_repeated(caveat: Caveat, others: Iterable[Caveat]) -> bool:

@@ -70,7 +70,8 @@ KINDS = {
     "algorithm": CaveatKind(Consequence.MINOR, asks_for_action=True, is_countable=True, affects_training=True),
     "cpu": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, is_captioned=False),
     "saved": CaveatKind(Consequence.MINOR),
-    "selection": CaveatKind(Consequence.MINOR, Merge.RECOMPUTED, is_result=True, is_captioned=False),
+    "selection": CaveatKind(Consequence.MINOR, Merge.RECOMPUTED, is_captioned=False),
+    "partial": CaveatKind(Consequence.MINOR, Merge.RECOMPUTED, is_result=True, is_captioned=False),
     # Incidents
     "stall": _INCIDENT,
     "divergence": _INCIDENT,

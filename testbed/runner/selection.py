@@ -7,6 +7,7 @@ selection. No run leaves the disk.
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Collection
 from contextlib import suppress
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from testbed.errors import UserError, skip_if_read_only
+from testbed.listing import format_count
 from testbed.record.annotations.selection import (
     FileSelection,
     Selection,
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep, SweepConfig
     from testbed.spec.run import RunSpec
 
+log = logging.getLogger(__name__)
 Keys: TypeAlias = set[tuple[str, int]]
 """The label and seed of some runs in one directory."""
 
@@ -56,6 +59,20 @@ def find_accumulated(sweep: Sweep, results: Path) -> dict[Path, Keys]:
     if not sweep.is_whole_file or not _is_recorded(results / sweep.name) or find_edits(sweep, results):
         return {}
     return _find_other_runs(sweep, results)
+
+
+def count_other_runs(sweep: Sweep, results: Path) -> int:
+    """Count the finished runs that are selected besides a command's own, or return 0 if they cannot all be compared."""
+    configs = _locate_configs(sweep, results)
+    count = 0
+    for path, keys in _find_other_runs(sweep, results).items():
+        finished = {key for key in keys if _get_run_dir(path, *key).done}
+        if finished and path in configs:
+            changes = compare_runs(configs[path].experiment, results)
+            if any(changes.get(_get_run_dir(path, *key).path) for key in finished):
+                return 0
+        count += len(finished)
+    return count
 
 
 def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Collection[RunSpec] = ()) -> None:
@@ -88,8 +105,11 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
     if sweep.source:
         others = _drop_outdated(others, pending, results)
     with skip_if_read_only():
+        num_deselected = 0
         for path in directories:
             selection = _build_selection(path, configs.get(path), others.get(path, set()), sweep.is_whole_file)
+            deselected = selection.omitted_runs - read_selection(path).omitted_runs
+            num_deselected += sum(_get_run_dir(path, *key).done for key in deselected)
             write_selection(path, selection)
         selection = read_selection(root)
         sections = selection.sections or {}
@@ -97,6 +117,9 @@ def record_selection(sweep: Sweep, results: Path, is_edited: bool, pending: Coll
             sections = salt_sections(root, sweep.source)
             files[locate_source(root, sweep.source)] = FileSelection(sections, tuple(sorted(own_runs)))
         write_selection(root, replace(selection, sections=sections, files=files))
+        if num_deselected:
+            runs = format_count(num_deselected, "stored run")
+            log.info("The comparison now omits %s; testbed.load(%r, all_runs=True) compares all.", runs, str(root))
 
 
 def _read_files(sweep: Sweep, results: Path) -> tuple[FileSelection | None, dict[str, FileSelection]]:

@@ -38,7 +38,7 @@ def test_sizes_and_times_follow_payload_model(kernel: Path, tmp_path: Path) -> N
     assert set(results.messages["bytes"]) == {8000 / 2 + 64}
     seconds = (results.spans["end"] - results.spans["start"]).groupby(results.spans["phase"]).median()
     assert seconds[["compress", "aggregate"]].tolist() == pytest.approx([0.05, 0.004], abs=2e-4)
-    assert "low_rank 80 MB/s and aggregation 1 MB/s" in format_setup(results)
+    assert "low_rank at 80 MB/s and aggregation at 1 MB/s" in format_setup(results)
     assert "for compression (quantisation, top_k, dct) (see" in describe_zero_costs(results)[0]
     assert list_warnings(results) == []
 

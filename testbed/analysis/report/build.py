@@ -52,7 +52,7 @@ from testbed.analysis.text.scores import describe_scores, format_score_note, for
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.atomic_write import write_atomically
 from testbed.paths import get_cache_dir, restore_ownership
-from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.caveat import Caveat, format_partial_note, select_caveats
 from testbed.record.results import Results
 
 MAX_EXPLAINED = 100
@@ -298,6 +298,7 @@ def _build_provenance(
     settings = guard.call("the list of settings", list_settings, comparison) or {}
     return {
         "problems": select_caveats(list(dict.fromkeys([*caveats, *guard.caveats]))),
+        "partial_note": format_partial_note(caveats),
         "notes": list(map(str, select_caveats(caveats, ["note"]))),
         "setup_line": format_setup_line(configs or [results]),
         "settings": settings,

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import textwrap
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
@@ -25,17 +23,27 @@ from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.file_names import name_dataset, name_model, strip_paths
 from testbed.analysis.text.formatting import add_remarks, capitalise
+from testbed.analysis.text.merging import NUMBERS, merge_descriptions, merge_phrases
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import (
     describe_model_size,
-    describe_optimiser,
     describe_partition,
     describe_training,
+    list_optimiser_phrases,
+    name_validation_data,
     strip_directory,
 )
-from testbed.listing import format_count, join_truncated
+from testbed.listing import format_count, join_names, join_truncated
+from testbed.network.model import Network
 from testbed.network.scaling import scale_event, scale_network
-from testbed.record.caveat import Caveat, is_repeated, select_caption_notes, select_caveats
+from testbed.record.caveat import (
+    PARTIAL,
+    Caveat,
+    format_partial_note,
+    is_repeated,
+    select_caption_notes,
+    select_caveats,
+)
 from testbed.record.json_file import read_json
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
@@ -56,9 +64,6 @@ MAX_WHOLE_CHARS = 160
 """Length above which a footnote quotes only the first sentence of a warning."""
 MAX_WARNINGS = 12
 """Maximum number of errors and warnings in the paragraph on the setup, or in the dashboard."""
-_NUMBERS = re.compile(r"(?<![\w.-])(\d+(?:,\d{3})*(?:\.\d+)?(?:e-\d+)?(?:\N{EN DASH}\d+(?:\.\d+)?)?)")
-"""A number or a range that is not part of a name."""
-_Describer: TypeAlias = Callable[[Workload, Mapping[str, float], bool], str]
 
 
 def format_seeds(seeds: Iterable[int]) -> str:
@@ -171,7 +176,7 @@ def _describe_runs(comparisons: Sequence[Comparison]) -> _Setup:
     networks = [merge_descriptions(name_network(run.network) for run in runs), *list_network_settings(configs, ignored)]
     return _Setup(
         network=", ".join(networks),
-        workload=f"{_describe_workloads(configs, describe_training)}, {describe_seeds(*comparisons)}",
+        workload=f"{_describe_workloads(configs)}, {describe_seeds(*comparisons)}",
         engine=f"{engine} ({tcp}), {compute}",
         tuning=merge_descriptions(map(describe_tuning, configs)),
         rules=list_rules(configs),
@@ -183,15 +188,20 @@ def get_first_run(results: Results) -> RunSpec:
     return next(iter(results.specs.values()))
 
 
-def list_network_settings(configs: Sequence[Results], ignored: Collection[str]) -> list[str]:
-    """Describe the links, limits, events and failures of one or more configurations, except what is `ignored`."""
-    runs = list(map(get_first_run, configs))
-    # Dividing by the scale restores the configured bandwidths.
+def list_unscaled_networks(runs: Iterable[RunSpec]) -> list[Network]:
+    """Return the distinct networks of some runs, with the bandwidths that were configured."""
     networks = []
     for network, scale in dict.fromkeys((run.network, run.workload.scale) for run in runs):
         if scale != 1:
             network = scale_network(network, 1 / scale)
         networks.append(network)
+    return networks
+
+
+def list_network_settings(configs: Sequence[Results], ignored: Collection[str]) -> list[str]:
+    """Describe the links, limits, events and failures of one or more configurations, except what is `ignored`."""
+    runs = list(map(get_first_run, configs))
+    networks = list_unscaled_networks(runs)
     changes = []
     for run in runs:
         events = [scale_event(event, 1 / run.workload.scale) for event in run.events]
@@ -208,20 +218,45 @@ def list_network_settings(configs: Sequence[Results], ignored: Collection[str]) 
 
 def describe_optimisers(configs: Sequence[Results]) -> str:
     """Describe the batch size and the optimiser settings of one or more configurations."""
-    return _describe_workloads(configs, describe_optimiser)
+    variants = []
+    for training in _list_trainings(configs):
+        phrases = list_optimiser_phrases(training.workload, training.rates)
+        if training.has_several_momenta:
+            phrases.append("a momentum that depends on the algorithm")
+        if training.workload.validation:
+            phrases.append(f"evaluation on {name_validation_data(training.workload, training.has_loader_split)}")
+        variants.append(phrases)
+    return join_names(merge_phrases(variants) or ["external programs"])
 
 
-def _describe_workloads(configs: Sequence[Results], describe: _Describer) -> str:
+def _describe_workloads(configs: Sequence[Results]) -> str:
+    texts = []
+    for training in _list_trainings(configs):
+        text = describe_training(training.workload, training.rates, training.has_loader_split)
+        if training.has_several_momenta:
+            text += ", momentum by algorithm"
+        texts.append(text)
+    return merge_descriptions(texts) or "external programs"
+
+
+class _Training(NamedTuple):
+    workload: Workload
+    rates: Mapping[str, float]
+    has_loader_split: bool
+    has_several_momenta: bool
+
+
+def _list_trainings(configs: Sequence[Results]) -> list[_Training]:
     rates = list(map(_get_learning_rates, configs))
     variants = [rates[0]]
     if any(by_name != rates[0] for by_name in rates):  # give only their range
         values = [rate for by_name in rates for rate in by_name.values()]
         variants = [{"": min(values)}, {"": max(values)}]
-    texts = []
+    trainings = []
     for results, by_name in zip(configs, rates, strict=True):
         if by_name:  # unknown for programs
-            texts += [_describe_training(results, variant, describe) for variant in variants]
-    return merge_descriptions(texts) or "external programs"
+            trainings += [_read_training(results, variant) for variant in variants]
+    return trainings
 
 
 def _get_learning_rates(results: Results) -> dict[str, float]:
@@ -229,15 +264,15 @@ def _get_learning_rates(results: Results) -> dict[str, float]:
     return {names[label]: run.workload.lr for (label, _), run in results.specs.items() if not run.algorithm.programs}
 
 
-def _describe_training(results: Results, rates: dict[str, float], describe: _Describer) -> str:
+def _read_training(results: Results, rates: dict[str, float]) -> _Training:
     workload = next(iter(results.specs.values())).workload
     momenta = {run.workload.momentum for run in results.specs.values() if not run.algorithm.programs}
     has_split = bool(workload.validation) and any(
         read_json(Path(path) / "env.json").get("validation_data") for path in results.done["path"]
     )
     if len(momenta) > 1:
-        return f"{describe(replace(workload, momentum=0.0), rates, has_split)}, momentum by algorithm"
-    return describe(workload, rates, has_split)
+        workload = replace(workload, momentum=0.0)
+    return _Training(workload, rates, has_split, has_several_momenta=len(momenta) > 1)
 
 
 def list_rules(configs: Sequence[Results]) -> list[str]:
@@ -263,39 +298,6 @@ def _list_rules(results: Results) -> list[str]:
     if run.max_samples:
         rules["samples"] = f"runs end after {run.horizon.format_samples()}"
     return list(rules.values())
-
-
-def merge_descriptions(descriptions: Iterable[str]) -> str:
-    """Merge comma-separated descriptions: "mlp, batch 16" and "mlp, batch 64" become "mlp, batch 16-64"."""
-    texts = list(dict.fromkeys(descriptions))
-    if len(texts) < 2:
-        return "".join(texts)
-    groups: dict[tuple[int, tuple[str, ...]], list[list[str]]] = {}
-    for text in texts:
-        repeats: Counter[tuple[str, ...]] = Counter()
-        for part in filter(None, re.split(r", (?![^(]*\))", text)):  # not within parentheses
-            pieces = _NUMBERS.split(part)
-            words = tuple(pieces[::2])
-            repeats[words] += 1
-            groups.setdefault((repeats[words], words), []).append(pieces[1::2])
-    common: list[str] = []
-    others: list[str] = []
-    for (_, words), variants in groups.items():
-        numbers = [_merge_numbers(column) for column in zip(*variants, strict=True)]
-        merged = "".join(word + number for word, number in zip(words, [*numbers, ""], strict=True))
-        if len(variants) == len(texts):
-            common.append(merged)
-        else:
-            others.append(merged)
-    if others:
-        common.append(f"in some configurations {' or '.join(others)}")
-    return ", ".join(common)
-
-
-def _merge_numbers(numbers: Iterable[str]) -> str:
-    ends = {end for number in numbers for end in number.split("\N{EN DASH}")}
-    ordered = sorted(ends, key=lambda end: float(end.replace(",", "")))
-    return "\N{EN DASH}".join(dict.fromkeys([ordered[0], ordered[-1]]))
 
 
 def describe_replica_scores(results: Results) -> str:
@@ -336,9 +338,10 @@ class SweepSetup(Comparison):
             for note in select_caption_notes(summary.caveats):
                 if is_repeated(note, sweep.caveats):
                     continue
-                key = note.kind, note.subject, _NUMBERS.sub("", note.text)
+                key = note.kind, note.subject, NUMBERS.sub("", note.text)
                 similar.setdefault(key, []).append(note)
         caveats = select_caveats(sweep.caveats)
+        caveats += [note for note in sweep.caveats if note.kind == PARTIAL]
         for notes in similar.values():
             caveats.append(replace(notes[0], text=merge_descriptions(note.text for note in notes)))
 
@@ -366,15 +369,18 @@ def format_paper_caption(results: Results | Comparison, finding: str, notes: Ite
     """Format a caption of up to three sentences, without file names or import paths. `format_setup` has the rest.
 
     Args:
-        results: Runs that the figure shows. The caption says if they have errors.
+        results: Runs that the figure shows. The caption says if they have errors. If they are only a part of
+            their experiment, a further sentence has the command that restores the whole.
         finding: The first sentence.
         notes: A sentence on what the figure shows, and then clauses that explain its symbols. Any may be empty.
     """
     clauses = [note.strip().rstrip(".") for note in notes if note.strip()]
-    if errors := select_caveats(Comparison.of(results).caveats, ["error"], headline=finding):
+    caveats = Comparison.of(results).caveats
+    if errors := select_caveats(caveats, ["error"], headline=finding):
         clauses.append(f"the runs have {format_count(len(errors), 'error')}, which the text describes")
     sentences = ["".join(clauses[:1]), "; ".join(clauses[1:])]
-    return strip_paths(join_sentences([finding, *map(capitalise, sentences)]))
+    caption = strip_paths(join_sentences([finding, *map(capitalise, sentences)]))
+    return join_sentences([caption, format_partial_note(caveats)])
 
 
 def join_sentences(sentences: Iterable[str]) -> str:

@@ -11,11 +11,16 @@ from testbed.spec.throughput import format_throughput
 
 def format_throughputs(compute: Compute) -> list[str]:
     """Return a phrase for each throughput that is set, such as "aggregation 5 GB/s"."""
+    return [f"{name} {format_throughput(rate)}" for name, rate in get_throughputs(compute).items()]
+
+
+def get_throughputs(compute: Compute) -> dict[str, float]:
+    """Return the throughputs that are set, by operation. Equal ones for all methods of compression count as one."""
     rates = asdict(compute.compression)
     if len(set(rates.values())) == 1:
         rates = {"compression": compute.compression.top_k}
     rates["aggregation"] = compute.aggregation
-    return [f"{name} {format_throughput(rate)}" for name, rate in rates.items() if rate]
+    return {name: rate for name, rate in rates.items() if rate}
 
 
 def describe_zero_costs(results: Results) -> list[str]:

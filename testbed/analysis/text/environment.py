@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from itertools import combinations
+from typing import NamedTuple
 
 from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS
@@ -21,6 +22,25 @@ from testbed.spec.sim_limits import BUFFER
 MAX_PAIRED_SITES = 100
 """Maximum number of sites between which all RTTs are computed."""
 RATE_UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
+SHORT_LIMITS = {
+    "connection": "{} per connection",
+    "host": "hosts process {}",
+    "message": "{} per message",
+    "mtu": "MTU {}",
+    "ecn": "{}",
+    "ecmp": "{}",
+}
+"""The short description of each value of `format_limits`."""
+
+
+class LinkRanges(NamedTuple):
+    """Ranges over the links of some networks, with their units. One that does not apply is empty."""
+
+    bandwidth: str
+    rtt: str
+    destination: str
+    """The words " to the server" if all round trips lead there."""
+    loss: str
 
 
 def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
@@ -66,10 +86,23 @@ def _format_name(network: Network) -> str:
 
 def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> list[str]:
     """Describe the ranges of bandwidth, RTT and packet loss over one or more networks; see `describe_network`."""
+    ranges = format_link_ranges(networks, ignored)
+    parts = []
+    if ranges.bandwidth:
+        parts.append(ranges.bandwidth)
+    if ranges.rtt:
+        parts.append(f"RTT{ranges.destination} {ranges.rtt}")
+    if ranges.loss:
+        parts.append(f"loss {ranges.loss}")
+    return parts
+
+
+def format_link_ranges(networks: Sequence[Network], ignored: Collection[str]) -> LinkRanges:
+    """Format the ranges of bandwidth, RTT and packet loss; see `describe_network`."""
     channels: list[Channel] = []
     access_links: list[Channel] = []
     rtts: list[float] = []
-    rtt_name = "RTT to the server"
+    destination = " to the server"
     for network in networks:
         lans = _list_limiting_lans(network)
         channels += _list_wan_channels(network) + lans
@@ -83,17 +116,18 @@ def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> 
         else:
             rtts += [2 * lan.delay for lan in lans]
         if not path_rtts or network.server is None:
-            rtt_name = "RTT"
+            destination = ""
 
-    parts = _format_bandwidths(channel.rate for channel in channels + access_links)
+    bandwidth = _format_bandwidths(channel.rate for channel in channels + access_links)
     if any(network.machines for network in networks):
-        parts = []
+        bandwidth = ""
+    rtt = ""
     if any(rtts):
-        parts.append(f"{rtt_name} {format_range(1e3 * rtt for rtt in rtts)} ms")
-    losses = [100 * channel.loss for channel in channels]
-    if any(losses) and LOSS not in ignored:
-        parts.append(f"loss {format_range(losses)}%")
-    return parts
+        rtt = f"{format_range(1e3 * value for value in rtts)} ms"
+    loss = ""
+    if any(channel.loss for channel in channels) and LOSS not in ignored:
+        loss = f"{format_range(100 * channel.loss for channel in channels)}%"
+    return LinkRanges(bandwidth, rtt, destination, loss)
 
 
 def _list_routed_links(network: Network) -> list[Link]:
@@ -122,26 +156,31 @@ def _list_limiting_lans(network: Network) -> list[Channel]:
 
 def describe_limits(network: Network, ignored: Collection[str] = ()) -> list[str]:
     """Describe the limits per connection and per host, the MTU, ECN and ECMP, if they are set and not `ignored`."""
-    parts = []
+    return [SHORT_LIMITS[key].format(value) for key, value in format_limits(network, ignored).items()]
+
+
+def format_limits(network: Network, ignored: Collection[str]) -> dict[str, str]:
+    """Format the value of each limit that is set and not `ignored`, by its key in `SHORT_LIMITS`."""
+    values = {}
     if network.has_connection_limits and "connection_bandwidth" not in ignored:
         channels = _list_wan_channels(network) + [site.lan for site in network.sites]
         limits = [channel.connection_bandwidth for channel in channels]
-        parts += [f"{text} per connection" for text in _format_bandwidths(limits)]
+        values["connection"] = _format_bandwidths(limits)
     hosts = [site.processing for site in network.sites if site.hosts]
-    parts += [f"hosts process {text}" for text in _format_bandwidths(host.throughput for host in hosts)]
+    values["host"] = _format_bandwidths(host.throughput for host in hosts)
     if costs := [1e3 * host.per_message for host in hosts if host.per_message]:
-        parts.append(f"{format_range(costs)} ms per message")
+        values["message"] = f"{format_range(costs)} ms"
     if network.framing != Channel() and "mtu" not in ignored:
-        parts.append(f"MTU {network.framing.mtu}")
+        values["mtu"] = str(network.framing.mtu)
     if network.has_ecn and "ecn" not in ignored:
         thresholds = [channel.ecn_threshold / 1e3 for channel in network.list_channels() if channel.ecn_threshold]
         if thresholds:
-            parts.append(f"ECN from {format_range(thresholds)} kB")
+            values["ecn"] = f"ECN from {format_range(thresholds)} kB"
         else:
-            parts.append("ECN")
+            values["ecn"] = "ECN"
     if network.ecmp and "ecmp" not in ignored:
-        parts.append("ECMP")
-    return parts
+        values["ecmp"] = "ECMP"
+    return {key: value for key, value in values.items() if value}
 
 
 def _compute_rtts(network: Network) -> list[float]:
@@ -158,13 +197,13 @@ def _compute_rtts(network: Network) -> list[float]:
     return [compute_rtt(network, a, b) for a, b in pairs if network.get_site(a) != network.get_site(b)]
 
 
-def _format_bandwidths(values: Iterable[float | None]) -> list[str]:
+def _format_bandwidths(values: Iterable[float | None]) -> str:
     """Format the range of the rates that are set, in the unit that suits the lowest."""
     rates = [rate for rate in values if rate is not None]
     if not rates:
-        return []
+        return ""
     size, unit = choose_rate_unit(min(rates))
-    return [f"{format_range(rate / size for rate in rates)} {unit}"]
+    return f"{format_range(rate / size for rate in rates)} {unit}"
 
 
 def choose_rate_unit(rate: float) -> tuple[float, str]:
@@ -201,14 +240,7 @@ def describe_compute(compute: Compute) -> str:
         text = "zero compute time"
     else:
         text = f"modelled compute {_format_number(1e3 * compute.step)} ms/step"
-    notes = []
-    if compute.flops and compute.step:
-        notes.append(f"{_format_number(1e3 * compute.step)} ms/step")
-    if compute.profile:
-        notes.append(compute.profile)
-    if compute.base:
-        notes.append(f"{_format_number(1e3 * compute.base)} ms for any batch size")
-    text = add_remarks(text, notes)
+    text = add_remarks(text, list_step_notes(compute))
     if any(factor != 1 for factor in compute.slowdown):
         text += f", slowdown {format_range(compute.slowdown)}x"
     if compute.jitter.kind != "none":
@@ -220,16 +252,33 @@ def describe_compute(compute: Compute) -> str:
     return ", ".join([text, *format_throughputs(compute)])
 
 
+def list_step_notes(compute: Compute) -> list[str]:
+    """Return the remarks that follow the speed of a worker, in parentheses."""
+    notes = []
+    if compute.flops and compute.step:
+        notes.append(f"{_format_number(1e3 * compute.step)} ms/step")
+    if compute.profile:
+        notes.append(compute.profile)
+    if compute.base:
+        notes.append(f"{_format_number(1e3 * compute.base)} ms for any batch size")
+    return notes
+
+
 def describe_tcp(tcp: Tcp) -> str:
     """Describe TCP settings, such as "cubic, slow start after idle, 4 streams"."""
-    parts = [tcp.congestion]
+    return ", ".join([tcp.congestion, *list_tcp_options(tcp)])
+
+
+def list_tcp_options(tcp: Tcp) -> list[str]:
+    """Describe the TCP settings other than the congestion control and the buffers."""
+    parts = []
     if tcp.slow_start_after_idle:
         parts.append("slow start after idle")
     else:
         parts.append("no slow start after idle")
     if tcp.streams > 1:
         parts.append(f"{tcp.streams} streams")
-    return ", ".join(parts)
+    return parts
 
 
 def format_buffers(run: RunSpec, ignored: Collection[str] = (BUFFER,)) -> str:

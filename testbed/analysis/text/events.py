@@ -20,12 +20,26 @@ def describe_events(events: Sequence[Event], traffic: Sequence[Traffic] = (), ig
 
     Packet loss is omitted if it is among the `ignored` settings.
     """
-    if LOSS in ignored:
-        events = [event for event in map(_strip_loss, events) if event]
+    events = select_events(events, ignored)
     parts = [_describe_event(event) for event in events[:MAX_EVENTS]]
     if num_omitted := len(events[MAX_EVENTS:]):
         parts.append(f"{num_omitted} more event{'s' if num_omitted > 1 else ''}")
     return "; ".join([*parts, *(["cross traffic"] if traffic else [])])
+
+
+def select_events(events: Sequence[Event], ignored: Collection[str]) -> list[Event]:
+    """Return the events as they took effect, given the settings that the simulator `ignored`."""
+    if LOSS in ignored:
+        return [event for event in map(_strip_loss, events) if event]
+    return list(events)
+
+
+def list_traced(event: Event) -> list[str]:
+    """Name the settings of a link that follow a trace."""
+    names = [name for name in event.series if name not in DIRECTIONS]
+    if event.steps or event.series.keys() & DIRECTIONS or not names:
+        names.insert(0, "bandwidth")
+    return names
 
 
 def _strip_loss(event: Event) -> Event | None:
@@ -43,24 +57,22 @@ def _strip_loss(event: Event) -> Event | None:
 
 def _describe_event(event: Event) -> str:
     params = event.numbers
-    links = _name_links(event)
+    links = name_links(event)
     if event.kind == "wandering":
-        return f"every {params['period']:g} s another link {_format_factors(params['least'], params['most'])} slower"
+        return f"every {params['period']:g} s another link {format_factors(params['least'], params['most'])} slower"
     if event.kind == "bursts":
         return f"bursts of {100 * params['loss']:g}% loss on {links}"
     if event.kind == "daily":
         return f"bandwidth down to 1/{params['slow']:g} once a day on {links}"
     if event.kind == "trace":
-        names = ["bandwidth"] if event.steps or event.series.keys() & DIRECTIONS else []
-        *others, last = names + [name for name in event.series if name not in DIRECTIONS] or ["bandwidth"]
-        return f"{', '.join(others)}{' and ' if others else ''}{last} from a trace on {links}"
+        return f"{join_names(list_traced(event))} from a trace on {links}"
     duration = f" for {params['lasts']:g} s" if "lasts" in params else ""
     return f"from {params['at']:g} s {links} {_describe_change(params)}{duration}"
 
 
 def name_event(event: Event) -> str:
     """Name an event, such as "the cut of paris-tokyo at 60 s"."""
-    links = _name_links(event)
+    links = name_links(event)
     if len(event.links) == 1:
         links = "\N{EN DASH}".join(event.links[0])
     elif common := set(event.links[0]).intersection(*event.links):
@@ -78,7 +90,8 @@ def name_flow(flow: Traffic) -> str:
     return f"the cross traffic from {flow.source} to {flow.target}"
 
 
-def _name_links(event: Event) -> str:
+def name_links(event: Event) -> str:
+    """Name the only link of an event, or count its links."""
     if len(event.links) == 1:
         return f"the link between {' and '.join(event.links[0])}"
     return f"{len(event.links)} links"
@@ -95,7 +108,8 @@ def _name_change(params: dict[str, float]) -> str:
     return f"change of {join_names(nouns or ['bandwidth'])} on"
 
 
-def _format_factors(low: float, high: float) -> str:
+def format_factors(low: float, high: float) -> str:
+    """Format a factor or a range of factors, such as "2-100x"."""
     return f"{low:g}x" if low == high else f"{low:g}\N{EN DASH}{high:g}x"
 
 

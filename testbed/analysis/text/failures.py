@@ -12,6 +12,7 @@ from testbed.api.datatypes import Severity
 from testbed.listing import format_count, join_names, join_truncated
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
+from testbed.spec.run import Churn, Failure
 
 MAX_NAMES = 6
 """Maximum number of nodes or algorithms named in a sentence."""
@@ -200,27 +201,51 @@ def _format_duration(seconds: float) -> str:
 
 def describe_failures(results: Results) -> str:
     """Describe the failure schedules for a caption: "w3 crashes at 2 s for 3 s", "14 outages scheduled"."""
-    schedules = {seed: run.failures for (_, seed), run in results.specs.items()}.values()
+    if churn := find_only_churn(results):
+        repair = f", MTTR {format_time(churn.mttr)}" if churn.mttr else ""
+        hosts = format_count(len(churn.hosts), "host")
+        return f"churn of {hosts} ({churn.kind}, MTTF {format_time(churn.mttf)}{repair})"
+    if outages := list_outages(results):
+        return ", ".join(outages)
+    if count := count_outages(results):
+        return f"{count} scheduled"
+    return ""
+
+
+def find_only_churn(results: Results) -> Churn | None:
+    """Return the process of random failures, if one such process causes all outages."""
     model = next((run.failure_model for run in results.specs.values() if run.failure_model), None)
     if model and len(model.churn) == 1 and not model.scheduled:
-        (churn,) = model.churn
-        repair = f", MTTR {format_time(churn.mttr)}" if churn.mttr else ""
-        return (
-            f"churn of {format_count(len(churn.hosts), 'host')} ({churn.kind}, MTTF {format_time(churn.mttf)}{repair})"
-        )
-    if not any(schedules):
+        return model.churn[0]
+    return None
+
+
+def _list_schedules(results: Results) -> list[tuple[Failure, ...]]:
+    by_seed = {seed: run.failures for (_, seed), run in results.specs.items()}
+    return list(dict.fromkeys(by_seed.values()))
+
+
+def count_outages(results: Results) -> str:
+    """Format the number of outages per run, such as "3-14 outages"; "" if there are none."""
+    counts = [len(schedule) for schedule in _list_schedules(results)]
+    if not any(counts):
         return ""
-    if len(set(schedules)) > 1 or len(failures := next(iter(schedules))) > 2:
-        low, high = (pick(map(len, schedules)) for pick in (min, max))
-        count = format_count(high, "outage")
-        if low < high:
-            count = f"{low}\N{EN DASH}{count}"
-        return f"{count} scheduled"
+    text = format_count(max(counts), "outage")
+    if min(counts) < max(counts):
+        return f"{min(counts)}\N{EN DASH}{text}"
+    return text
+
+
+def list_outages(results: Results) -> list[str]:
+    """Describe each outage, such as "w3 crashes at 2 s", if all seeds have the same one or two."""
+    schedules = _list_schedules(results)
+    if len(schedules) != 1 or len(schedules[0]) > 2:
+        return []
     parts = []
-    for failure in failures:
+    for failure in schedules[0]:
         if failure.time == 0 and failure.duration and failure.kind == "crash":
             parts.append(f"{failure.host} joins at {format_time(failure.duration)}")
         else:
             duration = f" for {format_time(failure.duration)}" if failure.duration else ""
             parts.append(f"{failure.host} {KIND_NAMES[failure.kind]} at {format_time(failure.time)}{duration}")
-    return ", ".join(parts)
+    return parts

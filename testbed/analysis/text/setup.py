@@ -16,17 +16,25 @@ from testbed.analysis.text.caption import (
     describe_seeds,
     get_first_run,
     join_sentences,
-    list_network_settings,
     list_rules,
-    merge_descriptions,
+    list_unscaled_networks,
 )
 from testbed.analysis.text.energy import describe_power
-from testbed.analysis.text.environment import describe_compute, describe_layout, describe_tcp, format_buffers
+from testbed.analysis.text.environment import describe_layout
 from testbed.analysis.text.file_names import name_dataset, name_model, name_values, strip_paths
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import describe_assumptions
+from testbed.analysis.text.merging import group_phrases, merge_descriptions, merge_phrases
 from testbed.analysis.text.scores import describe_winner_score, name_score
+from testbed.analysis.text.setup_phrases import (
+    list_compute_phrases,
+    list_limit_phrases,
+    list_link_phrases,
+    list_tcp_phrases,
+    state_events,
+    state_failures,
+)
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_model_size, describe_partition
@@ -48,19 +56,6 @@ REWORDINGS = {
     "Your prices": "The assumed prices",
 }
 """Phrases that suit a terminal, and their form in a paper."""
-PHRASES = {
-    r"\S+( \w?bit/s\S+)? \w?bit/s": r"a bandwidth of \g<0>",
-    r"RTT( to the server)? (\d.*)": r"a round-trip time\1 of \2",
-    r"loss (\d\S*%)": r"a packet loss of \1",
-    r"(batch size|learning rate|momentum|weight decay) (\d.*)": r"a \1 of \2",
-    r"modelled compute (\S+ ms)/step(.*)": r"a modelled time of \1 per step\2",
-    r"slowdown (\S+)x": r"a slowdown factor of \1",
-    r"stragglers (\S+)x": r"stragglers that are \1 times slower",
-    r"cubic": "Cubic congestion control",
-    r"bbr": "BBR congestion control",
-    r"reno": "Reno congestion control",
-}
-"""Patterns of the short descriptions of settings, and their form in a sentence."""
 
 
 def format_paragraph(results: Results | Comparison) -> str:
@@ -107,11 +102,10 @@ def _describe_settings(comparison: Comparison) -> list[str]:
     runs = list(map(get_first_run, configs))
     ignored = {setting for item in comparisons for setting in item.ignored_settings}
 
-    layout = merge_descriptions(describe_layout(run.network) for run in runs)
-    settings = ", ".join(list_network_settings(configs, ignored))
     sentences += [
         _describe_training(configs),
-        f"The network has {layout}, with {_spell_out(settings)}".removesuffix(", with "),
+        _describe_network(runs, ignored),
+        *_describe_changes(configs, ignored),
         _describe_clock(runs, ignored),
         _describe_runs(comparisons),
         capitalise("; ".join(list_rules(configs))),
@@ -147,34 +141,31 @@ def _describe_training(configs: Sequence[Results]) -> str:
         models = f"the {models} model"
     datasets = " or ".join(dict.fromkeys(name_dataset(workload.data) for workload in workloads))
     splits = " or ".join(dict.fromkeys(describe_partition(item.partition, item.partition_by) for item in workloads))
-    return f"The workers train {models} on {datasets} ({splits}), with {_spell_out(describe_optimisers(configs))}"
+    return f"The workers train {models} on {datasets} ({splits}), with {describe_optimisers(configs)}"
 
 
 def _describe_clock(runs: Sequence[RunSpec], ignored: Collection[str]) -> str:
     clock = CLOCKS.get(runs[0].engine, f"on {runs[0].engine}")
-    tcp = merge_descriptions(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
-    compute = merge_descriptions(describe_compute(run.compute) for run in runs)
-    return f"Times are measured {clock}. Connections use {_spell_out(tcp)}. The workers have {_spell_out(compute)}"
+    tcp = merge_phrases(list_tcp_phrases(run, ignored) for run in runs)
+    compute = merge_phrases(list_compute_phrases(run.compute) for run in runs)
+    return f"Times are measured {clock}. Connections use {join_names(tcp)}. The workers have {join_names(compute)}"
 
 
-def _spell_out(settings: str) -> str:
-    """Turn "batch size 32, momentum 0.9" into "a batch size of 32 and a momentum of 0.9"."""
-    phrases: list[str] = []
-    for part in re.split(r", (?![^(]*\))", settings):  # not within parentheses
-        if phrases and re.fullmatch(r"[\d.e-]+ \(.*\)", part):  # the value of another algorithm
-            phrases[-1] += f" or {part}"
-        elif phrases and part.startswith("so "):
-            phrases[-1] += f" ({part})"
-        else:
-            phrases.append(_reword(part))
-    return join_names(phrases)
+def _describe_network(runs: Sequence[RunSpec], ignored: Collection[str]) -> str:
+    text = f"The network has {merge_descriptions(describe_layout(run.network) for run in runs)}"
+    networks = list_unscaled_networks(runs)
+    phrases = list_link_phrases(networks, ignored)
+    phrases += merge_phrases(list_limit_phrases(network, ignored) for network in networks)
+    if phrases:
+        text += f", with {join_names(phrases)}"
+    return text
 
 
-def _reword(setting: str) -> str:
-    for pattern, phrase in PHRASES.items():
-        if match := re.fullmatch(pattern, setting):
-            return match.expand(phrase)
-    return setting
+def _describe_changes(configs: Sequence[Results], ignored: Collection[str]) -> list[str]:
+    """Return a sentence for each change of a link and each outage."""
+    clauses = [state_events(get_first_run(results), ignored) + state_failures(results) for results in configs]
+    common, others = group_phrases(clauses)
+    return [*map(capitalise, common), *(f"In some configurations, {clause}" for clause in others)]
 
 
 def _describe_runs(comparisons: Sequence[Comparison]) -> str:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from urllib.parse import unquote
 
 from testbed.analysis.text.file_names import name_function
+from testbed.listing import join_names
 from testbed.spec.model_size import format_parameters
 from testbed.spec.run import Partition, Workload
-from testbed.spec.table_reference import is_table
+from testbed.spec.table_reference import is_table, strip_options
 
 PARTITIONS = {
     "dirichlet": "Dirichlet {:g}",
@@ -17,6 +17,7 @@ PARTITIONS = {
     "classes": "{:g} classes per worker",
     "quantity": "lognormal sizes, sigma {:g}",
 }
+OPTIMISER_NAMES = {"adam": "Adam", "adamw": "AdamW"}
 MAX_NAMED = 3
 """Maximum number of algorithms listed with the most common learning rate."""
 
@@ -38,7 +39,7 @@ def strip_directory(name: str) -> str:
     """Strip the directory from the name of a custom dataset or model."""
     *directories, name = name.split("/")
     if is_table(name):  # omit the reading options, and keep the directory of a pattern
-        name = unquote(name.rpartition("?")[0] if "?" in name.rpartition(":")[2] else name)
+        name = strip_options(name)
         return "/".join([*directories[-1:], name]) if name.startswith("*") else name
     return name
 
@@ -48,12 +49,12 @@ def format_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str
 
     If more than `MAX_NAMED` algorithms share the most common rate, they are listed as "others".
     """
-    return f"lr {_list_learning_rates(workload, rates)}"
+    return f"lr {', '.join(_list_learning_rates(workload, rates))}"
 
 
-def _list_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str:
+def _list_learning_rates(workload: Workload, rates: Mapping[str, float]) -> list[str]:
     if len(set(rates.values())) < 2:
-        return f"{next(iter(rates.values()), workload.lr):g}"
+        return [f"{next(iter(rates.values()), workload.lr):g}"]
     by_rate: dict[float, list[str]] = {}
     for label, rate in rates.items():
         by_rate.setdefault(rate, []).append(label)
@@ -61,7 +62,7 @@ def _list_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str:
     if len(by_rate[most_common]) > MAX_NAMED:
         del by_rate[most_common]  # reinsert at the end
         by_rate[most_common] = ["others"]
-    return ", ".join(f"{rate:g} ({', '.join(labels)})" for rate, labels in by_rate.items())
+    return [f"{rate:g} ({', '.join(labels)})" for rate, labels in by_rate.items()]
 
 
 def describe_model_size(workload: Workload) -> str:
@@ -102,13 +103,36 @@ def describe_training(
 
 def describe_optimiser(workload: Workload, rates: Mapping[str, float], loader_split: bool) -> str:
     """Describe what `describe_training` does, except for the task, in the words of a paper."""
-    parts = [f"batch size {workload.batch}", f"learning rate {_list_learning_rates(workload, rates)}"]
-    parts += _list_optimiser_settings(workload)
+    return join_names(list_optimiser_phrases(workload, rates)) + _describe_validation(workload, loader_split)
+
+
+def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float]) -> list[str]:
+    """Return a noun phrase for the batch size and for each setting of the optimiser."""
+    phrases = [
+        f"a batch size of {workload.batch}",
+        f"a learning rate of {' or '.join(_list_learning_rates(workload, rates))}",
+    ]
+    if workload.lr_warm_up:
+        phrases.append(f"a warm-up over {workload.lr_warm_up:,} samples")
+    if workload.lr_cosine:
+        phrases.append(f"a cosine decay over {workload.lr_cosine:,} samples")
+    for samples, factor in workload.lr_drops:
+        phrases.append(f"a factor of {factor:g} on the learning rate after {samples:,} samples")
+    if workload.optimiser != "sgd":
+        phrases.append(f"the {OPTIMISER_NAMES.get(workload.optimiser, workload.optimiser)} optimiser")
+    if workload.momentum:
+        phrases.append(f"a momentum of {workload.momentum:g}")
+    if workload.weight_decay:
+        phrases.append(f"a weight decay of {workload.weight_decay:g}")
+    if workload.clip:
+        phrases.append(f"gradients clipped at {workload.clip:g}")
+    if workload.flip_labels:
+        phrases.append(f"labels flipped on {workload.flip_labels} of the workers")
     if workload.loss:
-        parts.append(f"loss {name_function(workload.loss)}")
+        phrases.append(f"the loss {name_function(workload.loss)}")
     if workload.checkpoint:
-        parts.append("starting from a checkpoint")
-    return ", ".join(parts) + _describe_validation(workload, loader_split)
+        phrases.append("initial weights from a checkpoint")
+    return phrases
 
 
 def _list_optimiser_settings(workload: Workload) -> list[str]:
@@ -134,9 +158,14 @@ def _list_optimiser_settings(workload: Workload) -> list[str]:
 def _describe_validation(workload: Workload, loader_split: bool) -> str:
     if not workload.validation:
         return ""
+    return f"; evaluated on {name_validation_data(workload, loader_split)}"
+
+
+def name_validation_data(workload: Workload, loader_split: bool) -> str:
+    """Name the data on which a trial is evaluated."""
     if loader_split:
-        return "; evaluated on the loader's validation split"
-    return f"; evaluated on a held-out {100 * workload.validation:g}% of the training data"
+        return "the loader's validation split"
+    return f"a held-out {100 * workload.validation:g}% of the training data"
 
 
 def describe_payload(workload: Workload) -> str:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from testbed.engines.sim.gc_tuning import throttle_gc
 from testbed.errors import READ_ONLY, UserError, convert_write_errors
-from testbed.record.caveat import Caveat
+from testbed.record.caveat import Caveat, format_partial_note
 from testbed.runner.reporting.generated_files import PAPER_DIR, finish_report, hash_runs, record_generated
 from testbed.runner.reporting.next_steps import NextStep, format_next_steps, format_report_command, list_next_steps
 from testbed.runner.run_command import RunCommand
@@ -309,7 +309,7 @@ def write_report(comparison: DirectoryComparison, sections: Sequence[SectionBuil
                 paths.append(path)
                 log.debug("wrote %s", path)
                 yield path
-            finish_report(comparison.path, comparison.subdir, paths)
+            finish_report(comparison.path, comparison.subdir, paths, format_partial_note(comparison.sweep.caveats))
         except OSError as error:
             if error.errno not in READ_ONLY:
                 raise

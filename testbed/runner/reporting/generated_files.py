@@ -53,12 +53,23 @@ def hash_runs(root: Path, *, has_own_target: bool = False) -> str:
     return hashlib.sha256(ascii(state).encode()).hexdigest()[:16]
 
 
-def record_generated(out_dir: Path, paths: Iterable[Path], state: str) -> None:
+def record_generated(out_dir: Path, paths: Iterable[Path], state: str, partial_note: str = "") -> None:
     """Record files that were just written, with the captions of figures. `state` is the result of `hash_runs`."""
     record = _read_record(out_dir)
     for path in _add_captions(paths):
-        record[path.relative_to(out_dir).as_posix()] = {"digest": _hash_file(path), "state": state}
+        entry = {"digest": _hash_file(path), "state": state}
+        if partial_note:
+            entry["partial"] = partial_note
+        record[path.relative_to(out_dir).as_posix()] = entry
     write_optional(out_dir / RECORD_FILE, record, default={})
+
+
+def read_partial_note(out_dir: Path) -> str:
+    """Return the sentence with which the report in a directory is marked as partial, or "" if it is not."""
+    record = out_dir / RECORD_FILE
+    if not record.is_file() or record.is_symlink():  # the dashboard reads nothing outside its root
+        return ""
+    return str(_read_record(out_dir).get("report.html", {}).get("partial", ""))
 
 
 def remove_generated(out_dir: Path, names: Iterable[str]) -> None:
@@ -71,9 +82,9 @@ def remove_generated(out_dir: Path, names: Iterable[str]) -> None:
     write_optional(out_dir / RECORD_FILE, record, default={})
 
 
-def finish_report(root: Path, subdir: str, paths: Collection[Path]) -> None:
+def finish_report(root: Path, subdir: str, paths: Collection[Path], partial_note: str = "") -> None:
     """Record a report. The main report also removes what remains of the previous one, but nothing in subdirectories."""
-    record_generated(root / subdir, paths, hash_runs(root, has_own_target=bool(subdir)))
+    record_generated(root / subdir, paths, hash_runs(root, has_own_target=bool(subdir)), partial_note)
     if not subdir:
         remove_generated(root, set(GENERATED_NAMES) - {path.name for path in _add_captions(paths)})
 

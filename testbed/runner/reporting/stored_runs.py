@@ -93,6 +93,7 @@ class LoadedRuns:
 def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     """Compare the finished runs of an experiment file, or return None if there are none."""
     from testbed.record.provenance.experiment_file import has_source
+    from testbed.runner.reporting.partial import describe_partial
     from testbed.runner.selection import find_accumulated, find_edits, record_selection
     from testbed.runner.validation.scale_check import update_scale_errors
 
@@ -103,21 +104,22 @@ def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:
     if sweep.source and is_complete and has_source(results / sweep.name):
         record_selection(sweep, results, is_edited=bool(find_edits(sweep, results)))
         update_source(sweep, results)  # any edits, such as a new target, have now been applied
-    comparison = load_comparison(sweep, results)
+    comparison = load_comparison(sweep, results, describe_partial(sweep, results))
     if comparison is None:
         return None
     return with_next_steps(comparison, RunCommand(sweep.arguments, results))
 
 
-def load_comparison(sweep: Sweep, results: Path) -> DirectoryComparison | None:
-    """Like `compare`, but without updating the stored results."""
+def load_comparison(sweep: Sweep, results: Path, notes: Sequence[Caveat] = ()) -> DirectoryComparison | None:
+    """Like `compare`, but without updating the stored results. `notes` are added to the caveats."""
     from testbed.runner.selection import find_accumulated
 
     if sweep.has_matrix:
-        return compare_sweep(sweep, results)
+        return compare_sweep(sweep, results, notes)
     root = results / sweep.name
     others = find_accumulated(sweep, results).get(root, ())
-    return _compare_records(root, _load_config(sweep.first, sweep.runs, others, results))
+    records = _load_config(sweep.first, sweep.runs, others, results)
+    return _compare_records(root, replace(records, settings_caveats=(*records.settings_caveats, *notes)))
 
 
 def _load_config(
@@ -255,7 +257,7 @@ def compare_directory(root: Path) -> DirectoryComparison | None:
     return None if loaded is None else loaded.compare()
 
 
-def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
+def compare_sweep(sweep: Sweep, results: Path, notes: Sequence[Caveat] = ()) -> SweepComparison | None:
     """Compare the finished runs of all configurations; None if there are none."""
     from testbed.runner.selection import find_accumulated
 
@@ -281,7 +283,7 @@ def compare_sweep(sweep: Sweep, results: Path) -> SweepComparison | None:
     loaded = _select_finished(results / sweep.name, configs, missing)
     if loaded is None:
         return None
-    return analyse_configs(SweepComparison, loaded.path, loaded.configs, loaded.caveats)
+    return analyse_configs(SweepComparison, loaded.path, loaded.configs, [*loaded.caveats, *notes])
 
 
 def _select_finished(root: Path, configs: ConfigResults, missing: Sequence[str] = ()) -> LoadedRuns | None:

@@ -25,6 +25,7 @@ from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.progress_file import estimate_last_end
 from testbed.record.symlinks import SWEEP_FILES, is_inside
 from testbed.runner.reporting.axis_values import find_axis_values
+from testbed.runner.reporting.generated_files import read_partial_note
 from testbed.runner.tuner.tuning_trials import TRIALS_DIR
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
@@ -79,6 +80,8 @@ class Card:
     """The finished configurations, if this is a sweep."""
     stage: Stage | None = None
     """The latest stage, if this is the result of `advise`."""
+    partial_note: str = ""
+    """The sentence with which the report is marked as partial, if it is."""
 
     @property
     def problems(self) -> list[Caveat]:
@@ -155,7 +158,8 @@ class ResultIndex:
             is_refused = any(run.refusal for group in groups.values() for run in group.runs)
             if complete and not card.status_lines and not is_refused:
                 self._cards[entry] = key, card
-        return replace(card, path=entry.relative_to(self.root).as_posix(), report=_find_report(entry))
+        location = entry.relative_to(self.root).as_posix()
+        return replace(card, path=location, report=_find_report(entry), partial_note=read_partial_note(entry))
 
     def read(self, path: Path, detailed: bool = False) -> Iterator[Experiment]:
         """Yield the experiment in `path`, if any, or each configuration of a sweep. See `load_summary`."""
@@ -196,6 +200,7 @@ class ResultIndex:
             else (),
             _find_report(path),
             names | dict(data.summary.display_names if data and data.summary else {}),
+            partial_note=read_partial_note(path),
         )
 
 

@@ -31,6 +31,7 @@ from testbed.record.annotations.selection import describe_omitted
 from testbed.record.masked_files import mask_file
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import is_inside
+from testbed.runner.reporting.generated_files import read_partial_note
 from testbed.tools.dashboard.chart import merge_legends, plot_sweep_panels
 from testbed.tools.dashboard.compare import (
     Experiment,
@@ -253,6 +254,7 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
         "problems": list_problems(experiments, sweep),
         "omitted": describe_omitted(directory, [run.path for entry in experiments for run in entry.runs]),
         "report": (directory / "report.html").is_file(),
+        "partial_note": read_partial_note(directory),
         "figure": (directory / "sweep.png").is_file() and not is_active,
         "charts": charts,
         "legend": list(merge_legends(charts).values()),

@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from pydantic import ConfigDict, TypeAdapter
@@ -133,7 +134,7 @@ def publish(
             revision = int(provenance.get(name, 1))
             revisions[name] = min(revision, revisions.get(name, revision))
     if figure:
-        write_atomically(root / figure, study.figure.read_bytes())
+        write_atomically(root / figure, _read_figure(study.figure, sweep, results))
     trajectories = {}
     software = ""
     if study.engine == "virtual" and not sweep.has_matrix:
@@ -144,6 +145,21 @@ def publish(
         dict(sorted(revisions.items())), study.sweep, engine, tuple(only), figure, _read_selections(sweep, results),
         tuple(settings), _find_kernel_digest(runs, results), trajectories, software,
     )  # fmt: skip
+
+
+def _read_figure(path: Path, sweep: Sweep, results: Path) -> bytes:
+    """Return the main figure. A partial one is redrawn without that mark, since its page gives the command."""
+    from testbed.analysis.figures.comparison import save_figure
+    from testbed.runner.reporting.generated_files import read_partial_note
+    from testbed.runner.reporting.stored_runs import load_comparison
+
+    if not read_partial_note(path.parent):
+        return path.read_bytes()
+    comparison = load_comparison(apply_tuning(sweep, results), results)
+    assert comparison is not None
+    with TemporaryDirectory() as directory:
+        image, _ = save_figure(comparison.plot(), Path(directory), path.stem)
+        return image.read_bytes()
 
 
 def _find_kernel_digest(runs: Sequence[RunSpec], results: Path) -> str:

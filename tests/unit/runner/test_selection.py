@@ -5,6 +5,7 @@ import pytest
 import testbed as tb
 from testbed.analysis.entries import describe_entries
 from testbed.analysis.figures.paper.settings_table import format_settings_tables
+from testbed.analysis.report.tables import build_result_table
 from testbed.runner.conflicts import ConflictError
 from testbed.runner.experiment import read_with_results
 from testbed.runner.reporting.stored_runs import compare
@@ -28,7 +29,8 @@ def check_agreement(project, expected):
     assert printed.answer == loaded.answer
 
 
-def test_only_an_edit_deselects_runs_and_python_still_reads_them(tmp_path):
+def test_only_an_edit_deselects_runs_and_python_still_reads_them(tmp_path, caplog):
+    caplog.set_level("INFO", logger="testbed")
     project = Project(tmp_path)
     project.run()
     assert count_runs(tb.Results(project.run("seeds=[2]", only=["ssgd"]))) == {"ssgd": 1}
@@ -38,7 +40,11 @@ def test_only_an_edit_deselects_runs_and_python_still_reads_them(tmp_path):
     project.edit(algorithms=["fedavg"])
     compare(read_with_results(project.file, None, project.root.parent), project.root.parent)  # `testbed report`
     loaded = tb.load(project.root)
-    assert loaded.ranking == ["fedavg"] and str(loaded).count("omits 2 stored runs") == 1
+    assert loaded.ranking == ["fedavg"] and "omits" not in str(loaded)
+    again = project.run()
+    assert caplog.text.count("omits") == caplog.text.count("omits 2 stored runs") == 1
+    assert "omits" not in render_blocks(format_result(again))
+    assert "omits 2 stored runs" in build_result_table(again.summary).note
     for results in (loaded, loaded.configurations[0], loaded.records, loaded.with_target("50%")):
         assert results.metrics.equals(metrics)
     assert list(loaded.runs.query("selected")["algorithm"]) == ["fedavg"]

@@ -14,6 +14,7 @@ from testbed.analysis.figures.drawing.fonts import measure_text, sanitise_text, 
 from testbed.analysis.figures.drawing.paper_layout import PaperFigure
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, RED
 from testbed.analysis.text.caption import format_footnote, format_paper_caption
+from testbed.record.caveat import format_partial_note
 from testbed.record.results import Results
 
 WIDTH = 7.0
@@ -54,12 +55,17 @@ def create_screen_figure(
     comparison, room = Comparison.of(results), 72 * (width - 0.2)
     large, small = font_scale * TITLE_SIZE, font_scale * SMALL_SIZE
     heading = [sanitise_text(title.removesuffix("."))]
+    partial_note = format_partial_note(comparison.caveats)
+    if partial_note:
+        heading = [f"Partial: {heading[0]}"]
     scale = room / max(room, 1.02 * measure_text(heading[0], large, bold=True))
     if scale < MIN_TITLE_SCALE:
         scale, heading = MIN_TITLE_SCALE, textwrap.wrap(heading[0], int(room / 72 * BOLD_CPI / large / MIN_TITLE_SCALE))
     chars = int(room / 72 * REGULAR_CPI / small)
     text, has_error = format_footnote(comparison, key, chars, title=title, description=footnote)
     lines = wrap_text(text, small, room)
+    if partial_note:
+        lines += wrap_text(partial_note, small, room)
     top_height, bottom_height = 0.08 + 1.4 * large * len(heading) / 72, 0.06 + 1.5 * small * len(lines) / 72
     figure = PaperFigure(figsize=(width, top_height + height + bottom_height), facecolor="white", layout="constrained")
     figure.caption = format_paper_caption(comparison, title, notes)

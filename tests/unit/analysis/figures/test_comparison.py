@@ -188,8 +188,8 @@ def test_caption_shows_unscaled_bandwidth(tmp_path: Path) -> None:
     event = Event("moment", (("s", "w1"),), {"at": 9.0, "rate": 1e6})
     specs = {key: replace(run, workload=workload, events=(event,)) for key, run in results.specs.items()}
     text = format_setup(replace(results, specs=specs)).replace("\N{EN DASH}", "-")
-    assert "2 workers at 2 sites (star), with a bandwidth of 1.5-15 Gbit/s, " in text
-    assert "from 9 s the link between s and w1 at 150 Mbit/s" in text
+    assert "2 workers at 2 sites (star), with a bandwidth of 1.5-15 Gbit/s and " in text
+    assert ". The link between s and w1 is set to a bandwidth of 150 Mbit/s at 9 s. " in text
     assert "padded to a 5 MB model; for speed, the payload and all bandwidths were divided by 150" in text
 
 

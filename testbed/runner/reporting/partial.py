@@ -1,0 +1,63 @@
+"""The note that marks the outputs of a command as partial, because it compares only a part of its experiment."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from testbed.record.caveat import PARTIAL, Caveat
+from testbed.runner.loading import format_rerun_command, match_stored_axes, select_configs
+from testbed.runner.selection import count_other_runs
+
+if TYPE_CHECKING:
+    from testbed.spec.loader.sweep import Sweep
+
+
+def describe_partial(sweep: Sweep, results: Path) -> tuple[Caveat, ...]:
+    """Return a note if `--only` leaves out a part of the file, or if a command leaves out other selected runs."""
+    if sweep.is_whole_file:
+        return ()
+    scope = _describe_only(sweep)
+    num_others = count_other_runs(sweep, results)
+    if scope and sweep.arguments and not (num_others and _needs_directory(sweep, results)):
+        command = format_rerun_command(_drop_only(sweep), results)
+    elif num_others:
+        scope = scope or f"{len(sweep.runs):,} of {len(sweep.runs) + num_others:,} runs"
+        command = shlex.join(["testbed", "report", str(results / sweep.name)])
+    else:
+        return ()
+    text = f"The report and its figures are partial, with {scope}"
+    return (Caveat(PARTIAL, "note", text, action=f'"{command}" restores the whole'),)
+
+
+def _describe_only(sweep: Sweep) -> str:
+    """Count what `--only` selects, as in "1 of 3 algorithms". Return "" if that is everything."""
+    if sweep.whole is None:
+        return ""
+    selected = select_configs(sweep.whole, sweep.only)  # `sweep` lacks the algorithms that tuning eliminated
+    counts = {
+        "algorithms": (_count_algorithms(selected), _count_algorithms(sweep.whole)),
+        "configurations": (len(selected.configs), len(sweep.whole.configs)),
+    }
+    return " and ".join(f"{count} of {total} {noun}" for noun, (count, total) in counts.items() if count < total)
+
+
+def _count_algorithms(sweep: Sweep) -> int:
+    return len({entry.label for config in sweep.configs for entry in config.experiment.algorithms})
+
+
+def _needs_directory(sweep: Sweep, results: Path) -> bool:
+    """Return whether the command would still leave out runs without `--only`, because of its `--set`."""
+    if sweep.whole is None or sweep.whole.is_whole_file:
+        return False
+    return count_other_runs(match_stored_axes(sweep.whole, results), results) > 0
+
+
+def _drop_only(sweep: Sweep) -> Sweep:
+    arguments = list(sweep.arguments)
+    while "--only" in arguments:
+        index = arguments.index("--only")
+        del arguments[index : index + 2]
+    return replace(sweep, arguments=tuple(arguments))
