@@ -54,7 +54,11 @@ class RunCommand:
 
     def with_option(self, option: str, value: str) -> RunCommand:
         """Return the command with this value of an option."""
-        return self._remove(option, lambda _: True).add(option, value)
+        return self.without_option(option).add(option, value)
+
+    def without_option(self, option: str) -> RunCommand:
+        """Return the command without any occurrence of an option that has a value."""
+        return self._remove(option, lambda _: True)
 
     def with_new_name(self) -> RunCommand:
         """Return the command with a `--name` that has no results on any engine."""

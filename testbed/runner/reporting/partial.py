@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.record.caveat import PARTIAL, Caveat
-from testbed.runner.loading import format_rerun_command, match_stored_axes, select_configs
+from testbed.runner.loading import match_stored_axes, select_configs
+from testbed.runner.run_command import RunCommand, shorten_path
 from testbed.runner.selection import count_other_runs
 
 if TYPE_CHECKING:
@@ -22,10 +22,10 @@ def describe_partial(sweep: Sweep, results: Path) -> tuple[Caveat, ...]:
     scope = _describe_only(sweep)
     num_others = count_other_runs(sweep, results)
     if scope and sweep.arguments and not (num_others and _needs_directory(sweep, results)):
-        command = format_rerun_command(_drop_only(sweep), results)
+        command = str(RunCommand(sweep.arguments, results).without_option("--only"))
     elif num_others:
         scope = scope or f"{len(sweep.runs):,} of {len(sweep.runs) + num_others:,} runs"
-        command = shlex.join(["testbed", "report", str(results / sweep.name)])
+        command = shlex.join(["testbed", "report", shorten_path(results / sweep.name)])
     else:
         return ()
     text = f"The report and its figures are partial, with {scope}"
@@ -53,11 +53,3 @@ def _needs_directory(sweep: Sweep, results: Path) -> bool:
     if sweep.whole is None or sweep.whole.is_whole_file:
         return False
     return count_other_runs(match_stored_axes(sweep.whole, results), results) > 0
-
-
-def _drop_only(sweep: Sweep) -> Sweep:
-    arguments = list(sweep.arguments)
-    while "--only" in arguments:
-        index = arguments.index("--only")
-        del arguments[index : index + 2]
-    return replace(sweep, arguments=tuple(arguments))
