@@ -9,7 +9,7 @@ matrix:
   network.links.bandwidth: [1 Mbit/s, 10 Mbit/s, 100 Mbit/s]
   compute.slowdown: {equal: 1, mixed: [1, 1, 2, 4]}     # non-scalar values need labels
 algorithms: [ssgd, {fedavg: {local_steps: 10}}]
-tune: {lr: [0.005, 0.02, 0.08], seeds: [1001]}          # selects a rate for each algorithm and configuration
+tune: {lr: [0.02, 0.08, 0.32, 1.3], seeds: [1001]}      # selects a rate for each algorithm and configuration
 seeds: 1..3
 horizon: {time: 60 s, evaluate_every: 0.5 s, target: 80%}
 engine: sim
