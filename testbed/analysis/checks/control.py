@@ -12,6 +12,7 @@ from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.measures.inference.significance import is_ahead
+from testbed.analysis.measures.validity.delivery import find_initial_rows
 from testbed.analysis.quantities import format_time
 from testbed.analysis.text.outcomes import describe_winning_control
 from testbed.listing import join_names, list_names
@@ -83,8 +84,8 @@ def check_sites(comparison: Ranked) -> Iterator[Caveat]:
     if run.workload.partition != "natural" or best is None or best.final is None:
         return
     control = results.controls[0]
-    rows = results.metrics
-    rows = rows[(rows["algorithm"] == control) & rows["node"].isin(run.network.workers) & (rows["time"] > 0)]
+    rows = results.metrics[~find_initial_rows(results)]
+    rows = rows[(rows["algorithm"] == control) & rows["node"].isin(run.network.workers)]
     if rows.empty:
         return
     name = comparison.display_names.get(best.algorithm, best.algorithm)

@@ -9,7 +9,7 @@ from typing import Any
 
 from testbed.analysis.checks.checked import Checked, Ranked, name_algorithms
 from testbed.analysis.measures.privacy import build_privacy_frame
-from testbed.analysis.measures.validity.delivery import find_undelivered
+from testbed.analysis.measures.validity.delivery import find_initial_rows, find_undelivered
 from testbed.analysis.quantities import format_number
 from testbed.analysis.text.formatting import capitalise
 from testbed.api.datatypes import Severity
@@ -48,7 +48,7 @@ STATIC_LOSS = 0.05
 def check_learning(comparison: Ranked) -> Iterator[Caveat]:
     """Find experiments in which nothing was learned, with the likely fix. Otherwise, report any unscaled features."""
     results = comparison.results
-    if results.done.empty or not results.specs or not (results.metrics["time"] == 0).any():
+    if results.done.empty or not results.specs or not find_initial_rows(results).any():
         return
     stored = read_json(Path(results.done["path"].iloc[-1]) / "env.json")
     if failure := _describe_failure(comparison, stored):
@@ -134,7 +134,7 @@ def _list_baselines(results: Results, metric: Metric, stored: Mapping[str, Any])
         "always predicting the majority class": majority.get(metric.name),
         "always predicting the mean": stored.get("mean_prediction", {}).get(metric.name),
         "random guessing": chance.get(metric.name),
-        "the initial model": metric.extract(results.metrics[results.metrics["time"] == 0]).mean(),
+        "the initial model": metric.extract(results.metrics[find_initial_rows(results)]).mean(),
     }
     return {name: score for name, score in scores.items() if score is not None and math.isfinite(score)}
 
@@ -175,7 +175,7 @@ def check_task(comparison: Checked) -> Iterator[Caveat]:
     if results.done.empty or not results.specs:
         return
     facts = [read_json(Path(path) / "env.json") for path in results.done.groupby("algorithm")["path"].last()]
-    initial_rows = results.metrics[results.metrics["time"] == 0]
+    initial_rows = results.metrics[find_initial_rows(results)]
     initial_scores = METRICS[results.horizon.metric].extract(initial_rows).dropna()
     yield from describe_task(results.horizon, facts, initial_scores.tolist())
     yield from _check_disagreement(results)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import permutations
 
+import pandas as pd
+
 from testbed.analysis.measures.activity import find_ring_pieces
 from testbed.network.routes import compute_rtt, get_connection_rate
 from testbed.record.results import Results
@@ -33,9 +35,18 @@ def find_undelivered(results: Results) -> list[str]:
     return [label for label in labels if max_sizes.get(label, 0.0) <= CONTROL_SIZE_RATIO * model_size]
 
 
+def find_initial_rows(results: Results) -> pd.Series:
+    """Return a mask of the evaluations of the initial model. Only on `sim` is their time exactly 0."""
+    metrics = results.metrics
+    programs = [label for label, run in results.specs_by_label.items() if run.algorithm.programs]
+    start = metrics.groupby(["algorithm", "seed"], observed=True)["time"].transform("min")
+    is_first = (metrics["time"] == start) & (metrics["version"] == 0) & ~metrics["algorithm"].isin(programs)
+    return is_first | (metrics["time"] == 0)
+
+
 def find_unevaluated(results: Results) -> list[str]:
     """Return the algorithms that ran for two evaluation intervals but had only the initial model evaluated."""
-    initial = results.metrics["time"] == 0
+    initial = find_initial_rows(results)
     first, later = (set(results.metrics["algorithm"][rows]) for rows in (initial, ~initial))
     ends = results.ends
     eligible = {
