@@ -17,6 +17,7 @@ import pandas as pd
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
 from testbed.analysis.bottleneck.ranking import find_target_bottleneck
+from testbed.analysis.bottleneck.tcp_stalls import TcpStall, find_tcp_stalls
 from testbed.analysis.checks.learning import check_learning
 from testbed.analysis.checks.registry import find_caveats, format_cell
 from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
@@ -250,6 +251,11 @@ class Comparison:
     def incidents(self) -> dict[str, Incidents]:
         """Stalls, ignored workers and similar events of each algorithm that has any."""
         return self.guard.call("the list of stalls and divergences", find_incidents, self.results) or {}
+
+    @cached_property
+    def tcp_stalls(self) -> dict[str, list[TcpStall]]:
+        """The runs that lose much time to a stalled connection, for each algorithm that has any."""
+        return self.guard.call("the list of stalled connections", find_tcp_stalls, self.results, self.ranking) or {}
 
     @cached_property
     def ignored_settings(self) -> tuple[str, ...]:

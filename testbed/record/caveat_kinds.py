@@ -88,6 +88,7 @@ KINDS = {
     "weighting": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "score": CaveatKind(Consequence.VERDICT),
     "handicap": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
+    "head start": CaveatKind(Consequence.VERDICT, Merge.BY_SEVERITY),
     "graph": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "untuned": CaveatKind(Consequence.VERDICT, is_urgent=False),
     "search edge": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION, affects_training=True),
@@ -112,6 +113,7 @@ KINDS = {
     # Axes usually ascend, and the fastest or longest path needs the largest buffers.
     "buffers": CaveatKind(Consequence.TIMES, Merge.BY_SEVERITY, shows_last=True),
     "queue": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),
+    "tcp stall": CaveatKind(Consequence.TIMES, Merge.BY_ACTION),
     "loss": CaveatKind(Consequence.TIMES),
     "routes": CaveatKind(Consequence.TIMES),
     "source": CaveatKind(Consequence.TIMES, is_urgent=True),

@@ -57,6 +57,10 @@ def run_page(page: Path, tmp_path: Path) -> None:
             assert result.returncode == 0, f"{block}\n{result.stdout}\n{result.stderr}"
     quotes = [re.sub(r"\n> ", " ", text) for text in re.findall(r"^> (.+(?:\n> .+)*)", page.read_text(), re.MULTILINE)]
     assert [text for text in quotes if text not in output] == []
+    if page == TUTORIAL:
+        assert "stalled TCP" not in output
+    if page == ROOT / "README.md":
+        assert "Warning" not in output
 
 
 def reads_report(page: Path) -> bool:

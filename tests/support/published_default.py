@@ -47,7 +47,9 @@ def assert_matches_publication(directory: Path, seeds: Collection[int]) -> None:
         pytest.fail(f"{problem}\n{REPUBLISH}", pytrace=False)
 
     ((_, summary),) = publication.sweep.configs
-    times = {row.algorithm: row.times for row in summarise(results).algorithms}
+    measured = summarise(results)
+    assert not {"tcp stall", "head start", "analysis"} & {caveat.kind for caveat in measured.caveats}
+    times = {row.algorithm: row.times for row in measured.algorithms}
     for row in summary.algorithms:
         published = {seed: time for seed, time in row.times.items() if seed in seeds}
         problem = f"The runs of {row.algorithm} are as published, but not their times to target."

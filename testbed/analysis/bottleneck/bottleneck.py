@@ -17,7 +17,7 @@ import numpy as np
 import pandas as pd
 
 from testbed.analysis.bottleneck.causes import Attribution, Cause
-from testbed.analysis.bottleneck.time_sampling import RunSampler
+from testbed.analysis.bottleneck.time_sampling import MIN_OVERLAPPED_STEPS, RunSampler
 from testbed.record.host_usage import StepTiming
 from testbed.record.results import Results
 from testbed.spec.run import Compute
@@ -32,8 +32,6 @@ MIN_DOMINANCE = 0.75
 """Fraction of a cause's saving that a part of it, such as one link, must give to be named instead."""
 MIN_BUFFER_SAVING = 0.7
 """Fraction of latency's saving from which socket buffers, which are easier to change, are named instead."""
-MIN_OVERLAPPED_STEPS = 2
-"""Steps per round from which a round that overlaps them is mostly communication."""
 SMALL_FALL = 0.1
 LARGE_FALL = 0.2
 """Falls of the logarithm of the loss in one round. Below the first, each local step still adds as much as the one

@@ -117,11 +117,21 @@ class PortStates:
             return SmallQueue(sizes[port] / bdp, port, sizes[port], rtt)
         return None
 
+    def get_byte_counts(self, port: str) -> tuple[list[float], list[float]]:
+        """Return the times of a port's readings and the bytes that it had sent by each; empty if it has no counters."""
+        port = self._get_recorded_name(port)
+        if not self.is_monitored(port):
+            return [], []
+        return self._get_readings(port, "time"), self._get_readings(port, "bytes")
+
     def _has_drops(self, port: str) -> bool:
-        if not self.is_monitored(port):  # emulated engines name a LAN's port after its router
-            site, _, host = port.partition(">")
-            port = f"{label_router(site)}>{host}"
-        return self.get_drop_fraction(port) > 0
+        return self.get_drop_fraction(self._get_recorded_name(port)) > 0
+
+    def _get_recorded_name(self, port: str) -> str:
+        if self.is_monitored(port):
+            return port
+        site, _, host = port.partition(">")  # emulated engines name a LAN's port after its router
+        return f"{label_router(site)}>{host}"
 
     def get_utilisation(self, port: str, channel: Channel, time: float) -> float:
         """Return a port's utilisation between the readings around `time`. It includes background traffic."""

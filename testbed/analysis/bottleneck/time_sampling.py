@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections import Counter, defaultdict
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, partial
 from itertools import islice
 
 import numpy as np
@@ -29,6 +30,8 @@ MIN_LAG = 2
 """Factor by which a lagging worker takes fewer steps than the fastest."""
 MIN_LABEL_SKEW = 0.2
 """Total variation distance between a worker's labels and all labels from which other data cannot replace its own."""
+MIN_OVERLAPPED_STEPS = 2
+"""Steps per round from which a round that overlaps them is mostly communication."""
 _GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
 
 
@@ -104,14 +107,24 @@ class RunSampler:
         workers = self._graph.workers
         if not workers:
             return
-        steps = self._count_worker_steps().to_numpy()
-        order = steps.argsort(kind="stable")
-        quantiles = steps.sum() * (np.arange(MAX_PATHS) + 0.5) / MAX_PATHS
-        chosen = order[steps[order].cumsum().searchsorted(quantiles)]
-        owners = chosen[np.arange(count) * MAX_PATHS // count]
+        owners = self._choose_workers()[np.arange(count) * MAX_PATHS // count]
         instants = self._list_instants(count)
         for index in np.unique(owners):
             yield from self._sample_path(workers[index], np.sort(instants[owners == index])[::-1])
+
+    def list_critical_transfers(self) -> dict[tuple[str, str], list[tuple[float, float, float]]]:
+        """Return the start, end and weight of the transfers on critical paths, by sender and receiver.
+
+        The paths' weights sum to one. If workers compute until the next model arrives, the path is that of the rounds.
+        """
+        transfers = self._transfers
+        found = defaultdict(list)
+        for path, weight in self._list_paths():
+            for segment in path:
+                if segment.kind == "transfer" and segment.start < self._end:
+                    connection = segment.node, transfers.target[segment.message]
+                    found[connection].append((segment.start, min(segment.end, self._end), weight))
+        return found
 
     def sample_lagging_path(self, count: int) -> Iterator[Attribution]:
         """Attribute `count` instants on the critical path of the slowest lagging worker with non-IID data, if any.
@@ -166,6 +179,36 @@ class RunSampler:
     def compute_link_times(self) -> dict[str, float]:
         """Return the seconds for which messages keep each port busy."""
         return self._transfers.compute_link_times(0.0, self._end)
+
+    def _choose_workers(self) -> np.ndarray:
+        """Return the indices of `MAX_PATHS` workers, in which each is repeated in proportion to its steps."""
+        steps = self._count_worker_steps().to_numpy()
+        order = steps.argsort(kind="stable")
+        quantiles = steps.sum() * (np.arange(MAX_PATHS) + 0.5) / MAX_PATHS
+        return np.asarray(order[steps[order].cumsum().searchsorted(quantiles)])
+
+    def _list_paths(self) -> list[tuple[Iterator[Segment], float]]:
+        """Return the critical paths that lead to the end of the sampled time, each with its weight."""
+        transfers = self._transfers
+        graph = self._graph
+        delivered = np.flatnonzero(transfers.is_vector & (transfers.arrived <= self._end + MAX_REACTION_TIME))
+        if not graph.workers or not len(delivered):
+            return []
+        last = delivered[-1]
+        overlaps = self.count_steps_per_round() >= MIN_OVERLAPPED_STEPS
+        last_exchange = partial(graph.trace, transfers.target[last], transfers.arrived[last], polls=overlaps)
+        if overlaps:
+            return [(last_exchange(), 1.0)]
+        paths = []
+        for index, count in Counter(self._choose_workers()).items():
+            worker = graph.workers[index]
+            _, ends = graph.get_steps(worker)
+            following = ends[ends >= self._end]
+            path = last_exchange()  # the run may end while this worker waits
+            if len(following):
+                path = graph.trace(worker, min(following[0], self.spec.horizon.time))
+            paths.append((path, count / MAX_PATHS))
+        return paths
 
     def _count_worker_steps(self) -> pd.Series[int]:
         workers = self._graph.workers

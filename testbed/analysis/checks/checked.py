@@ -8,6 +8,7 @@ from typing import Protocol
 import pandas as pd
 
 from testbed.analysis.bottleneck.bottleneck import Bottleneck
+from testbed.analysis.bottleneck.tcp_stalls import TcpStall
 from testbed.analysis.guard import ErrorGuard
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.failures.resilience import Incidents
@@ -47,6 +48,8 @@ class Checked(Ranked, Protocol):
     def ignored_settings(self) -> tuple[str, ...]: ...
     @property
     def bottlenecks(self) -> dict[str, Bottleneck]: ...
+    @property
+    def tcp_stalls(self) -> dict[str, list[TcpStall]]: ...
     @property
     def scale_errors(self) -> dict[str, ScaleEstimate]: ...
 

@@ -22,6 +22,7 @@ from testbed.analysis.checks.fairness import (
     check_tuning,
     check_weighting,
 )
+from testbed.analysis.checks.head_start import check_head_start
 from testbed.analysis.checks.learning import check_learning, check_privacy, check_task
 from testbed.analysis.checks.network import (
     check_controller,
@@ -46,6 +47,7 @@ from testbed.analysis.checks.simulation import (
     check_simulation,
 )
 from testbed.analysis.checks.streams import check_streams
+from testbed.analysis.checks.tcp_stalls import check_tcp_stalls
 from testbed.analysis.checks.timing import check_payload, check_scaling, check_timed_rounds
 from testbed.record.caveat import Caveat, select_caveats, sort_caveats
 
@@ -74,6 +76,7 @@ CHECKS = (
     check_weighting,
     check_score_kinds,
     check_handicap,
+    check_head_start,
     check_graphs,
     check_contention,
     check_tuning,
@@ -84,6 +87,7 @@ CHECKS = (
     check_stored,
     check_settings,
     # Network
+    check_tcp_stalls,
     check_buffers,
     check_streams,
     check_queues,

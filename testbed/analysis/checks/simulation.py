@@ -100,7 +100,7 @@ def _describe_calibration(calibration: Calibration, labels: Sequence[str]) -> st
 
 
 def find_sim_caveats(
-    results: Results, ignored: Sequence[str], contenders: Sequence[AlgorithmSummary] = ()
+    results: Results, ignored: Sequence[str], contenders: Sequence[AlgorithmSummary] = (), has_stall: bool = False
 ) -> Iterator[Caveat]:
     """Yield a warning about ignored settings, if any, and one statement of the simulator's error.
 
@@ -108,6 +108,7 @@ def find_sim_caveats(
         results: The runs.
         ignored: Labels of the settings that the simulator ignored.
         contenders: The algorithms that could win, fastest first.
+        has_stall: Whether a stalled TCP connection takes much of a time to target.
     """
     run = _find_simulated_run(results)
     if run is None:
@@ -115,6 +116,9 @@ def find_sim_caveats(
     yield from describe_ignored_settings(run, ignored)
 
     error, source = _estimate_error(results, run, ignored)
+    if has_stall and (results.calibration is None or results.calibration_doubt):
+        error = math.inf
+        source = "Their error is unknown, because emulation may stall in other seeds"
     text = f"Simulated times. {source}"
     action = _suggest_emulation(run, CONFIRM_ACTION)
     if not run.sim.slow_start and run.tcp.buffer:  # the other engines have only TCP
@@ -220,7 +224,9 @@ def _could_change_winner(contenders: Sequence[AlgorithmSummary], error: float) -
 def check_simulation(comparison: Checked) -> Iterator[Caveat]:
     """Report the error of simulated times, and the settings that the simulator ignored."""
     if _find_simulated_run(comparison.results):
-        yield from find_sim_caveats(comparison.results, comparison.ignored_settings, _list_contenders(comparison))
+        contenders = _list_contenders(comparison)
+        has_stall = bool(comparison.tcp_stalls)
+        yield from find_sim_caveats(comparison.results, comparison.ignored_settings, contenders, has_stall)
 
 
 def _find_simulated_run(results: Results) -> RunSpec | None:

@@ -7,13 +7,14 @@ from collections.abc import Mapping
 
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck
 from testbed.analysis.bottleneck.causes import UNKNOWN_CAUSES
+from testbed.analysis.bottleneck.tcp_stalls import describe_tcp_stall
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.failures.outages import has_failures
 from testbed.analysis.measures.peer_selection import compute_long_pull_fraction
 from testbed.analysis.measures.waiting.stragglers import StragglerStats
 from testbed.analysis.quantities import format_factor, format_number
 from testbed.analysis.text.network import format_rate
-from testbed.listing import list_names
+from testbed.listing import format_count, list_names
 from testbed.record.results import Results
 
 MIN_COMPUTE_GAP = 0.05
@@ -52,12 +53,24 @@ def _describe_bottleneck(comparison: Comparison, label: str, brief: bool, amount
             return phrase if len(hosts) == 1 else "outages"
         return f"{comparison.display_names.get(label, label)} loses {item.fraction:.0%} of its time to {phrase}."
     text = _describe_limit(comparison, label, item, brief, amounts)
+    if label in comparison.tcp_stalls:
+        text = _add_stall(comparison, label, text, brief)
     if brief or not item.downtimes:
         return text
     (host, fraction), *others = item.downtimes
     if others:
         return f"{text} Also, {len(item.downtimes)} hosts are down for up to {fraction:.0%} of the time."
     return f"{text} Also, {host} is down for {fraction:.0%} of the time."
+
+
+def _add_stall(comparison: Comparison, label: str, limit: str, brief: bool) -> str:
+    """Put an algorithm's worst stall before the description of its other limit."""
+    stalls = comparison.tcp_stalls[label]
+    if not brief:
+        return f"{describe_tcp_stall(comparison.display_names[label], stalls[0])}. Including that time, {limit}"
+    if len(stalls) == comparison.ranking[label].num_seeds:
+        return f"stalled TCP and {limit}"
+    return f"stalled TCP ({format_count(len(stalls), 'seed')}) and {limit}"
 
 
 def _describe_limit(comparison: Comparison, label: str, item: Bottleneck, brief: bool, amounts: bool) -> str:
