@@ -60,8 +60,7 @@ def format_answer(
         yield from _format_caveats(relevant, verbose, max_caveats, num_hidden)
         return
     yield from format_costs([({}, summary)])
-    legend = [describe_scores(summary), describe_selection([comparison.results], summary.display_names)]
-    lines = [" ".join(filter(None, legend))]
+    lines = [describe_scores(summary), describe_selection([comparison.results], summary.display_names)]
     if verbose:
         lines += [describe_bottleneck(comparison, label) for label in comparison.bottlenecks]
     lines += [f"{line}." for line in summary.program_usage]

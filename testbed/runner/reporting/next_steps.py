@@ -108,10 +108,11 @@ def _tune(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[Ne
     if not actions or actions - {TUNE_ACTION, TUNE_ACTION + TUNED_ALTERNATIVE}:
         return
     value = "{trials: 12}"
-    if any(run.network.controller for item in comparisons for run in item.results.specs_by_label.values()):
+    runs = [run for item in comparisons for run in item.results.specs_by_label.values()]
+    if any(run.network.controller for run in runs):
         value = "{trials: 12, engine: virtual}"
     remark = ""
-    if actions != {TUNE_ACTION}:
+    if any(run.algorithm.lr and not run.algorithm.is_tuned for run in runs):
         remark = 'An algorithm that you tuned yourself needs only "tuned: true".'
     caveats = tuple(caveat for item in comparisons for caveat in item.summary.caveats if caveat.kind == "untuned")
     yield NextStep("Tune the algorithms.", "tune", value, remark=remark, caveats=caveats)
