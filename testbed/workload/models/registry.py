@@ -6,6 +6,7 @@ import importlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
+from testbed.spec.table_reference import strip_options
 from testbed.spec.user_code import is_user_code
 from testbed.workload.datasets.base import DatasetInfo, Modality
 
@@ -33,9 +34,9 @@ class ModelInfo:
     def check_dataset(self, data: str, info: DatasetInfo) -> str:
         """Return an error message if the dataset is unsupported, otherwise an empty string."""
         if info.kind not in self.modalities:
-            return f"expects {' or '.join(self.modalities)}, but {data} contains {info.kind}"
+            return f"expects {' or '.join(self.modalities)}, but {strip_options(data)} contains {info.kind}"
         if not info.num_classes and not self.regression:
-            return f"is a classifier, but {data} has no classes"
+            return f"is a classifier, but {strip_options(data)} has no classes"
         if info.kind is Modality.IMAGE and min(info.shape[1:]) < self.min_side:
             height, width = info.shape[1:]
             return f"needs images of at least {self.min_side} x {self.min_side}, but {data} has {height} x {width}"

@@ -47,7 +47,7 @@ def test_figures_name_the_classes_and_mention_only_seeds_that_differ(project, pa
 def test_data_is_named_without_its_encoded_options(project):
     results = project.run(only=["fedavg"]).results
     assert describe_workload(results.specs["fedavg", 1]) == "softmax on data/*.csv:crop"
-    for setting in ("workload.data.missing=mean", "workload.partition={classes: 3}"):
+    for setting in ("workload.data.missing=mean", "workload.partition={classes: 3}", "workload.model=resnet18"):
         with pytest.raises(UserError, match=r"\*\.csv") as error:
             project.run(setting)
         assert "%22" not in str(error.value)
