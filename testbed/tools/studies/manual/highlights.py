@@ -49,7 +49,7 @@ def format_nbsync_rivals(publication: Publication) -> str:
         for rival in ("fedavg", "fedasync")
     )
     return (
-        f"With every algorithm tuned and the server's model scored, NBSync is {fedavg} times as fast as FedAvg, "
+        f"We tuned every algorithm and scored the server's model. NBSync is {fedavg} times as fast as FedAvg, "
         "depending on the bandwidth and on the slowest worker. "
         f"It is {fedasync} times as fast as FedAsync, an asynchronous form of FedAvg."
     )
@@ -58,17 +58,19 @@ def format_nbsync_rivals(publication: Publication) -> str:
 def format_netmax_control(*publications: Publication) -> str:
     """State the range of NetMax's speedups over its control, in a study and in the checks that repeat it."""
     speedups = format_speedup_range(_list_control_speedups(publications))
-    return f"NetMax is {speedups} times as fast as random gossip with equal traffic between sites."
+    return (
+        f"NetMax is {speedups} times as fast as gossip that ignores link speeds but sends as much data between sites."
+    )
 
 
 def _format_fidelity(predictions: Predictions) -> str:
     errors = [error for item in predictions.sets for error in item.errors]
     text = (
-        f"**Emulated transfers and steps have a median error of {format_median(errors)}** against {len(errors)} "
+        f"**Emulated times and transfer rates have a median error of {format_median(errors)}** against {len(errors)} "
         f"[real measurements](docs/fidelity.md#real-networks). The worst error is {max(map(abs, errors)):.0%}"
     )
     if any(item.informed_design or item.is_calibrated for item in predictions.sets):
-        text += ", and not every measurement is an independent test"
+        text += ". Some of the measurements were used to design or calibrate the testbed"
     return f"{text}."
 
 
@@ -79,7 +81,7 @@ def _format_learning(results: LearningResults) -> str:
     scope = "every round" if equal_rounds == rounds else f"{equal_rounds} of {rounds} rounds"
     low, high = sorted(item.slowdown for item in frameworks)
     return (
-        f"**FedAvg and all-reduce match Flower's and DDP's accuracy** in {scope} of "
+        f"**Our FedAvg matches Flower's accuracy, and our all-reduce matches PyTorch DDP's,** in {scope} of "
         f"[our comparison](docs/fidelity.md#learning). Those frameworks' rounds take {low:.1f} to {high:.1f} times "
         "as long."
     )
@@ -93,8 +95,9 @@ def _format_tcp(publication: Publication) -> str:
         if curve.axis_values["rtt"] == LONG_PATH and point.rate == FAST_LINK
     }
     return (
-        f"**Tuning TCP raises DiLoCo's compute utilisation from {utilisation['CUBIC stock']:.1%} to "
-        f"{utilisation['BBR tuned']:.1%}** on a [fast, long path](docs/link-speed.md) without packet loss."
+        "**Better TCP settings raise the share of time that DiLoCo's workers spend computing "
+        f"from {utilisation['CUBIC stock']:.1%} to {utilisation['BBR tuned']:.1%}** "
+        "on a [fast, long path](docs/link-speed.md) without packet loss."
     )
 
 

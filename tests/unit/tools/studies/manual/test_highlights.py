@@ -74,14 +74,14 @@ def test_older_predictions_open_and_are_out_of_date(tmp_path):
     stored = Predictions.read(tmp_path / "x.json")
     assert stored.sets == SETS[:1]
     assert stored.list_changes()
-    assert "independent" not in _format_fidelity(stored)
+    assert "design or calibrate" not in _format_fidelity(stored)
 
 
 def test_headline_and_groups_count_points():
     predictions = Predictions([replace(SETS[0], informed_design=True), replace(SETS[1], is_real_wan=True)], 0)
     headline = _format_fidelity(predictions)
     assert "median error of 4.0%** against 5 " in headline
-    assert "worst error is 50%, and not every measurement is an independent test" in headline
+    assert "worst error is 50%. Some of the measurements were used to design or calibrate the testbed" in headline
     assert format_prediction_groups(predictions).splitlines()[2:] == [
         "| informed the design | 3 | 2.0% (-2% to +4%) | 0 |",
         "| are in neither group | 2 | 38% (-50% to +25%) | 2 |",
