@@ -1,4 +1,4 @@
-# On three servers with slower links between them, does NetMax gain more than pulling less often does?
+# On three machines with slower links between them, does NetMax gain more than pulling less often does?
 #
 #   testbed run experiments/netmax.yaml
 #

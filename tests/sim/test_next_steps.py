@@ -130,3 +130,9 @@ def test_every_command_of_a_refusal_works(tmp_path, target):
     for command in reversed(commands):
         execute(tmp_path, command)
     assert {path.name for path in tmp_path.glob("results/x*")} == {"x", "x-2", "x-replaced-1"}
+
+
+def test_target_that_precedes_every_transfer_is_blamed(tmp_path):
+    output = start(tmp_path, {"algorithms": ["adpsgd"], "workload": WORKLOAD | {"payload": "50 MB"}})
+    assert "AD-PSGD reached the target before any model was delivered; use a harder target" in output
+    assert "within 3 s" not in output

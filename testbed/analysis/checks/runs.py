@@ -94,12 +94,23 @@ def check_delivery(comparison: Checked) -> Iterator[Caveat]:
         return
     stalled = {label for label, entry in comparison.incidents.items() if entry.stalls or entry.divergences}
     undelivered = tuple(label for label in find_undelivered(results) if label not in stalled)
-    if undelivered:
-        yield _describe_undelivered(comparison, undelivered)
+    early = tuple(label for label in undelivered if _stopped_at_target(comparison, label))
+    if early:
+        text = f"{name_algorithms(comparison, *early)} reached the target before any model was delivered"
+        yield Caveat("delivery", "error", text, early, "use a harder target")
+    if others := tuple(label for label in undelivered if label not in early):
+        yield _describe_undelivered(comparison, others)
         return
     unevaluated = tuple(label for label in find_unevaluated(results) if label not in stalled)
     if unevaluated:
         yield _describe_unevaluated(comparison, unevaluated)
+
+
+def _stopped_at_target(comparison: Checked, label: str) -> bool:
+    if not comparison.results.horizon.until_target:
+        return False
+    row = comparison.ranking[label]
+    return row.num_reached == row.num_seeds
 
 
 def _describe_undelivered(comparison: Checked, labels: tuple[str, ...]) -> Caveat:

@@ -116,7 +116,7 @@ def describe_held_winner(summary: Summary) -> str:
         if not any(summary.metric.meets_target(held.final, score, 0.0) for score in (summary.target, row.final.value)):
             name = summary.get_name(row.algorithm)
             models = f"the model on {name}'s server" if held.has_server else f"{name}'s individual models"
-            return f"this average scores better than {models}"
+            return f"this average ends better than {models}"
     return ""
 
 

@@ -34,7 +34,7 @@ class NextStep:
     """Whether the setting conflicts with the finished runs."""
     instruction: str = ""
     remark: str = ""
-    """A sentence for a second line."""
+    """Further lines."""
     caveats: tuple[Caveat, ...] = ()
     """The caveats that the step replaces in a brief answer."""
 
@@ -52,7 +52,7 @@ def list_next_steps(
     """
     if all(summary.learned_nothing for _, summary in sweep.configs):  # the headline says what to do
         return ()
-    steps = []
+    steps: list[NextStep] = []
     if _misses_target(sweep):
         steps += _ease_target(comparisons, report)
     elif has_own_target:
@@ -145,10 +145,10 @@ def _emulate(comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
             return
         caveats += routine
     error = max(errors[caveat] for caveat in caveats)
-    instruction = f"Run with --engine virtual; simulated times are usually within {error:.0%}."
-    remark = ""
+    instruction = "Run with --engine virtual, which uses real Linux TCP."
+    remark = f"Simulated times are usually within {error:.0%} of emulated ones."
     if select_caveats(caveats):
-        remark = "An error of that size could change the winner."
+        remark += "\nAn error of that size could change the winner."
     yield NextStep("Emulate the network.", instruction=instruction, remark=remark, caveats=tuple(caveats))
 
 
@@ -179,8 +179,7 @@ def format_next_steps(steps: Sequence[NextStep], sweep: SweepSummary, command: R
             command = _apply_setting(step, command)
             action = f"Run:  {command}"
         rows.append((f"{number}. {step.goal}", action))
-        if step.remark:
-            rows.append(("", step.remark))
+        rows += [("", line) for line in step.remark.splitlines()]
 
     heading = "Next steps:" if _misses_target(sweep) else "Before you rely on this:"
     lines = [heading, align_actions(rows)]

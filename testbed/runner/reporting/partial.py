@@ -22,7 +22,8 @@ def describe_partial(sweep: Sweep, results: Path) -> tuple[Caveat, ...]:
     scope = _describe_only(sweep)
     num_others = count_other_runs(sweep, results)
     if scope and sweep.arguments and not (num_others and _needs_directory(sweep, results)):
-        command = str(RunCommand(sweep.arguments, results).without_option("--only"))
+        whole = RunCommand(sweep.arguments, results).without_option("--only")
+        command = str(whole.without_option("--cluster"))  # a shared figure should not name a scheduler
     elif num_others:
         scope = scope or f"{len(sweep.runs):,} of {len(sweep.runs) + num_others:,} runs"
         command = shlex.join(["testbed", "report", shorten_path(results / sweep.name)])

@@ -61,7 +61,7 @@ def test_drops_do_not_change_the_statement_of_error(tmp_path):
     results = simulate(tmp_path, network=network, workload=DIGITS | {"payload": "2 MB"})
     assert results.records.links["drops"].max() > 0
     assert [caveat.severity for caveat in find(results, "simulation")] == ["note"]
-    assert "simulated times are usually within 22%." in str(results)
+    assert "Simulated times are usually within 22% of emulated ones." in str(results)
 
 
 def test_estimate_for_stock_buffers_matches_a_run_with_them(tmp_path):

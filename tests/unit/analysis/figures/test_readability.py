@@ -81,8 +81,8 @@ def test_winner_whose_workers_miss_the_target(comparison: Comparison) -> None:
 @pytest.mark.parametrize(
     ("averaged", "held", "has_server", "text"),
     [
-        (0.82, 0.76, False, "this average scores better than FedAvg's individual models"),
-        (0.82, 0.76, True, "this average scores better than the model on FedAvg's server"),
+        (0.82, 0.76, False, "this average ends better than FedAvg's individual models"),
+        (0.82, 0.76, True, "this average ends better than the model on FedAvg's server"),
         (0.82, 0.81, False, ""),
         (0.70, 0.76, False, ""),
     ],
