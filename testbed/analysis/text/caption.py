@@ -23,7 +23,7 @@ from testbed.analysis.text.events import describe_events
 from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.file_names import name_dataset, name_model, strip_paths
 from testbed.analysis.text.formatting import add_remarks, capitalise
-from testbed.analysis.text.merging import NUMBERS, merge_descriptions, merge_phrases
+from testbed.analysis.text.phrases.merging import NUMBERS, merge_descriptions, merge_phrases
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import (
     describe_model_size,

@@ -25,9 +25,8 @@ from testbed.analysis.text.file_names import name_dataset, name_model, name_valu
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.job_cost import describe_assumptions
-from testbed.analysis.text.merging import group_phrases, merge_descriptions, merge_phrases
-from testbed.analysis.text.scores import describe_winner_score, name_score
-from testbed.analysis.text.setup_phrases import (
+from testbed.analysis.text.phrases.merging import group_phrases, merge_descriptions, merge_phrases
+from testbed.analysis.text.phrases.settings import (
     list_compute_phrases,
     list_limit_phrases,
     list_link_phrases,
@@ -35,6 +34,7 @@ from testbed.analysis.text.setup_phrases import (
     state_events,
     state_failures,
 )
+from testbed.analysis.text.scores import describe_winner_score, name_score
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.analysis.text.workload import describe_model_size, describe_partition
