@@ -57,7 +57,7 @@ class Hyper(ServerOptimiserOptions, SelectionOptions, EpochOptions):
         yield from super().iter_warnings(run)
         if self.clusters > run.num_workers:
             yield f"clusters is {self.clusters}, so at least {self.clusters - run.num_workers} will have no worker"
-        if self.clusters > 1 and not run.is_iid and run.metric != "personal":
+        if self.clusters > 1 and not run.is_iid and "personal" not in run.metrics:
             action = 'use a target such as "{personal: 90%}", and then see by_worker where node equals worker'
             yield f"scores use the whole test set; for the accuracy on each worker's own data, {action}"
 

@@ -34,8 +34,8 @@ class RunSettings:
     """Function that returns the number of the model's layers, or raises `ValueError` if they are unknown."""
     max_rounds: int | None = None
     """The value of `horizon.rounds`. Only `iter_warnings` receives it."""
-    metric: str = "accuracy"
-    """The metric of `horizon.target`. Only `iter_warnings` receives it."""
+    metrics: tuple[str, ...] = ()
+    """The optional metrics that the run records. Only `iter_warnings` receives them."""
 
 
 @cache  # every node validates its hyperparameters

@@ -14,7 +14,7 @@ from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.hidden_values import mask_differences
 from testbed.spec.horizon import GROWING, OPEN_TIME
-from testbed.spec.metric import METRICS
+from testbed.spec.metric import METRICS, PERSONAL
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
 from testbed.spec.shown_settings import serialise_settings
@@ -92,7 +92,21 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
         before["network"], after["network"] = ({"workers": len(run.network.workers)} for run in (old, new))
     elif old.network.hosts != new.network.hosts:
         before["network"], after["network"] = ({"hosts": list(run.network.hosts)} for run in (old, new))
-    return list(dict.fromkeys(_compare(before, after, ())))
+    return _attribute_to_personal_target(old, new, list(dict.fromkeys(_compare(before, after, ()))))
+
+
+def _attribute_to_personal_target(old: RunSpec, new: RunSpec, changes: list[Change]) -> list[Change]:
+    """Report a switch to or from a personal target as such, instead of the settings that it implies."""
+    horizons = (old.horizon, new.horizon)
+    implied = ("horizon.target", "horizon.metric", "horizon.score", "workload.metrics")
+    others = [change for change in changes if change.name not in implied]
+    if others == changes or [horizon.metric for horizon in horizons].count(PERSONAL.name) != 1:
+        return changes
+    targets = []
+    for horizon in horizons:
+        metric = METRICS[horizon.metric]
+        targets.append(f"{{{metric.name}: {metric.format_value(horizon.target)}}}")
+    return [Change("horizon.target", *targets), *others]
 
 
 def _hide_derived_keys(horizon: dict[str, Any]) -> None:

@@ -136,3 +136,25 @@ def test_target_that_precedes_every_transfer_is_blamed(tmp_path):
     output = start(tmp_path, {"algorithms": ["adpsgd"], "workload": WORKLOAD | {"payload": "50 MB"}})
     assert "AD-PSGD reached the target before any model was delivered; use a harder target" in output
     assert "within 3 s" not in output
+
+
+def test_easier_target_keeps_the_metric_of_the_option(tmp_path):
+    start(tmp_path, {"horizon": HORIZON | {"until_target": False}})
+    missed = execute(tmp_path, "testbed report x.yaml --target 'loss 0.001'")
+    assert "Time to loss" in follow_first_step(tmp_path, missed)
+
+
+def test_directory_names_its_own_file_and_all_algorithms(tmp_path):
+    project = tmp_path / "project"
+    project.mkdir()
+    start(project, {})
+    execute(project, "testbed run x.yaml --only ssgd")
+    (tmp_path / "x.yaml").write_text(yaml.safe_dump(BASE))
+    output = execute(tmp_path, "testbed report project/results/x")
+    assert list_commands(output) == ["testbed run project/x.yaml --results project/results"]
+
+
+def test_switch_to_a_personal_target_is_refused_by_its_key(tmp_path):
+    start(tmp_path, {})
+    refusal = execute(tmp_path, "testbed run x.yaml --set 'horizon.target={personal: 90%}'", code=2)
+    assert refusal.startswith("horizon.target: {accuracy: 70%} -> {personal: 90%}\n")

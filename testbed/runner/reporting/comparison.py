@@ -168,6 +168,8 @@ def with_next_steps(comparison: DirectoryComparison, command: RunCommand) -> Dir
     analyses = [analysis for _, analysis in comparison.comparisons]
     report = format_report_command(command, comparison.path)
     steps = list_next_steps(comparison.sweep, analyses, report, has_own_target=bool(comparison.subdir))
+    if "=" in comparison.path.name:  # one configuration of a sweep, whose matrix may override the horizon
+        steps = tuple(step for step in steps if not step.key.startswith("horizon."))
     advice = format_next_steps(steps, comparison.sweep, command)
     return replace(comparison, advice=advice, next_steps=steps, command=command)
 

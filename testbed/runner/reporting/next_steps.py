@@ -8,14 +8,17 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.paths import EXPERIMENTS
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.runner.loading import find_builtin_experiment
 from testbed.runner.reporting.settle import choose_interval, choose_seeds
 from testbed.runner.run_command import RunCommand, align_actions, shorten_path
+from testbed.spec.horizon import WORKERS
+from testbed.spec.metric import PERSONAL
 
 if TYPE_CHECKING:
     from testbed.analysis.comparison import Comparison
@@ -52,15 +55,16 @@ def list_next_steps(
     """
     if all(summary.learned_nothing for _, summary in sweep.configs):  # the headline says what to do
         return ()
-    steps: list[NextStep] = []
-    if _misses_target(sweep):
-        steps += _ease_target(comparisons, report)
-    elif has_own_target:
-        steps += _keep_target(sweep, comparisons)
-    steps += _tune(sweep, comparisons)
-    steps += list_settling_steps(sweep)
-    steps += _emulate(comparisons)
-    return tuple(steps)
+    tuning = list(_tune(sweep, comparisons))
+    if _misses_target(sweep):  # there are no times to check yet
+        easing = list(_ease_target(comparisons, report, has_own_target))
+        if easing:
+            tuning = [replace(step, goal="Or tune the algorithms.") for step in tuning]
+        return (*easing, *tuning)
+    edits = [*tuning, *list_settling_steps(sweep)]
+    if edits and has_own_target:  # they would otherwise apply to the file's target
+        edits = [*_keep_target(sweep, comparisons), *edits]
+    return (*edits, *_emulate(comparisons))
 
 
 def _misses_target(sweep: SweepSummary) -> bool:
@@ -71,7 +75,7 @@ def _misses_target(sweep: SweepSummary) -> bool:
     return all(summary.verdict in (Verdict.MISSED, Verdict.NOT_LEARNED) for _, summary in sweep.configs)
 
 
-def _ease_target(comparisons: Sequence[Comparison], report: str) -> Iterator[NextStep]:
+def _ease_target(comparisons: Sequence[Comparison], report: str, names_metric: bool) -> Iterator[NextStep]:
     from testbed.analysis.measures.retarget import find_reached_target
 
     metric, *others = {comparison.summary.metric for comparison in comparisons}
@@ -84,13 +88,16 @@ def _ease_target(comparisons: Sequence[Comparison], report: str) -> Iterator[Nex
             targets.append(target)
     if targets:
         easiest = min(targets) if metric.higher_is_better else max(targets)
-        command = f"{report} --target {metric.format_value(easiest)}"
+        value = metric.format_value(easiest)
+        if names_metric:  # a bare value would be in the file's metric
+            value = f"{metric.name} {value}"
+        command = f"{report} --target {shlex.quote(value)}"
         yield NextStep("Use an easier target.", instruction=f"Run:  {command}")
 
 
 def _keep_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
-    """Put the target of `--target` in the file if later steps would otherwise tune or add seeds for another one."""
-    if not [*_tune(sweep, comparisons), *list_settling_steps(sweep)]:
+    """Put the target of `--target` in the file."""
+    if any(summary.winning_control for _, summary in sweep.configs):  # the headline asks for a harder one
         return
     if any(axis.endswith(("horizon", "target")) for axis in sweep.axes):
         return
@@ -99,6 +106,10 @@ def _keep_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iter
     if summary.metric.name != "accuracy":
         value = f"{{{summary.metric.name}: {value}}}"
     yield NextStep("Keep this target.", "horizon.target", value, needs_replace=True)
+    run = next(iter(comparisons[0].results.specs.values()))
+    if run.workload.records_personal and summary.score == WORKERS and summary.metric != PERSONAL:
+        # The file may have this score only through its personal target.
+        yield NextStep("Keep this score.", "horizon.score", WORKERS, needs_replace=True)
 
 
 def _tune(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
@@ -190,8 +201,10 @@ def format_next_steps(steps: Sequence[NextStep], sweep: SweepSummary, command: R
 
 def _can_edit(command: RunCommand, steps: Sequence[NextStep]) -> bool:
     """Return whether the experiment is the user's own, and an edit of these settings would take effect."""
-    if command.arguments and find_builtin_experiment(Path(command.arguments[0])):
-        return False
+    if command.arguments:
+        file = Path(command.arguments[0])
+        if find_builtin_experiment(file) or file.resolve() == (EXPERIMENTS / "default.yaml").resolve():
+            return False
     return not any(command.overrides(step.key) for step in steps)
 
 

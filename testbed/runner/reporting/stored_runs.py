@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -13,6 +14,7 @@ from testbed.record.annotations.selection import describe_omitted, list_config_d
 from testbed.record.caveat import Caveat
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import check_symlinks
+from testbed.runner.loading import find_builtin_experiment
 from testbed.runner.reporting.axis_values import find_axis_values
 from testbed.runner.reporting.comparison import (
     SEPARATE_HINT,
@@ -32,7 +34,7 @@ from testbed.runner.reporting.finished_runs import (
     update_targets,
 )
 from testbed.runner.reporting.settle import read_arguments
-from testbed.runner.run_command import RunCommand
+from testbed.runner.run_command import RunCommand, shorten_path
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
@@ -86,8 +88,23 @@ class LoadedRuns:
         top = root.parent if "=" in root.name else root  # a configuration belongs to the directory of its sweep
         run = next(iter(first_results.specs.values()))
         is_in_place = run.experiment.partition("/")[0] == top.name  # otherwise, its command would write elsewhere
-        arguments = read_arguments(top) if is_in_place else []
-        return with_next_steps(comparison, RunCommand(tuple(arguments), top.parent))
+        return with_next_steps(comparison, _read_run_command(top) if is_in_place else RunCommand())
+
+
+def _read_run_command(root: Path) -> RunCommand:
+    """Return the command that runs the whole of a stored experiment from the working directory."""
+    from testbed.record.provenance.experiment_file import read_source_path
+
+    arguments = read_arguments(root)
+    source = read_source_path(root)
+    if arguments and source:
+        file = Path(os.path.realpath(root / source))
+        named = find_builtin_experiment(Path(arguments[0])) or Path(arguments[0])
+        if not os.path.isfile(file):
+            return RunCommand()
+        if named.resolve() != file:
+            arguments[0] = shorten_path(file)
+    return RunCommand(tuple(arguments), root.parent).without_option("--only")
 
 
 def compare(sweep: Sweep, results: Path) -> DirectoryComparison | None:

@@ -47,7 +47,7 @@ def _iter_warnings(run: RunSpec, catalogue: Catalogue) -> Iterator[str]:
     options = _build_options(entry, catalogue)
     settings = _build_settings(entry, run.workload, num_workers)
     if not run.is_timed:  # a timed run counts its rounds itself
-        settings = replace(settings, max_rounds=run.max_rounds, metric=run.horizon.metric)
+        settings = replace(settings, max_rounds=run.max_rounds, metrics=tuple(run.workload.metric_names))
     yield from options.iter_warnings(settings)
     if entry.file and (cls := catalogue.lookup(entry).cls):
         yield from iter_override_warnings(cls)
