@@ -2,7 +2,7 @@
 #
 #   testbed run experiments/protocol/netmax-classes.yaml
 #
-# The networks are those of netmax-networks.yaml. The task was chosen before NetMax ran on it: on three servers, pulling
+# The networks are those of netmax-networks.yaml. The task was chosen before NetMax ran on it: on three machines, pulling
 # in one step of 20 took twice as long as pulling in one of 4.
 
 # The default queue of a 1 ms link holds only eight large packets, and the engines then disagree about its throughput.
@@ -39,13 +39,13 @@ matrix:
   network:
     three servers:
       network: {use: three-servers, links: *links}
-      algorithms[1].pull_fraction: 0.23
+      algorithms[1].pull_fraction: 0.27
     three regions:
       network: {use: aws10, workers: {virginia: 3, ireland: 3, tokyo: 2}, tcp: {slow_start_after_idle: false}}
-      algorithms[1].pull_fraction: 0.15
+      algorithms[1].pull_fraction: 0.18
     moving slow link:
       network: {use: three-servers, links: *links, events: [{every: 10 s, slowdown: [2, 10]}]}
-      algorithms[1].pull_fraction: 0.29
+      algorithms[1].pull_fraction: 0.22
 
 tune:
   trials: 8
