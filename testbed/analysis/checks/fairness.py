@@ -30,6 +30,7 @@ from testbed.record.annotations.search_edges import describe_edges
 from testbed.record.caveat import Caveat
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
+from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 
 MIN_HANDICAP = 1.2
@@ -113,8 +114,11 @@ def check_handicap(comparison: Scored) -> Iterator[Caveat]:
         tolerated_time = max(MIN_HANDICAP * own_time, own_time + results.horizon.get_interval(own_time))
         if scores[CONSENSUS].time > tolerated_time:
             subject = f"The server's model of {comparison.display_names.get(label, label)}"
-            text = f"{subject} reaches the target in {format_time(own_time)}, before the average that is ranked"
-            yield Caveat("handicap", "warning", text, (label,), '"score: workers" ranks algorithms by their own models')
+            text = f"{subject} reaches the target in {format_time(own_time)}, sooner than the averaged model"
+            if not METRICS[results.horizon.metric].meets_target(scores[WORKERS].final, results.horizon.target, 0.0):
+                text += ", but does not stay there"
+            action = 'to rank algorithms by their own models, set "score: workers" under horizon'
+            yield Caveat("handicap", "warning", text, (label,), action)
 
 
 def find_ranked_structures(runs: Mapping[str, RunSpec], names: Mapping[str, str]) -> Iterator[Caveat]:

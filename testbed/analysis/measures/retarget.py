@@ -15,7 +15,7 @@ from testbed.spec.metric import METRICS, PERSONAL, Metric
 
 NEAR_MISS = 0.05
 """Relative distance from the target within which a run may have missed it because of sampling error."""
-MAX_EASINGS = 10
+MAX_EASINGS = 5
 
 
 def retarget(results: Results, metric: str, target: float) -> Results:
@@ -82,19 +82,28 @@ def suggest_easier_target(steps: pd.DataFrame, metric: Metric, target: float) ->
 
 
 def find_reached_target(steps: pd.DataFrame, horizon: Horizon) -> float | None:
-    """Return an easier target that an algorithm other than a control reaches in most seeds, or None."""
+    """Return an easier target that two algorithms reach in most seeds, or else one that only one does, or None.
+
+    A control does not count, and the target is not eased further for a second algorithm once a control reaches it.
+    """
     metric = METRICS[horizon.metric]
     target = horizon.target
+    reached_by_one = None
     for _ in range(MAX_EASINGS):
         easier = _ease_target(steps, metric, target)
         if easier is None:
-            return None
+            break
         target = easier
-        ranked = steps[~steps["is_control"]]
-        times = compute_time_to_target(ranked, target, horizon.time, metric, horizon.sustain)
-        if (times.groupby("algorithm")["reached"].mean() > 0.5).any():
+        times = compute_time_to_target(steps, target, horizon.time, metric, horizon.sustain)
+        reached = {label for label, rows in times.groupby("algorithm") if rows["reached"].mean() > 0.5}
+        controls = set(steps["algorithm"][steps["is_control"]])
+        if reached_by_one is not None and reached & controls:
+            break
+        if len(reached - controls) > 1:
             return target
-    return None
+        if reached_by_one is None and reached - controls:
+            reached_by_one = target
+    return reached_by_one
 
 
 def _ease_target(steps: pd.DataFrame, metric: Metric, target: float) -> float | None:
