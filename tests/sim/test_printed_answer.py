@@ -47,7 +47,7 @@ def test_grid_prints_its_selection_and_a_wider_list_that_can_be_pasted(tmp_path:
 def test_only_warnings_that_call_for_a_restart_precede_training(tmp_path: Path) -> None:
     before, after = run(tmp_path, algorithms=["ssgd", "fedavg"], failure_timeout="9 s")
     assert "failure_timeout is ignored" in before and "untuned" not in before
-    assert after.count("failure_timeout is ignored") == after.count("Tune the algorithms") == 1
+    assert after.count("failure_timeout is ignored") == after.count("tune: {trials: 12}") == 1
     assert "Limited by" in after and "of the time" not in after and "Simulated times" in after
     _, verbose = run(tmp_path, "--verbose", algorithms=["ssgd", "fedavg"], failure_timeout="9 s")
     assert re.search(r"SSGD (waits|is limited by)", verbose)
