@@ -82,7 +82,7 @@ def test_longer_horizon_repeats_only_the_run_that_missed_its_target():
     run(WITH_SLOW_ENTRY)
     kept = Path("results/e/ssgd/seed=1/progress.json").read_text()
     longer = WITH_SLOW_ENTRY.replace("time: 2 s", "time: 3 s")
-    with pytest.raises(UserError, match=r"fedavg/seed=1 .* \(1 in total\); horizon.time: 2 s -> 3 s"):
+    with pytest.raises(UserError, match=r"^horizon.time: 2 s -> 3 s\nresults/e contains 1 finished run "):
         run(longer)
     resumed = run(longer, replace=True)
     assert Path("results/e/ssgd/seed=1/progress.json").read_text() == kept
