@@ -23,7 +23,7 @@ compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
 # The best of 8 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
 # "Equal traffic" and "Rare pulls" ignore the links. The former pulls from other machines as often as NetMax does on sim.
-# NetMax does so less often in emulation, which --set algorithms.equal-traffic.pull_fraction=0.165 matches.
+# NetMax does so less often in emulation, which --set algorithms.equal-traffic.pull_fraction=0.25 matches.
 algorithms:
   - netmax: {lr: 0.122, sgd_momentum: 0.9, consensus_fraction: 0.134, tuned: true}
   - {use: netmax, label: equal-traffic, display_name: Equal traffic, period: 0, pull_fraction: 0.27,
