@@ -80,6 +80,7 @@ def test_simulation_without_tcp_remains_a_warning(tmp_path):
         slow("own rate", "Tune the algorithms", {"algorithms": [{"fedavg": {"lr": 0.2}}, "ssgd"]}, ""),
         slow("no time", "Tune the algorithms", {"horizon": {"epochs": 2, "target": "60%"}}, ""),
         slow("sweep", "Tune the algorithms", {"matrix": {"workload.lr": [0.1, 0.2]}}, ""),
+        slow("only", "Tune the algorithms", {"algorithms": ["fedavg", "ssgd", "nbsync"]}, "--only fedavg,ssgd"),
         slow("set seeds", "Add seeds", {"algorithms": TUNED}, "--set seeds=[2]"),
         slow("set and tune", "Tune the algorithms", {}, "--set seeds=[2]"),
         slow(

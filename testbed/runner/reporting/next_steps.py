@@ -231,6 +231,7 @@ def _apply_setting(step: NextStep, command: RunCommand) -> RunCommand:
 
 def _describe_rerun(command: RunCommand, needs_replace: bool) -> Iterator[str]:
     if command.arguments:
+        command = command.without_option("--only")  # an edit applies to the whole file
         if needs_replace:
             command = command.add("--replace")
         yield f"After an edit, run:  {command}"

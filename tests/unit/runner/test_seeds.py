@@ -148,7 +148,7 @@ def test_printed_command_settles_a_sweep_and_every_reader_agrees(tmp_path: Path)
     assert list(results.summary["verdict"]) == ["significant lead", "", ""] * 2
     assert "(sequential test, " in tb.load(root / "rtt=100-ms").answer
     reported = print_comparison(tmp_path, "x.yaml", "--results", "out").stdout
-    assert "95% CI" in reported and second.stdout.endswith(reported)
+    assert "95% CI" in reported and second.stdout.replace(" --set seeds=auto", "").endswith(reported)
     checked = run_cli(tmp_path, "check", "x.yaml", "--results", "out", "--set", "seeds=auto")
     assert "results so far: FedAvg reaches 80% first in 2 of 2 configurations.\n" in checked.stdout
 
