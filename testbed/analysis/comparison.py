@@ -255,7 +255,9 @@ class Comparison:
     @cached_property
     def tcp_stalls(self) -> dict[str, list[TcpStall]]:
         """The runs that lose much time to a stalled connection, for each algorithm that has any."""
-        return self.guard.call("the list of stalled connections", find_tcp_stalls, self.results, self.ranking) or {}
+        if not self.results.specs or self.results.lacks_dataset or self.results.messages.empty:
+            return {}
+        return self.guard.call("the list of stalled connections", find_tcp_stalls, self.results, self.steps) or {}
 
     @cached_property
     def ignored_settings(self) -> tuple[str, ...]:

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
+import pandas as pd
 
 from testbed.analysis.bottleneck.overdue_transfers import OverdueTransfer, TransferDeadlines
 from testbed.analysis.bottleneck.port_states import has_unknown_paths
 from testbed.analysis.bottleneck.time_sampling import RunSampler
-from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.curves import RUN_KEY, compute_time_to_target
 from testbed.analysis.measures.failures.outages import RunView, get_host, iter_runs
 from testbed.analysis.measures.time_intervals import compute_coverage, merge_intervals, union_length
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
+from testbed.spec.metric import METRICS
 from testbed.spec.run import RunSpec
 
 MIN_STALLED_TIME = 0.1
@@ -32,16 +34,20 @@ class TcpStall(NamedTuple):
     target: str
 
 
-def find_tcp_stalls(results: Results, ranking: Mapping[str, AlgorithmSummary]) -> dict[str, list[TcpStall]]:
-    """Return the runs that lose much time to stalls, worst first, for each algorithm that has any."""
-    if results.lacks_dataset or results.messages.empty:
-        return {}
+def find_tcp_stalls(results: Results, steps: pd.DataFrame) -> dict[str, list[TcpStall]]:
+    """Return the runs that lose much time to stalls, worst first, for each algorithm that has any.
+
+    `steps` has the score curves.
+    """
+    horizon = results.horizon
+    crossings = compute_time_to_target(steps, horizon.target, horizon.time, METRICS[horizon.metric], horizon.sustain)
+    times = crossings.set_index(RUN_KEY)["time"].to_dict()
     stalls = defaultdict(list)
     for run in iter_runs(results, {key for key, spec in results.specs.items() if _can_detect_stalls(spec)}):
-        label, seed = run.key
-        if stall := _find_stall(results, run, min(ranking[label].times[seed], run.end)):
+        label, _ = run.key
+        if stall := _find_stall(results, run, min(times.get(run.key, run.end), run.end)):
             stalls[label].append(stall)
-    return {label: sorted(stalls[label], reverse=True) for label in ranking if label in stalls}
+    return {label: sorted(stalls[label], reverse=True) for label in sorted(stalls)}
 
 
 def describe_tcp_stall(name: str, stall: TcpStall) -> str:

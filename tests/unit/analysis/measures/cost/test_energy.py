@@ -81,7 +81,9 @@ def test_fastest_algorithm_can_use_more_energy(results: Results) -> None:
 def test_omits_energy_without_power_model(results: Results, tmp_path: Path) -> None:
     write_power(tmp_path / "demo", {})
     assert not (tmp_path / "demo" / FILE).exists()
-    assert len(save_energy_figure(results, tmp_path)) == 2 and len([*tmp_path.glob("energy*")]) == 3  # and a caption
+    paths = save_energy_figure(results, tmp_path)
+    assert len(paths) == 2 and len([*tmp_path.glob("energy*")]) == 3  # and a caption
+    finish_report(tmp_path, "", paths)  # only the files of an earlier report are removed
     no_power = load_results(tmp_path, "demo")
     assert save_energy_figure(no_power, tmp_path) == []
     finish_report(tmp_path, "", [])
