@@ -29,7 +29,7 @@ class Idle(Algorithm):
 @on_both_engines
 def test_one_call_of_train_may_exceed_the_default_hour(kernel, tmp_path, monkeypatch, engine):
     """Eight local steps take 700 s each, which also exceeds the 600 s for which a guest may be silent."""
-    step = "if Slow.steps <= 8: time.sleep(0.5); spend(700)"
+    step = "if Slow.steps <= 8: spend(700); time.sleep(0.5)"
     horizon = Horizon(2, 1, 0.99, rounds=1)
     run = make_slow_run(tmp_path, monkeypatch, step, "fedavg", hyper={"local_steps": 8}, horizon=horizon, engine=engine)
     (run_dir,) = execute(tmp_path, [run], kernel, DEFAULT_TIMEOUT)
