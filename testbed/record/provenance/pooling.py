@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
-from testbed.record.provenance.collect import ARITHMETIC, Provenance, diff_provenance
+from testbed.record.provenance.collect import ARITHMETIC, Provenance, diff_provenance, find_changed_keys, get_data_key
 from testbed.record.provenance.cpu_types import align_cpu_type
 from testbed.record.spec_diff import diff_site_names, diff_specs, summarise_changes
 from testbed.spec.run import RunSpec
@@ -95,5 +95,11 @@ def list_pooling_warnings(
     latest = max(pooled.values(), key=lambda run: run.end_time)
     for label, run in pooled.items():
         if code := diff_shared_code(run, latest):
-            lines[label] = f"{label}: code differs from {latest.spec.algorithm.label}: {summarise_changes(code)}"
+            subject = "data" if _has_edited_data(run, latest) else "code"
+            lines[label] = f"{label}: {subject} differs from {latest.spec.algorithm.label}: {summarise_changes(code)}"
     return tuple(lines.values())
+
+
+def _has_edited_data(old: FinishedRun, new: FinishedRun) -> bool:
+    data = old.spec.workload.data
+    return data == new.spec.workload.data and get_data_key(data) in find_changed_keys(old.provenance, new.provenance)
