@@ -20,6 +20,8 @@ from testbed.spec.serialisation import deserialise, serialise
 FILE = "calibration.json"
 PROBES_DIR = "calibration"
 """Subdirectory that contains the probe runs."""
+MIN_PROBE_SECONDS = 0.005
+"""Shortest probe that is compared. On a link without limits, one takes microseconds on `virtual` and 0 s on `sim`."""
 
 
 @dataclass(frozen=True)
@@ -46,6 +48,13 @@ class EventTiming:
             return 0.0  # includes 0 / 0
         return self.sim / self.virtual - 1 if self.virtual else float("inf")
 
+    @property
+    def is_comparable(self) -> bool:
+        """Whether the event occurred on either engine, and is not a probe that was too short on both."""
+        if self.sim is None or self.virtual is None:
+            return self.sim != self.virtual
+        return self.kind != "probe" or max(self.sim, self.virtual) >= MIN_PROBE_SECONDS
+
 
 @dataclass(frozen=True)
 class Calibration:
@@ -71,7 +80,7 @@ class Calibration:
         """Return the row with the largest absolute error. An event missing on one engine has infinite error."""
         selected = set(self.labels if labels is None else labels)
         rows = [row for row in self.rows if row.kind == kind and (kind == "probe" or row.label in selected)]
-        rows = [row for row in rows if (row.sim, row.virtual) != (None, None)]
+        rows = [row for row in rows if row.is_comparable]
         return max(rows, key=lambda row: float("inf") if row.error is None else abs(row.error), default=None)
 
     def find_mismatch(self, runs: Iterable[RunSpec], flow_models: Iterable[str]) -> str:

@@ -44,6 +44,8 @@ def _format_row(row: EventTiming, goal: str, *, first: bool) -> list[Text]:
 
 
 def _format_error(row: EventTiming) -> Text:
+    if not row.is_comparable:
+        return Text("-")
     if row.error is None:
-        return Text("-" if row.sim == row.virtual else "!", style="" if row.sim == row.virtual else "bold red")
+        return Text("!", style="bold red")
     return Text(format_signed_percent(row.error), style="bold red" if abs(row.error) > TOLERANCE else "")

@@ -264,3 +264,16 @@ def test_detects_inapplicable_calibration(tmp_path: Path) -> None:
     )
     as_simulated(FakeRun("fedavg", 1, [(3.0, 0.9)])).write(tmp_path)
     assert get_mismatch(good) == "the calibration does not cover fedavg"
+
+
+@pytest.mark.parametrize("sim", [0.0, 0.000005])
+def test_a_probe_of_microseconds_has_no_relative_error(sim: float) -> None:
+    lan = EventTiming("probe", "into-one", "w1", 10, sim, 0.00001)
+    wan = EventTiming("probe", "into-one", "w2", 10, 0.153, 0.15)
+    calibration = make_calibration(lan, wan)
+    assert calibration.find_max_error("probe") == wan
+    errors = build_calibration_table(calibration).columns[-1].cells
+    assert list(map(str, errors)) == ["-", "+2.0%"]
+
+    delayed = replace(lan, virtual=0.2)
+    assert make_calibration(delayed, wan).find_max_error("probe") == delayed
