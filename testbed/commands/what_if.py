@@ -38,7 +38,7 @@ def what_if(
     factor: Annotated[float, _option(metavar="X", help="Factor by which each limit is relaxed.")] = 2,
     seeds: Annotated[int | None, _option(metavar="N", help="Number of paired seeds; default: 3 or 4.")] = None,
     confirm: Annotated[
-        int | None, _option(metavar="N", help="Changes per algorithm to run to the target; default: the promising.")
+        int | None, _option(metavar="N", help="Changes per algorithm to train to the target; default: automatic.")
     ] = None,
     engine: Annotated[Engine | None, _option(help="Default: sim, if it models all of the file's settings.")] = None,
     only: Only = None,

@@ -10,7 +10,7 @@ from testbed.analysis.text.outcomes import format_speedup
 from testbed.tools.what_if.findings import MIN_SPEEDUP, AlgorithmGains, Findings, Gain, Group
 
 THROUGHPUT = "samples per second"
-HEADINGS: dict[Group, str] = {"free": "Free", "paid": "What money buys", "diagnosis": "Diagnosis only"}
+HEADINGS: dict[Group, str] = {"free": "Free", "paid": "Paid", "diagnosis": "Diagnosis only"}
 """The groups of changes, in the order in which they are shown."""
 PASTE_HINT = 'To apply a change, paste its line into the experiment file, in place of any other "relax" key:'
 
@@ -22,7 +22,7 @@ def describe_gains(algorithm: AlgorithmGains) -> str:
     if free:
         sentences.append(f"{_describe_best(algorithm, free)}, and is free.")
         if paid:
-            sentences.append(f"Of what money buys, {paid.change} gives {format_speedup(paid.speedup)}.")
+            sentences.append(f"The best paid change, {paid.change}, gives {format_speedup(paid.speedup)}.")
     elif paid:
         sentences += ["No free change was shown to help.", f"{_describe_best(algorithm, paid)}."]
     else:
