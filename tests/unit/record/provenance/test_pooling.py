@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from testbed.analysis.comparison import summarise
 from testbed.record import load, load_results
-from testbed.record.provenance.pooling import can_keep
+from testbed.record.provenance.pooling import FinishedRun, can_keep, list_pooling_warnings
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
-from tests.support.result_factory import FakeRun
+from tests.support.result_factory import FakeRun, make_run_spec
 
 MINUTE = 60.0
 
@@ -56,6 +57,15 @@ def test_warns_about_differences_between_algorithms(tmp_path: Path) -> None:
     results = load(tmp_path / "demo")
     assert results.algorithms == ["fedavg", "ssgd"]
     assert results.unlike == ("ssgd: code differs from fedavg: torch 2.12.0 -> 2.13.0",)
+
+
+def test_edited_data_is_not_called_different_code() -> None:
+    runs = {}
+    for label, end_time, digest in (("ssgd", 1, "before"), ("fedavg", 2, "after")):
+        spec = make_run_spec(label, 1)
+        spec = replace(spec, workload=replace(spec.workload, data="/project/crops.npz"))
+        runs[label, 1] = FinishedRun(spec, {"data:crops.npz": digest}, end_time)
+    assert list_pooling_warnings(runs, {}) == ("ssgd: data differs from fedavg: the data crops.npz",)
 
 
 def test_different_settings_are_not_pooled(tmp_path: Path) -> None:

@@ -69,6 +69,12 @@ def test_power_and_false_positive_rate_with_three_seeds(condition: str) -> None:
     assert np.mean((low > 1) | (high < 1)) <= 1 - MIN_COVERAGE
 
 
+@pytest.mark.parametrize("seeds", [2, 3])
+def test_missed_targets_do_not_raise_the_false_positive_rate(seeds: int) -> None:
+    low, high = sample_intervals(seeds, "independent noise", "lognormal", "both censored", speedup=1.0)
+    assert np.mean((low > 1) | (high < 1)) <= 1 - MIN_COVERAGE
+
+
 @pytest.mark.parametrize("seeds", [3, 5, 6, 10])
 def test_median_interval_has_nominal_coverage_or_is_called_a_range(seeds: int) -> None:
     for noise in NOISE.values():
