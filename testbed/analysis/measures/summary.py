@@ -315,7 +315,7 @@ class Summary(RestoresDefaults):
 
     @property
     def is_untuned(self) -> bool:
-        """Whether any speedup involves an algorithm at its default hyperparameters."""
+        """Whether any speedup involves an algorithm that has neither a search nor `tuned: true`."""
         return any(caveat.kind == "untuned" for caveat in self.caveats)
 
     @property
