@@ -24,11 +24,11 @@ algorithms:
      lr: 0.133, sgd_momentum: 0.9, initial_weight: 0.0889, tuned: true}
   - {use: netmax, label: rare-pulls, display_name: Rare pulls, period: 0, pull_fraction: 0.05,
      lr: 0.0707, sgd_momentum: 0.9, initial_weight: 0.35, tuned: true}
-  - {use: adpsgd, graph: bipartite, lr: 0.07, sgd_momentum: 0.9, tuned: true}
+  - {use: adpsgd, graph: bipartite, lr: 0.097, sgd_momentum: 0.9, tuned: true}
   - {use: adpsgd, label: adpsgd-blocking, display_name: Blocking AD-PSGD, graph: bipartite, paced: all,
      lr: 0.097, sgd_momentum: 0.9, tuned: true}
-  - prague: {lr: 0.097, sgd_momentum: 0.9, size: 2, lag: 11, tuned: true}
-  - allreduce: {lr: 0.182, sgd_momentum: 0.9, chunks: 1, tuned: true}
+  - prague: {lr: 0.07, sgd_momentum: 0.9, size: 3, lag: 4, tuned: true}
+  - allreduce: {lr: 0.133, sgd_momentum: 0.9, chunks: 1, tuned: true}
 
 seeds: 101..103
 
