@@ -9,13 +9,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
-from testbed.record.provenance.collect import ARITHMETIC, Provenance, diff_provenance, find_changed_keys, get_data_key
+from testbed.record.provenance.collect import ARITHMETIC, Provenance, diff_provenance, find_changed_keys
 from testbed.record.provenance.cpu_types import align_cpu_type
 from testbed.record.spec_diff import diff_site_names, diff_specs, summarise_changes
 from testbed.spec.run import RunSpec
 
 Key: TypeAlias = tuple[str, int]
 """Algorithm label and seed."""
+_DATA_PREFIXES = ("data:", "data objects:", "validation split:")
+"""Prefixes of the provenance keys that describe a custom dataset."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +36,7 @@ def diff_shared_code(old: FinishedRun, new: FinishedRun) -> list[str]:
     """Return the differences between runs of two algorithms or configurations, whose own files may have equal names."""
     distinct = {key for key, path in old.user_paths.items() if new.user_paths.get(key, path) != path}
     if old.spec.workload.data != new.spec.workload.data:
-        distinct |= {key for key in old.provenance if key.startswith(("data:", "data objects:", "validation split:"))}
+        distinct |= {key for key in old.provenance if key.startswith(_DATA_PREFIXES)}
     if bool(old.spec.algorithm.programs) != bool(new.spec.algorithm.programs):
         distinct.add(ARITHMETIC)  # programs choose their own numerical libraries
     shared = {key: value for key, value in old.provenance.items() if key not in distinct}
@@ -44,7 +46,8 @@ def diff_shared_code(old: FinishedRun, new: FinishedRun) -> list[str]:
 def find_pooling_conflict(old: FinishedRun, new: FinishedRun) -> str:
     """Return the reason why two runs cannot be pooled, or an empty string if they can."""
     if code := diff_provenance(align_cpu_type(old.provenance, new.provenance, old.spec), new.provenance):
-        return f"produced by different code: {summarise_changes(code)}"
+        cause = "from different data" if _has_edited_data(old, new) else "by different code"
+        return f"produced {cause}: {summarise_changes(code)}"
     spec = replace(new.spec, seed=old.spec.seed)
     settings = diff_specs(old.spec, spec) or diff_site_names(old.spec, spec)
     return f"produced with different settings: {summarise_changes(settings)}" if settings else ""
@@ -101,5 +104,6 @@ def list_pooling_warnings(
 
 
 def _has_edited_data(old: FinishedRun, new: FinishedRun) -> bool:
-    data = old.spec.workload.data
-    return data == new.spec.workload.data and get_data_key(data) in find_changed_keys(old.provenance, new.provenance)
+    if old.spec.workload.data != new.spec.workload.data:
+        return False
+    return any(key.startswith(_DATA_PREFIXES) for key in find_changed_keys(old.provenance, new.provenance))

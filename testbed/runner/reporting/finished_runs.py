@@ -174,7 +174,8 @@ def list_provenance_warnings(configs: Sequence[Results]) -> list[str]:
     del counts[""]
     lines = list(dict.fromkeys(line for records in configs for line in records.warnings))
     for changes, count in counts.items():
-        lines.append(f"{count} of {len(configs)} combinations used different code than the latest run: {changes}")
+        subject = f"{count} of {len(configs)} combinations"
+        lines.append(f"{subject} used different code or data than the latest run: {changes}")
     return lines
 
 
@@ -190,7 +191,7 @@ def load_complete_results(experiment: Experiment, results: Path, tables: Collect
     runs, tables = list_expected_runs(experiment), tuple(TABLES) if tables is None else {"metrics", *tables}
     records = load_results(results, experiment.name, runs, tables).only(runs)
     for label, seed in sorted(set(runs) - set(records.runs[["algorithm", "seed"]].itertuples(index=False, name=None))):
-        raise UserError(f"{label} seed {seed} used different code than the other seeds; rerun the experiment")
+        raise UserError(f"{label} seed {seed} used different code or data than the other seeds; rerun the experiment")
     for run in records.lost.itertuples():
         raise UserError(f"{run.path} is {run.state}: {run.reason}; remove the directory and rerun the experiment")
     evaluated = set(records.metrics[["algorithm", "seed"]].itertuples(index=False, name=None))

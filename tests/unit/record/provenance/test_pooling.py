@@ -10,7 +10,7 @@ import pytest
 
 from testbed.analysis.comparison import summarise
 from testbed.record import load, load_results
-from testbed.record.provenance.pooling import FinishedRun, can_keep, list_pooling_warnings
+from testbed.record.provenance.pooling import FinishedRun, can_keep, find_unpoolable, list_pooling_warnings
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from tests.support.result_factory import FakeRun, make_run_spec
@@ -59,13 +59,18 @@ def test_warns_about_differences_between_algorithms(tmp_path: Path) -> None:
     assert results.unlike == ("ssgd: code differs from fedavg: torch 2.12.0 -> 2.13.0",)
 
 
-def test_edited_data_is_not_called_different_code() -> None:
+@pytest.mark.parametrize("kind", ["data", "validation split", "data objects"])
+def test_edited_data_is_not_called_different_code(kind: str) -> None:
     runs = {}
-    for label, end_time, digest in (("ssgd", 1, "before"), ("fedavg", 2, "after")):
-        spec = make_run_spec(label, 1)
+    history = [("ssgd", 1, "before"), ("fedavg", 1, "before"), ("fedavg", 2, "after")]
+    for end_time, (label, seed, digest) in enumerate(history):
+        spec = make_run_spec(label, seed)
         spec = replace(spec, workload=replace(spec.workload, data="/project/crops.npz"))
-        runs[label, 1] = FinishedRun(spec, {"data:crops.npz": digest}, end_time)
-    assert list_pooling_warnings(runs, {}) == ("ssgd: data differs from fedavg: the data crops.npz",)
+        runs[label, seed] = FinishedRun(spec, {f"{kind}:crops.npz": digest}, end_time)
+    assert list_pooling_warnings(runs, find_unpoolable(runs)) == (
+        f"fedavg (earlier): produced from different data: the {kind} crops.npz",
+        f"ssgd: data differs from fedavg: the {kind} crops.npz",
+    )
 
 
 def test_different_settings_are_not_pooled(tmp_path: Path) -> None:
