@@ -23,7 +23,7 @@ def format_label(label: str) -> str:
 
 def format_signed_percent(error: float) -> str:
     """Format a fraction as a signed percentage, such as "+0.4%"."""
-    return f"{error:+.1%}"
+    return f"{error:+z.1%}"
 
 
 def capitalise(text: str) -> str:

@@ -45,7 +45,7 @@ def _format_row(row: EventTiming, goal: str, *, first: bool) -> list[Text]:
 
 def _format_error(row: EventTiming) -> Text:
     if not row.is_comparable:
-        return Text("-")
+        return Text("-" if row.sim is None else "too short")
     if row.error is None:
         return Text("!", style="bold red")
     return Text(format_signed_percent(row.error), style="bold red" if abs(row.error) > TOLERANCE else "")

@@ -273,7 +273,7 @@ def test_a_probe_of_microseconds_has_no_relative_error(sim: float) -> None:
     calibration = make_calibration(lan, wan)
     assert calibration.find_max_error("probe") == wan
     errors = build_calibration_table(calibration).columns[-1].cells
-    assert list(map(str, errors)) == ["-", "+2.0%"]
+    assert list(map(str, errors)) == ["too short", "+2.0%"]
 
     delayed = replace(lan, virtual=0.2)
     assert make_calibration(delayed, wan).find_max_error("probe") == delayed
