@@ -128,5 +128,6 @@ def test_outputs_agree_after_each_change(matrix, tmp_path, monkeypatch):
                 if caveat.severity != "note":
                     assert caveat.text in dashboard, name
     for text in (report, dashboard, str(loaded)):
-        for phrase in ("A planted warning", "Scaling distorts", "untuned"):
+        for phrase in ("A planted warning", "Scaling distorts"):
             assert phrase in text
+        assert "untuned" in text.lower()  # a sweep has the heading "Untuned speedup"

@@ -388,4 +388,4 @@ def test_unshaped_links_are_simulated_and_edits_are_noticed(tmp_path: Path, mode
     assert run_cli(tmp_path, "report", "results/e", "--paper").returncode == 0
     load("class T(SingleSwitchTopo): pass")
     result = run_without_report(tmp_path, "e.yaml")
-    assert result.returncode == 2 and "finished run with different settings" in result.stderr
+    assert result.returncode == 2 and "2 finished runs with different settings" in result.stderr
