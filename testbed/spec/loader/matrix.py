@@ -22,7 +22,7 @@ from typing import Any
 from testbed.spec.loader.masked_settings import HIDDEN_LABEL, mask_settings
 from testbed.spec.parsing.diagnostics import Diagnostic, KeyPath, SpecError, format_expected, format_key_path, quote
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS, canonicalise, merge_keys
-from testbed.spec.parsing.partial_mapping import PartialMapping
+from testbed.spec.parsing.partial_mapping import LINK_KEYS, PartialMapping, expose_keys
 from testbed.spec.parsing.site_names import clean_name
 from testbed.spec.parsing.yaml_loader import Document
 
@@ -220,10 +220,16 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
         if isinstance(child, PartialMapping):
             parent[step] = PartialMapping(child)
         elif isinstance(child, dict) and isinstance(loc[depth], str):
+            if 1 < depth == len(loc) - 1 and loc[0] == "network" and loc[1] in LINK_KEYS:
+                child = expose_keys(child, {str(loc[-1]): content})
             is_aliased = depth == len(loc) - 1 and _ALIASED_PATH.match(path)
             parent[step] = merge_keys(child, {str(loc[-1]): content}) if is_aliased else dict(child)
         elif isinstance(child, list) and isinstance(loc[depth], int) and int(loc[depth]) < len(child):
             parent[step] = list(child)
+        elif isinstance(child, list) and loc[:depth] == ("network", "links") and not str(loc[depth]).isdecimal():
+            for position in range(len(child)):
+                cell = set_field(cell, format_key_path((*loc[:depth], position, *loc[depth:])), content, line)
+            return cell
         else:
             key, prefix = format_key_path((loc[depth],)), format_key_path(loc[:depth])
             problem = f"cannot set {key} because {prefix} is {quote(child)}"

@@ -215,8 +215,16 @@ def _merge_overrides(original: dict[str, Any], overrides: dict[str, Any]) -> dic
         is_edit = inherited is not None and (isinstance(value, PartialMapping) or value == inherited)
         if key in SECTIONS and not is_edit:
             raise field_error('cannot be combined with "use"; remove one.', key)
+        if key == "links" and _resizes_star(original, overrides):
+            inherited = None
         merged[key] = apply_partial(inherited, value, (key,))
     return merge_keys(original, merged)
+
+
+def _resizes_star(original: dict[str, Any], overrides: dict[str, Any]) -> bool:
+    """Return whether a star's list of links no longer fits its number of workers, so that it must be replaced."""
+    links = original.get("links")
+    return "preset" in original and isinstance(links, list) and overrides.get("workers") not in (None, len(links))
 
 
 def _load_mininet(reference: str, overrides: dict[str, Any]) -> Topology:

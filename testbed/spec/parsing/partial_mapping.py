@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from testbed.spec.parsing.diagnostics import KeyPath, field_error, format_key_path, quote
-from testbed.spec.parsing.key_aliases import find_spelling, merge_keys
+from testbed.spec.parsing.key_aliases import PREFERRED_KEYS, canonicalise, find_spelling, merge_keys
 
+LINK_KEYS = ("link", "links")
 _REPLACED_KEYS = {"rtt": "delay", "delay": "rtt"}
 """Keys that state the same quantity."""
 
@@ -27,6 +29,8 @@ def apply_partial(original: Any, value: Any, loc: KeyPath) -> Any:
         return _change_items(original, value, loc)
     if not isinstance(original, dict):
         original = {}
+    if loc[0] in LINK_KEYS:
+        original = expose_keys(original, value)
     replaced = {_REPLACED_KEYS.get(key) for key in value if value[key] is not None}
     result = {key: item for key, item in original.items() if key not in replaced}
     for key, item in value.items():
@@ -36,6 +40,27 @@ def apply_partial(original: Any, value: Any, loc: KeyPath) -> Any:
         else:
             result = merge_keys(result, {key: apply_partial(result.get(spelling), item, (*loc, key))})
     return result
+
+
+def expose_keys(link: dict[str, Any], changes: dict[str, Any]) -> dict[str, Any]:
+    """Return a link whose directions no longer have the keys that would leave a change without effect."""
+    sides = ("forward", "backward") if "between" in link else ("up", "down")
+    link = dict(link)
+    for key, value in changes.items():
+        names = {canonicalise(key), PREFERRED_KEYS.get(key, key), _REPLACED_KEYS.get(key)}
+        hiding = [side for side in sides if _has_any(link.get(side), names)]
+        # An RTT cannot be combined with the delay of even one direction.
+        if value is not None and (len(hiding) == len(sides) or key == "rtt"):
+            for side in hiding:
+                link[side] = {name: item for name, item in link[side].items() if name not in names}
+        if key in sides and "rtt" in link and _has_any(value, _REPLACED_KEYS):
+            rtt = link.pop("rtt")
+            link |= {side: {"rtt": rtt, **(link.get(side) or {})} for side in sides}
+    return link
+
+
+def _has_any(section: Any, keys: Iterable[object]) -> bool:
+    return isinstance(section, dict) and any(section.get(key) is not None for key in keys)
 
 
 def _is_list_of_mappings(value: Any) -> bool:
@@ -48,7 +73,13 @@ def _change_items(original: Any, changes: PartialMapping, loc: KeyPath) -> list[
     if not isinstance(original, list):
         raise field_error(f"is {quote(original)} in the network's file; remove the index from the path.", *loc)
     items = list(original)
+    shared = {key: item for key, item in changes.items() if loc == ("links",) and not str(key).isdecimal()}
+    for position, link in enumerate(items if shared else ()):
+        present = {key: item for key, item in shared.items() if item is not None or find_spelling(key, link) in link}
+        items[position] = apply_partial(link, PartialMapping(present), (*loc, position))
     for index, item in changes.items():
+        if index in shared:
+            continue
         if not isinstance(index, int) or index >= len(items):
             example = format_key_path(("network", *loc, 0))
             problem = f"is a list of length {len(items)} in the network's file"
