@@ -20,7 +20,9 @@ class EarlierPickler(pickle.Pickler):
             added = ["guard"]
         elif kind is tb.Results:
             added = ["_recorded"]
-        elif is_dataclass(kind) and kind.__module__.startswith(("testbed.analysis", "testbed.record")):
+        elif is_dataclass(kind) and kind.__module__.startswith(
+            ("testbed.analysis", "testbed.record", "testbed.runner")
+        ):
             optional = [item for item in fields(kind) if item.default_factory is not MISSING]
             added = [item.name for item in optional if getattr(value, item.name) == item.default_factory()]
         else:
@@ -37,3 +39,4 @@ def test_missing_fields_get_their_defaults(tmp_path):
     loaded = pickle.loads(file.getvalue())
     assert (str(loaded), loaded.answer) == (str(results), results.answer)
     assert loaded.summary.equals(results.summary) and loaded.runs.equals(results.runs)
+    assert loaded.with_target("70%").answer == results.with_target("70%").answer
