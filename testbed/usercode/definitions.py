@@ -93,7 +93,11 @@ def iter_main_texts() -> Iterator[str]:
 def _iter_cells() -> Iterator[str]:
     if shell := getattr(builtins, "get_ipython", lambda: None)():
         for cell in reversed(getattr(sys.modules["__main__"], "In", [])):
-            yield shell.transform_cell(cell)
+            try:
+                text = shell.transform_cell(cell)
+            except Exception:  # the cell failed in the same way, so it defined nothing
+                continue
+            yield text
 
 
 def list_surrounding_texts(value: Definition) -> list[str]:

@@ -1,6 +1,6 @@
 """Statements whose effect a plain script would keep, but which a loader or a run in another process does not see.
 
-The results are only used for warnings, so the source is inspected and names are matched by their spelling.
+The results are only used for warnings, so seeds and the uses of a global are matched by their spelling.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ import ast
 import re
 import symtable
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import TypeAlias
 
 from testbed.usercode.definitions import iter_main_texts
 from testbed.usercode.manifest import Manifest
@@ -20,25 +20,12 @@ from testbed.usercode.reference import Reference
 
 Variable: TypeAlias = tuple[str, ...]
 """A name, followed by attributes or constant keys."""
-_MUTATING_METHODS = (
-    "add", "append", "copy_", "extend", "fit", "fit_transform", "insert", "partial_fit", "setdefault", "update",
-)  # fmt: skip
 _SEEDS_ALL = r"(\w+\.)*(seed_everything|set_seed)"
 _SEED_FUNCTIONS = {
     "random": rf"random\.seed|{_SEEDS_ALL}",
     "numpy": rf"(np|numpy)\.random\.seed|{_SEEDS_ALL}",
     "torch": rf"(torch\.(random\.)?)?manual_seed|{_SEEDS_ALL}",
 }
-
-
-class GlobalWrite(NamedTuple):
-    """A statement of a loader that changes a global."""
-
-    name: str
-    file: Path
-    line: int
-    reader: str
-    """Reference to the function that uses the global."""
 
 
 def find_lost_seeds(loader: str, generators: Iterable[str]) -> list[str]:
@@ -63,101 +50,76 @@ def _list_seed_calls(texts: Iterable[str | bytes], generator: str) -> list[ast.C
     return [call for call in calls if re.fullmatch(_SEED_FUNCTIONS[generator], ast.unparse(call.func))]
 
 
-def find_global_write(loader: str, readers: list[str]) -> GlobalWrite | None:
-    """Return a statement that only the loader executes, and that changes a global which one of `readers` uses."""
+def find_lost_globals(loader: str, readers: list[str], changes: Mapping[str, bool]) -> dict[str, str]:
+    """Return each changed global that one of `readers` uses, with that reader.
+
+    `changes` says whether the loader changed a global, or a member such as `CONFIG.mean`.
+    """
     code = _Code(_list_sources([loader, *readers]))
-    called_by_runs = code.trace([*code.used_on_import, *(Reference.parse(name).name for name in readers)])
-    for definition in code.trace([Reference.parse(loader).name]):
-        if definition in called_by_runs:
-            continue
-        for written, line in code.iter_writes(definition):
-            for reader in readers:
-                if code.uses(Reference.parse(reader).name, written):
-                    return GlobalWrite(written[0], code.files[definition], line, reader)
-    return None
+    loading = code.trace(loader)
+    called = {definition: reader for reader in reversed(readers) for definition in code.trace(reader)}
+    if loading and loading[0] in called:
+        return {}
+    lost: dict[str, str] = {}
+    caches = set()
+    for definition, reader in called.items():
+        for variable, is_read in code.iter_globals(definition):
+            prefixes = (".".join(variable[:length]) for length in range(len(variable), 0, -1))
+            if not next((changes[prefix] for prefix in prefixes if prefix in changes), False):
+                continue
+            if is_read:
+                lost.setdefault(variable[0], reader)
+            elif definition in loading and isinstance(definition, ast.FunctionDef):  # runs fill it themselves
+                caches.add(variable[0])
+    return {name: reader for name, reader in lost.items() if name not in caches}
 
 
 class _Code:
     """The top-level functions and classes of some files, and the globals that they use."""
 
     def __init__(self, files: list[Path]) -> None:
-        self.files: dict[ast.stmt, Path] = {}
-        self.used_on_import: list[str] = []
         self._modules = {file.stem for file in files}
         self._definitions: dict[str, list[ast.stmt]] = {}
-        self._defined: set[str] = set()
         for file in files:
             for statement in _parse(file.read_bytes()).body:
-                self._add(statement, file)
+                if isinstance(statement, ast.FunctionDef | ast.ClassDef):
+                    self._definitions.setdefault(statement.name, []).append(statement)
+                elif isinstance(statement, ast.Import):
+                    self._modules |= {item.asname or "" for item in statement.names if item.name in self._modules}
 
-    def _add(self, statement: ast.stmt, file: Path) -> None:
-        if isinstance(statement, ast.FunctionDef | ast.ClassDef):
-            self.files[statement] = file
-            self._definitions.setdefault(statement.name, []).append(statement)
-            self._defined.add(statement.name)
-        elif not (isinstance(statement, ast.If) and "__main__" in ast.unparse(statement.test)):
-            for node in ast.walk(statement):
-                if isinstance(node, ast.Call):
-                    self.used_on_import += self._strip_module(_read_variable(node.func))[:1]
-                elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
-                    self._defined.add(node.id)
-
-    def trace(self, names: list[str]) -> list[ast.stmt]:
-        """Return the definitions with these names, and those that they refer to."""
+    def trace(self, reference: str) -> list[ast.stmt]:
+        """Return the definition of a function or class, followed by those that it refers to."""
         found = []
-        pending = list(names)
+        pending = [Reference.parse(reference).name]
         while pending:
             for definition in self._definitions.get(pending.pop(), ()):
                 if definition not in found:
                     found.append(definition)
-                    pending += [variable[0] for variable in self._iter_globals(definition)]
+                    pending += [variable[0] for variable, _ in self.iter_globals(definition)]
         return found
 
-    def uses(self, name: str, variable: Variable) -> bool:
-        """Return whether a function uses a variable, a part of it or an object that contains it."""
-        others = (other for definition in self.trace([name]) for other in self._iter_globals(definition))
-        return any(other[: len(variable)] == variable[: len(other)] for other in others)
-
-    def iter_writes(self, definition: ast.stmt) -> Iterator[tuple[Variable, int]]:
-        """Yield the globals that a definition changes, with their lines."""
-        names = _list_global_names(definition)
-        for variable, node in _iter_changes(definition):
-            if variable and variable[0] in names and self._strip_module(variable)[0] in self._defined:
-                yield self._strip_module(variable), node.lineno
-
-    def _iter_globals(self, definition: ast.stmt) -> Iterator[Variable]:
+    def iter_globals(self, definition: ast.stmt) -> Iterator[tuple[Variable, bool]]:
+        """Yield the globals of a definition, and whether it needs their values. `log.append(x)` does not."""
         names = _list_global_names(definition)
         nodes = list(ast.walk(definition))
         prefixes = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript)}
-        skipped = prefixes | {node for _, node in _iter_changes(definition)}
-        for variable in (_read_variable(node) for node in nodes if node not in skipped):
-            if variable and variable[0] in names:
-                yield self._strip_module(variable)
-
-    def _strip_module(self, variable: Variable) -> Variable:
-        if len(variable) > 1 and variable[0] in self._modules - self._defined:
-            return variable[1:]
-        return variable
-
-
-def _iter_changes(definition: ast.stmt) -> Iterator[tuple[Variable, ast.expr]]:
-    """Yield each variable that a definition assigns or changes with a method, and the expression that does so."""
-    statements = {node.value for node in ast.walk(definition) if isinstance(node, ast.Expr)}
-    for node in ast.walk(definition):
-        if isinstance(node, ast.Name | ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store):
-            yield _read_variable(node), node
-        elif isinstance(node, ast.Call) and isinstance(method := node.func, ast.Attribute):
-            variable = _read_variable(method.value)
-            if method.attr == "update" and variable and not node.args:
-                yield from (((*variable, str(keyword.arg)), method) for keyword in node.keywords)
-            elif method.attr in _MUTATING_METHODS and (method.attr != "add" or node in statements):  # not Tensor.add
-                yield variable, method
+        prefixes |= {node.func for node in nodes if isinstance(node, ast.Call) and _read_variable(node)}
+        procedures = {getattr(node.value, "func", None) for node in nodes if isinstance(node, ast.Expr)}
+        for node in nodes:
+            variable = _read_variable(node)
+            if node not in prefixes and variable and variable[0] in names:
+                is_read = node not in procedures and not isinstance(getattr(node, "ctx", None), ast.Store)
+                yield variable, is_read
+                if len(variable) > 1 and variable[0] in self._modules:
+                    yield variable[1:], is_read
 
 
 def _read_variable(node: ast.AST) -> Variable:
     """Return the variable that an expression names, which is empty if there is none."""
     if isinstance(node, ast.Name):
         return (node.id,)
+    if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr == "get" and node.args:
+        node = ast.Subscript(node.func.value, node.args[0], ast.Load())
     if not isinstance(node, ast.Attribute | ast.Subscript) or not (parent := _read_variable(node.value)):
         return ()
     if isinstance(node, ast.Attribute):

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from contextlib import redirect_stdout
 
 from testbed.breakpoints import skip_breakpoints
+from testbed.listing import join_names
 from testbed.spec.caveat import Caveat
 from testbed.spec.run import Workload
 from testbed.usercode.loader import observe
-from testbed.usercode.lost_state import find_global_write, find_lost_seeds
+from testbed.usercode.lost_state import find_lost_seeds
 from testbed.usercode.reference import Reference
 from testbed.usercode.workload_calls import call_workload_code, is_code
 from testbed.workload.datasets.registry import get_dataset_info
@@ -28,12 +29,16 @@ def find_loader_caveats(workload: Workload) -> Iterator[Caveat]:
         yield Caveat("data", "warning", text, action=f"move {' and '.join(calls)} to the start of {loader}")
     if info.lazy or not workload.functions:
         return
-    write = find_global_write(workload.data, list(workload.functions.values()))
-    if write and call_workload_code([workload.model], _skips_loader, workload):
-        reader = f"{Reference.parse(write.reader).name}()"
-        text = f"workload.data: runs read cached arrays, so {reader} does not see how {loader} changes {write.name}"
-        action = f"move line {write.line} of {write.file.name}, with what it needs, out of its function"
-        yield Caveat("data", "warning", text, action=action)
+    from testbed.workload.datasets.user.loader import list_lost_globals
+
+    lost = list_lost_globals(workload.data, list(workload.functions.values()))
+    if not lost:
+        return
+    if call_workload_code([workload.model], _skips_loader, workload):
+        readers = join_names([f"{Reference.parse(reader).name}()" for reader in dict.fromkeys(lost.values())])
+        names = join_names(list(lost))
+        text = f"workload.data: runs read cached arrays, so {readers} cannot see how {loader} changes {names}"
+        yield Caveat("data", "warning", text, action=f"compute {names} at the top level of the file, outside {loader}")
 
 
 def _skips_loader(workload: Workload) -> bool:

@@ -65,6 +65,13 @@ def save_arrays(name: str, arrays: Mapping[str, Array], metadata: Mapping[str, A
         write_atomically(directory / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
 
 
+def update_metadata(name: str, entries: Mapping[str, Any]) -> None:
+    """Add entries to the metadata of a cached dataset."""
+    if metadata := load_metadata(name):
+        with ensure_writable(_get_dataset_dir(name)):
+            write_atomically(_get_dataset_dir(name) / _METADATA_FILE, json.dumps({**metadata, **entries}))
+
+
 def load_metadata(name: str) -> dict[str, Any] | None:
     """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:

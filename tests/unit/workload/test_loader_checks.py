@@ -1,9 +1,12 @@
-"""Loaders behave as in a plain script, or a warning names the line to move."""
+"""Loaders behave as in a plain script, or a warning names what to move."""
 
+import json
 import sys
 
 import pytest
 
+from testbed.paths import get_cache_dir
+from testbed.usercode import lost_state
 from testbed.workload.datasets.registry import load_dataset, refresh_dataset
 from testbed.workload.loader_checks import find_loader_caveats
 from tests.support.custom_workload import make_run
@@ -18,6 +21,11 @@ def build():
     {use}
     return torch.nn.Linear(2, 2)
 """
+VOCABULARY = """class Words:
+    def __init__(self): self._index = {}
+    def encode(self, word): return self._index.setdefault(word, 0)
+    def count(self): return len(self._index)
+WORDS = Words()"""
 MAPPED = """
 import enum
 from datasets import Dataset
@@ -38,7 +46,8 @@ def load():
 
 
 def list_actions(directory, top="", statement="pass", use="pass"):
-    (directory / "user.py").write_text(SOURCE.format(top=top, statement=statement, use=use))
+    if not (directory / "user.py").exists():
+        (directory / "user.py").write_text(SOURCE.format(top=top, statement=statement, use=use))
     run = make_run(directory, data=":load", model=":build")
     return [caveat.action for caveat in find_loader_caveats(run.workload)]
 
@@ -57,11 +66,56 @@ def list_actions(directory, top="", statement="pass", use="pass"):
         ("STD = torch.ones(1)", "std = STD.add(1)", "STD", False),
         ("LOG = []", "LOG.append(1)", "LOG.append(2)", False),
         ("", "np.append([1], 2)", "np.ones(2)", False),
+        ("STATS = {'mean': 0}\ndef fit(stats): stats['mean'] = 3", "fit(STATS)", "STATS['mean']", True),
+        (VOCABULARY, "WORDS.encode('a')", "print(WORDS.count())", True),
+        ("STD = torch.ones(1)", "STD.mul_(2)", "STD", True),
+        ("STD = np.ones((2, 2)).T", "STD.fill(2)", "STD", True),
+        ("WORDS = {}", "WORDS.update(dict.fromkeys(range(10**5)))", "len(WORDS)", True),
+        ("CONFIG = {'a': 1}", "CONFIG['b'] = 3", "print(CONFIG.get('a'))", False),
+        ("MEAN = 3", "global MEAN; MEAN = 3", "float(MEAN)", False),
+        ("RNG = np.random.default_rng(0)", "RNG.random()", "pass", False),
+        ("import logging; LOG = logging.getLogger('a')", "LOG.info('a')", "print(LOG)", False),
+        ("ITEMS = (x for x in 'ab'); BIG = np.zeros(10**7)", "BIG[0] = len(next(ITEMS))", "ITEMS, BIG", False),
+        ("CYCLE = []; CYCLE.append(CYCLE)", "pass", "CYCLE", False),
+        ("CACHE = {}\ndef get():\n if not CACHE: CACHE['a'] = 1\n return CACHE['a']", "get()", "get()", False),
     ],
 )
 def test_global_that_runs_do_not_see_is_named(tmp_path, top, statement, use, is_lost):
     actions = list_actions(tmp_path, top, statement, use)
-    assert ["line 4 of user.py" in action for action in actions] == [True] * is_lost
+    assert [action.split()[1] in use for action in actions] == [True] * is_lost
+
+
+def test_cached_dataset_keeps_its_warning_and_its_arrays(tmp_path, capfd):
+    source = "MEAN = 0", "global MEAN; MEAN = 3; print('loading')", "float(MEAN)"
+    actions = list_actions(tmp_path, *source)
+    assert actions and list_actions(tmp_path, *source) == actions
+    assert "".join(capfd.readouterr()).count("loading") == 1
+
+    file = next(path for path in get_cache_dir().glob("data/load-*/*.json") if str(tmp_path) in path.read_text())
+    earlier = json.loads(file.read_text()) | {"content": "earlier"}
+    del earlier["globals"]
+    file.write_text(json.dumps(earlier))
+    assert list_actions(tmp_path, *source) == list_actions(tmp_path, *source) == actions
+    assert "".join(capfd.readouterr()).count("loading") == 1
+    assert json.loads(file.read_text())["content"] == "earlier"
+    with pytest.deprecated_call():
+        assert lost_state.find_global_write(f"{tmp_path}/user.py:load", [f"{tmp_path}/user.py:build"]).name == "MEAN"
+
+
+def test_global_of_another_file_is_named(tmp_path):
+    (tmp_path / "settings.py").write_text("MEAN = 0")
+    (action,) = list_actions(tmp_path, "import settings as config", "config.MEAN = 3", "config.MEAN")
+    assert "MEAN" in action
+
+
+@pytest.mark.exhaustive
+def test_failed_cell_of_a_notebook_is_skipped(tmp_path, monkeypatch):
+    from IPython.core.inputtransformer2 import TransformerManager
+
+    cells = ["np.random.seed(42)", "if x:\n    y\n  z"]
+    monkeypatch.setattr("builtins.get_ipython", TransformerManager, raising=False)
+    monkeypatch.setattr(sys.modules["__main__"], "In", cells, raising=False)
+    assert list_actions(tmp_path, statement="np.random.rand()") == [f"move {cells[0]} to the start of load()"]
 
 
 @pytest.mark.parametrize(

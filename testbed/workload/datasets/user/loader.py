@@ -19,6 +19,7 @@ import random
 import re
 import shlex
 import sys
+from contextlib import nullcontext, suppress
 from dataclasses import fields, replace
 from functools import partial
 from importlib import import_module
@@ -30,11 +31,13 @@ import numpy as np
 
 from testbed.confinement.context import is_confined
 from testbed.confinement.execution import call_outside
+from testbed.errors import UserError
 from testbed.spec.serialisation import deserialise, serialise
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.usercode.errors import UserCodeError
 from testbed.usercode.file_references import read_sources
 from testbed.usercode.loader import call_user_function, keep_torch_settings, load_function
+from testbed.usercode.lost_state import find_lost_globals
 from testbed.usercode.manifest import Manifest
 from testbed.usercode.observation import ignore_data_files
 from testbed.usercode.open_log import pause_recording
@@ -42,7 +45,7 @@ from testbed.usercode.reference import Reference
 from testbed.usercode.workload_calls import allow_import_changes, call_workload_code, guards_imports, is_code
 from testbed.usercode.workload_process import raise_if_interrupted
 from testbed.workload.datasets import cache
-from testbed.workload.datasets.base import Array, Dataset, DatasetInfo, Encoding, Modality
+from testbed.workload.datasets.base import Array, Dataset, DatasetError, DatasetInfo, Encoding, Modality
 from testbed.workload.datasets.char_lm import read_characters
 from testbed.workload.datasets.user.checksums import find_changed_part
 from testbed.workload.datasets.user.dependencies import (
@@ -52,6 +55,7 @@ from testbed.workload.datasets.user.dependencies import (
     stamp_paths,
     track_dependencies,
 )
+from testbed.workload.datasets.user.global_state import list_variables, watch_globals
 from testbed.workload.datasets.user.lazy import LazyReader, allow_process_pools, is_lazy
 from testbed.workload.datasets.user.lazy_inspection import inspect_lazy
 from testbed.workload.datasets.user.validation import Metadata, check_arrays
@@ -59,6 +63,7 @@ from testbed.workload.seeding import list_changed_rngs
 
 # Keys fixed by the cache format.
 _METADATA, _SOURCE_HASH, _CONTENT_HASH = "facts", "text", "content"
+_GLOBALS = "globals"
 _CACHE_KEYS = {
     "num_classes": "classes", "num_samples": "samples", "min_class_size": "rarest", "num_groups": "groups",
     "std": "deviation",
@@ -198,8 +203,11 @@ def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
         raise UserCodeError(f"{path}: {error}; use another text file") from None
 
 
-def _call_loader(name: str) -> object:
-    """Import and call a loader with seeded global RNGs. PyTorch is slow to import, so it is seeded only if used."""
+def _call_loader(name: str, changes: dict[str, bool] | None = None) -> object:
+    """Import and call a loader with seeded global RNGs. PyTorch is slow to import, so it is seeded only if used.
+
+    `changes` receives the globals that the call changes.
+    """
     sources = Manifest.from_references({"data": name}).sources
     if "torch" in sys.modules or any(_IMPORTS_TORCH.search(source.path.read_bytes()) for source in sources):
         import_module("torch").manual_seed(0)
@@ -211,7 +219,32 @@ def _call_loader(name: str) -> object:
         _called_loaders[name] = function
         if "torch" not in sys.modules and isfunction(function) and "torch" in function.__code__.co_names:
             import_module("torch").manual_seed(0)
-        return call_user_function(name, f"calling {name.rpartition(':')[2]}")
+        files = [source.path for source in sources]
+        with nullcontext() if changes is None else watch_globals(function, files, changes):
+            return call_user_function(name, f"calling {name.rpartition(':')[2]}")
+
+
+def list_lost_globals(name: str, readers: list[str]) -> dict[str, str]:
+    """Return each global that a loader changes and one of `readers` uses, with that reader."""
+    changes = (_load_record(name) or _build(name)).get(_GLOBALS)
+    if changes is None:  # an earlier version cached the arrays, so the loader must be called if it could matter
+        variables = list_variables(source.path for source in Manifest.from_references({"data": name}).sources)
+        if not find_lost_globals(name, readers, dict.fromkeys(variables, True)):
+            return {}
+        changes = {}
+        with suppress(UserError, DatasetError), cache.lock_dataset(_make_cache_key(name)):
+            changes = call_workload_code([name], _add_globals_to_cache, name)
+    return find_lost_globals(name, readers, changes)
+
+
+def _add_globals_to_cache(name: str) -> dict[str, bool]:
+    """Observe a loader's globals. Its cached arrays are kept, because new ones could outdate stored runs."""
+    changes: dict[str, bool] = {}
+    with suppress(UserCodeError), track_dependencies(name):  # its source of data may be offline
+        _call_loader(name, changes)
+    raise_if_interrupted()
+    cache.update_metadata(_make_cache_key(name), {_GLOBALS: changes})
+    return changes
 
 
 def _repeat_loader(name: str) -> bool:
@@ -222,14 +255,14 @@ def _repeat_loader(name: str) -> bool:
     return True
 
 
-def _load_source(name: str) -> tuple[dict[str, Array], Metadata, str]:
+def _load_source(name: str, changes: dict[str, bool] | None = None) -> tuple[dict[str, Array], Metadata, str]:
     """Return a dataset's arrays and metadata, and a digest of the content that is not in the arrays."""
     path, _, function = name.rpartition(":")
     if is_table(name):
         from testbed.workload.datasets.user.table import read_table  # imports pandas
 
         return *read_table(TableReference.parse(name)), ""
-    result = _read_text(path, function) if path.endswith(".txt") else _call_loader(name)
+    result = _read_text(path, function) if path.endswith(".txt") else _call_loader(name, changes)
     global_rngs = list_changed_rngs(0) if is_code(name) else ()
     try:
         if is_lazy(result):
@@ -251,9 +284,10 @@ def _build(name: str) -> dict[str, Any]:
 
 
 def _load_into_cache(name: str) -> dict[str, Any]:
+    changes: dict[str, bool] = {}
     with track_dependencies(name) as dependencies:
         source_hash = _hash_source(name)
-        arrays, metadata, extra = _load_source(name)
+        arrays, metadata, extra = _load_source(name, changes)
     if is_confined():  # the stamps must describe the real files
         dependencies = call_outside(stamp_paths, list(dependencies))
     if metadata.has_unseeded_rng:
@@ -267,7 +301,7 @@ def _load_into_cache(name: str) -> dict[str, Any]:
         content_hash = _read_earlier_digest(name, source_hash) or content_hash
     record = {
         _METADATA: _store_metadata(metadata), _SOURCE_HASH: source_hash, _CONTENT_HASH: content_hash,
-        "dependencies": dependencies, "format": _get_format(name), "confined": is_confined(),
+        "dependencies": dependencies, "format": _get_format(name), "confined": is_confined(), _GLOBALS: changes,
     }  # fmt: skip
     raise_if_interrupted()
     cache.save_arrays(_make_cache_key(name), arrays, record)

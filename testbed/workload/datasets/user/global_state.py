@@ -1,0 +1,138 @@
+"""The globals of a loader's files, which are compared before and after its call."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import pickle
+import warnings
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from inspect import isfunction, ismodule, isroutine, unwrap
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+MAX_BYTES = 10_000_000
+MAX_OBJECTS = 50_000
+"""Limits of a value that is compared."""
+MAX_MEMBERS = 100
+MAX_DEPTH = 3
+"""Limits of the keys and attributes that are compared one by one."""
+
+
+class _Hasher(pickle.Pickler):
+    """Pickler that computes a digest, and raises `OverflowError` for a large value."""
+
+    def __init__(self) -> None:
+        self.hash = hashlib.sha256()
+        self._num_bytes = 0
+        self._num_objects = 0
+        super().__init__(SimpleNamespace(write=self._write), pickle.HIGHEST_PROTOCOL)
+        self.fast = True  # otherwise, the output depends on which equal objects are identical
+
+    def _write(self, data: Any) -> None:
+        data = pickle.PickleBuffer(data).raw()
+        self._num_bytes += len(data)
+        if self._num_bytes > MAX_BYTES:
+            raise OverflowError
+        self.hash.update(data)
+
+    def persistent_id(self, value: Any) -> str | None:
+        kind = type(value)
+        self._num_objects += 1
+        if self._num_objects > MAX_OBJECTS or (hasattr(kind, "nbytes") and value.nbytes > MAX_BYTES):
+            raise OverflowError
+        if hasattr(kind, "get_vocab") and kind.__module__.startswith("transformers."):
+            return str(len(value))  # every call of a tokeniser stores its options
+        if hasattr(kind, "untyped_storage"):  # the pickle of a tensor contains its address
+            self._write(value.detach().cpu().numpy().tobytes())
+            return str(value.shape)
+        if isfunction(value) or ismodule(value) or isinstance(value, type):
+            return value.__name__
+        return None
+
+
+@contextmanager
+def watch_globals(function: Any, files: Iterable[Path], changes: dict[str, bool]) -> Iterator[None]:
+    """Record in `changes` each global that the block changes, and whether it changes each of its members.
+
+    A member has a dotted name, such as `CONFIG.mean`.
+    """
+    namespaces = _find_namespaces(function, {str(file) for file in files})
+    states = [_hash_namespace(namespace) for namespace in namespaces]
+    yield
+    for namespace, before in zip(namespaces, states, strict=True):
+        after = _hash_namespace(namespace)
+        changed = [name for name in before | after if before.get(name) != after.get(name)]
+        roots = {name.partition(".")[0] for name in changed}
+        for name in before | after:
+            if name.partition(".")[0] in roots:
+                changes[name] = any(f"{other}.".startswith(f"{name}.") for other in changed)
+
+
+def list_variables(files: Iterable[Path]) -> set[str]:
+    """Return the names of the globals that could change at all, which excludes functions, imports and constants."""
+    names: set[str] = set()
+    for file in files:
+        with suppress(SyntaxError, ValueError):
+            for statement in ast.parse(file.read_bytes()).body:
+                is_fixed = isinstance(
+                    getattr(statement, "value", statement), ast.FunctionDef | ast.ClassDef | ast.Constant
+                )
+                for node in ast.walk(statement):
+                    if isinstance(node, ast.Global):
+                        names.update(node.names)
+                    elif isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
+                        names.update(ast.unparse(node).split("."))
+                    elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) and not is_fixed:
+                        names.add(node.id)
+    return names
+
+
+def _find_namespaces(function: Any, files: set[str]) -> list[dict[str, Any]]:
+    """Return the globals of those `files` that a function can reach."""
+    found: dict[str, dict[str, Any]] = {}
+    pending = [function]
+    while pending:
+        value = pending.pop()
+        with suppress(Exception):  # not a module or a function
+            if isinstance(value, type):
+                pending += filter(isroutine, vars(value).values())
+            elif ismodule(value) or isroutine(value):
+                namespace = vars(value) if ismodule(value) else unwrap(value).__globals__
+                if namespace["__file__"] in files - found.keys():
+                    found[namespace["__file__"]] = namespace
+                    pending += namespace.values()
+    return list(found.values())
+
+
+def _hash_namespace(namespace: dict[str, Any]) -> dict[str, str]:
+    with warnings.catch_warnings(action="ignore"):
+        return dict(_hash_members(namespace, "", MAX_DEPTH))
+
+
+def _hash_members(members: Mapping[Any, Any], prefix: str, depth: int) -> Iterator[tuple[str, str]]:
+    for key, value in list(members.items()):
+        if not isinstance(key, str) or key.startswith("__"):
+            continue
+        with suppress(Exception):  # any attribute may run user code
+            if ismodule(value) or isroutine(value):
+                continue
+            yield prefix + key, _hash_value(value)
+            if type(value).__module__.startswith(("logging", "transformers.")):  # their attributes include caches
+                continue
+            inner = value if isinstance(value, dict) else vars(value)
+            if depth > 1 and len(inner) <= MAX_MEMBERS:
+                public = {name: item for name, item in inner.items() if not str(name).startswith("_")}
+                yield from _hash_members(public, f"{prefix}{key}.", depth - 1)
+
+
+def _hash_value(value: Any) -> str:
+    """Return a digest, which is empty for a value that is large or cannot be pickled."""
+    hasher = _Hasher()
+    try:
+        hasher.dump(value)
+    except Exception:
+        return ""
+    return hasher.hash.hexdigest()
