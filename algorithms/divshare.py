@@ -32,6 +32,7 @@ from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, PeerLostError,
 class Hyper(EpochOptions):
     """Hyperparameters of DivShare."""
 
+    workers_share_rounds = False
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """H: local steps per round."""
     fragments: Annotated[int, Ge(1), Le(1024)] = 10

@@ -38,6 +38,7 @@ from testbed.api import (
 class Hyper(RoundOptions, EpochOptions):
     """Hyperparameters of Overlap-FedAvg."""
 
+    workers_share_rounds = True  # although they overlap
     local_steps: Annotated[int, Ge(1), Le(1_000_000)] = 10
     """E: local steps per round."""
     compensation: Annotated[float, Ge(0)] = 0.04

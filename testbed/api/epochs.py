@@ -24,6 +24,10 @@ class EpochOptions(Options):
     """Passes over a worker's data per round, instead of `local_steps`."""
     equal_steps: ClassVar[bool] = False
     """Whether workers also use the mean number of samples, because they need the same `local_steps`."""
+    workers_share_rounds: ClassVar[bool | None] = None
+    """Whether workers wait for each other's rounds. By default they do, unless the family is `asynchronous` or the
+    traits declare stale updates.
+    """
 
     def count_steps(self, node: Node, worker: str) -> int:
         """Return the number of local steps of a worker.

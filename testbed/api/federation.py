@@ -85,6 +85,7 @@ class FederatedServer(Rounds):
         meta: dict[str, Any] | None = None,
     ) -> None:
         """Send a model as `Rounds.broadcast` does. With over-selection or a send order, this does not block."""
+        self._node.start_round(workers)
         model = None if model is None else self._cipher.pad(model)
         if self._scheduler is None and self._goal is None:
             await super().broadcast(workers, tag, model, version=version, meta=meta)

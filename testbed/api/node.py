@@ -176,6 +176,15 @@ class Node(Membership, Stages, Protocol):
             lr: Learning rate.
         """
 
+    def start_round(self, clients: Sequence[str]) -> None:
+        """Declare which workers train next, so that their local steps follow the learning rate schedule.
+
+        Call it on the server, before it sends its model. `select_clients`, `ClientPool` and `FederatedServer` do so.
+
+        Args:
+            clients: The workers that train at the same time.
+        """
+
     def members(self, role: str) -> Sequence[str]:
         """List the nodes with a given role.
 

@@ -82,7 +82,10 @@ def select_clients(node: Node, hyper: object) -> list[str]:
         Worker names in rank order. With over-selection, a timeout or a quorum, lost workers are avoided.
     """
     avoid_lost = SelectionOptions.of(hyper).over_selection > 1 or (isinstance(hyper, RoundOptions) and hyper.is_elastic)
-    return sample_workers(node, _count_invited(hyper, len(node.workers)), avoid_lost=avoid_lost)
+    clients = sample_workers(node, _count_invited(hyper, len(node.workers)), avoid_lost=avoid_lost)
+    if getattr(node, "has_lr_schedule", False):  # a test may pass a partial node
+        node.start_round(clients)
+    return clients
 
 
 class ClientPool:
@@ -134,6 +137,8 @@ class ClientPool:
     def _send(self, worker: str) -> None:
         model, version = self._get_model()
         self.sent[worker] = model
+        if getattr(self._node, "has_lr_schedule", False):
+            self._node.start_round([worker] * self.size)  # the others step at the same rate, whatever their data
         self._node.post(worker, self._tag, model, version=version)
 
     def _on_change(self, peer: str, event: MembershipEvent) -> None:

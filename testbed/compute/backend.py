@@ -16,6 +16,8 @@ class ComputeBackend(Protocol):
     """Layout of the model's tensors in the flat vector."""
     dataset_size: int
     """Number of training samples assigned to this node."""
+    lr_span: tuple[int, int] | None
+    """Sample counts between which the next job follows the schedule. By default, every worker takes the same steps."""
 
     def count_samples(self, rank: int) -> int:
         """Return the number of training samples of any worker."""
@@ -31,6 +33,9 @@ class ComputeBackend(Protocol):
 
     def report_round(self, version: int) -> None:
         """Note the version of the node's latest model, for the progress display."""
+
+    def get_oldest_round(self) -> int | None:
+        """Return the lowest version among the workers' replicas, if there are any."""
 
     def add_busy_time(self, seconds: float) -> None:
         """Count compute time without a job, for the progress display."""

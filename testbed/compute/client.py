@@ -124,6 +124,7 @@ class SlotBackend:
         self.dataset_size = int(self._jobs.slot.header[Slot.SAMPLES])
         self._jobs.slot.header[Slot.SAMPLES] = 0  # reused as the count of processed samples
         self._start_time = 0.0
+        self.lr_span: tuple[int, int] | None = None
 
     def count_samples(self, rank: int) -> int:
         return int(self._query(Job.COUNT, rank=rank).header[Slot.SAMPLES])
@@ -164,6 +165,10 @@ class SlotBackend:
     def report_round(self, version: int) -> None:
         self._jobs.slot.header[Slot.ROUND] = version
 
+    def get_oldest_round(self) -> int | None:
+        replicas = (slot.header for slot in self._slots if slot.header[Slot.KIND] == Job.REPLICA)
+        return min((int(header[Slot.VERSION]) for header in replicas), default=None)
+
     def add_busy_time(self, seconds: float) -> None:
         self._jobs.slot.floats[Slot.BUSY_TIME] += seconds
 
@@ -171,7 +176,8 @@ class SlotBackend:
         self._jobs.slot.floats[Slot.TIME] = get_origin().time  # for what the model prints
         self._start_time = asyncio.get_running_loop().time()  # cached: reading the clock would advance it
         self._jobs.slot.input[:] = model
-        self._jobs.slot.header[Slot.NUM_PROCESSED] = self.num_processed
+        header = self._jobs.slot.header
+        header[Slot.NUM_PROCESSED], header[Slot.SCHEDULE_END] = self.lr_span or (self.num_processed, 0)
         self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch_size=batch_size, reset=reset, lr=lr)
 
     async def wait(self, due: float | None = None) -> None:

@@ -49,6 +49,8 @@ class SampleCounter:
         """Ranks of the workers that have trained, in the order of their first job."""
         self.first_counts: list[int] = []
         """Value of `samples` after each of those jobs."""
+        self.versions: dict[int, int] = {}
+        """Version of each worker's replica."""
 
 
 class InlineBackend:
@@ -63,6 +65,7 @@ class InlineBackend:
         self._objective, self._rank, self._counter, self._sink = objective, rank, counter, sink
         self._optimiser = Optimiser(objective.workload, tensors=self.tensors)
         self._pool = objective.pool if isinstance(objective, PooledObjective) else None
+        self.lr_span: tuple[int, int] | None = None
         self._get_result: Callable[[], _Result] | None = None
         self.cpu_time, self._has_trained = 0.0, False
         self._timer = time.thread_time if timed else float  # reading the CPU clock is a system call
@@ -86,6 +89,9 @@ class InlineBackend:
     def report_round(self, version: int) -> None:
         pass
 
+    def get_oldest_round(self) -> int | None:
+        return min(self._counter.versions.values(), default=None)
+
     def add_busy_time(self, seconds: float) -> None:
         """Do nothing, since only `MonitoredBackend` reports it."""
 
@@ -98,7 +104,9 @@ class InlineBackend:
         else:
             if reset:
                 self._optimiser = Optimiser(objective.workload, tensors=self.tensors)
-            lrs = objective.workload.get_lrs(steps, self._counter.samples, batch_size * len(objective.parts)) or lr
+            start, end = self.lr_span or (self._counter.samples, 0)
+            stride = (end - start) / steps if end else batch_size * len(objective.parts)
+            lrs = objective.workload.get_lrs(steps, start, stride) or lr
             function, args = _train, (self._optimiser, lrs, model, self._rank, offset, steps, batch_size)
         self._start(function, *args)
 
@@ -145,4 +153,5 @@ class InlineBackend:
         self._sink(Snapshot(node, time, version, samples, model.copy(), trained=trained, distance=distance))
 
     def set_replica(self, node: str, time: float, version: int, model: Vector) -> None:
+        self._counter.versions[self._rank] = version
         self._sink(Snapshot(node, time, version, self._counter.samples, model.copy(), True, self._counter.trained))

@@ -67,8 +67,9 @@ def _compute(objective: Objective, slot: Slot, sink: SnapshotSink, slots: Sequen
         optimiser = Optimiser(
             objective.workload, slot.optimiser_state, int(header[Slot.OPTIMISER_STEPS]), objective.tensors
         )
-        global_batch = batch_size * len(objective.parts)
-        lrs = objective.workload.get_lrs(steps, int(header[Slot.NUM_PROCESSED]), global_batch)
+        start, end = int(header[Slot.NUM_PROCESSED]), int(header[Slot.SCHEDULE_END])
+        stride = (end - start) / steps if end else batch_size * len(objective.parts)
+        lrs = objective.workload.get_lrs(steps, start, stride)
         lr = lrs or float(slot.floats[Slot.LR])
         model, loss = objective.train(slot.input, rank, offset, steps, batch_size, optimiser, lr)
         slot.output[:], slot.floats[Slot.LOSS], header[Slot.OPTIMISER_STEPS] = model, loss, optimiser.steps

@@ -123,6 +123,8 @@ class Slot:
     """Integer: samples processed by all workers when this worker finished its first job; 0 until then."""
     ROUND = 31
     """Integer: version of the node's latest model."""
+    SCHEDULE_END = 32
+    """Integer: position in the learning rate schedule after the job, or 0 if every worker takes the same steps."""
     PORTS, UTILISATION = slice(16, 19), slice(16, 19)
     """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 

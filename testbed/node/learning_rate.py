@@ -12,6 +12,7 @@ import zlib
 
 from testbed.api import Vector
 from testbed.compute.backend import ComputeBackend
+from testbed.node.round_plan import RoundPlan
 from testbed.spec.run import RunSpec
 
 SAMPLES = "samples"
@@ -21,9 +22,9 @@ SAMPLES = "samples"
 class LearningRate:
     """A node's view of the schedule."""
 
-    def __init__(self, run: RunSpec, backend: ComputeBackend) -> None:
+    def __init__(self, run: RunSpec, backend: ComputeBackend, plan: RoundPlan | None = None) -> None:
         self._workload, self._backend = run.workload, backend
-        self._global_batch_size = run.workload.batch_size * len(run.network.workers)
+        self._plan = plan or RoundPlan(run, "", backend)
         self.is_agreed = run.agrees_on_lr
         """Whether collectives carry the sample count."""
         # In a guest, further records would shift a copy's clock away from its original's.
@@ -43,7 +44,7 @@ class LearningRate:
         if self._held is not None:
             return self._held[0]
         samples = self._backend.num_processed if self._agreed is None else self._agreed[0]
-        return self._workload.get_lr(samples, self._global_batch_size)
+        return self._workload.get_lr(samples, self._workload.batch_size * self._plan.num_clients)
 
     def hold(self, lr: float) -> None:
         """Fix the rate until a computation that starts later has finished."""

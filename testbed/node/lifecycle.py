@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import copy
 from collections.abc import Iterator, Sequence
+from functools import cache, partial
 from typing import Any, cast
 
 from testbed.api import Algorithm, DivergenceError, EpochOptions, MembershipEvent, Message, Node, PeerLostError
@@ -21,6 +22,7 @@ from testbed.node.node import NodeImpl
 from testbed.node.placement import place_nodes
 from testbed.spec.caveat import Caveat
 from testbed.spec.run import PAUSE, RunSpec
+from testbed.spec.traits import has_synchronous_rounds
 
 RESUME = "\0resume"
 """Tag of the message in which a restarted server sends its last model."""
@@ -60,6 +62,8 @@ async def run_role(algorithm: Algorithm[Any], node: NodeImpl) -> None:
     CURRENT_NODE.set(node)
     if isinstance(algorithm.hyper, EpochOptions):
         algorithm.hyper = algorithm.hyper.resolve(cast(Node, node))
+    if node.has_lr_schedule or node.sample_limit.awaits_model:
+        _describe_rounds(algorithm, node)
     node.accepts_non_finite = algorithm.accepts_non_finite()
     recovers = any(outage.duration is not None for outage in node.get_outages(node.server))
     if not (recovers and _can_resume(algorithm, len(node.members("server")))):
@@ -74,6 +78,25 @@ async def run_role(algorithm: Algorithm[Any], node: NodeImpl) -> None:
             for worker in node.workers:
                 node.post(worker, RESUME, model, version=version, meta={"start": _get_start_time(node)})
         await _run_once(algorithm, node)
+
+
+def _describe_rounds(algorithm: Algorithm[Any], node: NodeImpl) -> None:
+    """Tell the learning rate schedule and the sample limit how much work a round has."""
+    hyper, traits, plan, limit = algorithm.hyper, node.traits, node.round_plan, node.sample_limit
+    is_synchronous = has_synchronous_rounds(type(algorithm), hyper, traits)
+    if traits.has_epoch_rounds:
+        plan.count_steps = cache(partial(hyper.count_steps, node))
+    if not limit.awaits_model:
+        return
+    if isinstance(hyper, EpochOptions) and getattr(hyper, "local_steps", None):
+        workers = [node.name] if node.role == "worker" else node.workers
+        limit.round_size = node.batch_size * sum(hyper.count_steps(cast(Node, node), worker) for worker in workers)
+    if traits.samples_clients:
+        return
+    if node.role == "worker" and (is_synchronous or traits.rounds == "periodic"):
+        limit.count_included = lambda version: limit.own_samples * plan.pace
+    elif is_synchronous and traits.has_stale_updates:
+        limit.count_included = lambda version: version * limit.round_size
 
 
 async def _run_once(algorithm: Algorithm[Any], node: NodeImpl, awaited: str = "") -> None:

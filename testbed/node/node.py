@@ -46,6 +46,8 @@ from testbed.node.placement import NodePlacement, Participants
 from testbed.node.processing_time import MessageProcessor, SendDelay
 from testbed.node.protocols import FrameTransport, RecordWriter, open_table
 from testbed.node.round_counter import RoundCounter
+from testbed.node.round_plan import ROUND, RoundPlan
+from testbed.node.sample_limit import SampleLimit
 from testbed.node.snapshots import Snapshots
 from testbed.node.tasks import TaskHandle, TaskSet
 from testbed.node.wire.local_frame import pack_local
@@ -56,6 +58,7 @@ from testbed.spec import note_names
 from testbed.spec.engines import ENGINES
 from testbed.spec.note_names import ROUND_ENDED
 from testbed.spec.run import PAUSE, SAMPLES, Failure, RunSpec
+from testbed.spec.traits import ResolvedTraits
 from testbed.workload.optimiser import Optimiser
 from testbed.workload.partition.iid_sampling import make_node_rng
 from testbed.workload.step_time import StepTimeSampler
@@ -104,7 +107,7 @@ class NodeImpl(StagesMixin):
         self.tasks = TaskSet(self.absorb_error)
         self.on_end: Callable[[], None] = lambda: None
         """Callback invoked when the run reaches its round or sample limit, or diverges."""
-        self._max_samples = self._run.max_samples
+        self.sample_limit = SampleLimit(self._run, self._backend)
         self._rounds = RoundCounter(self._run) if self._run.workload.parameters else None
         self.accepts_non_finite = False
         self.has_diverged = False
@@ -133,8 +136,10 @@ class NodeImpl(StagesMixin):
         self._last_batch: tuple[int, int] | None = None  # offset and size
 
         self._has_optimiser_state = False
+        self._announces_rounds = False
         self.has_lr_schedule = bool(run.workload.get_lrs(1, 0, 1))
-        self._lr = LearningRate(run, self._backend)
+        self.round_plan = RoundPlan(run, self.name, self._backend)
+        self._lr = LearningRate(run, self._backend, self.round_plan)
 
         compute = run.compute
         rank = self.rank
@@ -151,6 +156,8 @@ class NodeImpl(StagesMixin):
         self.transport: FrameTransport
         self.pending_ops: dict[int, str] = {}
         """Descriptions of pending operations, oldest first, for deadlock reports."""
+        self.empty_polls: Counter[str] | None = None
+        """Polls without a message by tag, if the engine looks for deadlocks."""
         self._wait_ids = count()
         self._wire_names = self._participants.wire_names
         self._try_send: Callable[[str, Frame], bool] | None = None
@@ -208,7 +215,7 @@ class NodeImpl(StagesMixin):
         self.tasks.cancel()
         self.mailbox.clear()
         self._reset_membership()
-        self._lr = LearningRate(self._run, self._backend)
+        self._lr = LearningRate(self._run, self._backend, self.round_plan)
         self._has_optimiser_state = False
 
     def resume_from(self, model: Vector, version: int) -> None:
@@ -237,11 +244,20 @@ class NodeImpl(StagesMixin):
         return [item for item in self._run.get_outages(self._participants.get_host(node) or "") if item.kind != PAUSE]
 
     @property
+    def traits(self) -> ResolvedTraits:
+        return self._run.algorithm.traits
+
+    @property
     def lr(self) -> float:
         return self._lr.value
 
     def hold_lr(self, lr: float) -> None:
         self._lr.hold(lr)
+
+    def start_round(self, clients: Sequence[str]) -> None:
+        self._announces_rounds = self.has_lr_schedule and self.role != "worker" and len(self.members(self.role)) == 1
+        if self._announces_rounds and len(clients):
+            self.round_plan.start(clients)
 
     def count_samples(self, worker: str) -> int:
         return self.num_samples if worker == self.name else self._backend.count_samples(self.workers.index(worker))
@@ -324,13 +340,16 @@ class NodeImpl(StagesMixin):
             else:
                 offset = self._draw_batches(steps, size, single_epoch)
                 new_samples = steps * size
-            self._end_after_round()  # the round needs further steps
+            if self.sample_limit.start_job(new_samples):
+                self.on_end()
+            if self.has_lr_schedule and not reuse_batch:
+                self._backend.lr_span = self.round_plan.place(steps, size)
             self._backend.submit(job, model, offset, size, steps, reset, self.lr)
             result = await self._charge_job(steps, size, new_samples)
 
             self._backend.add_samples(new_samples)
             self._lr.release(holds)
-            if not self._run.horizon.open_end and self._has_enough_samples():
+            if self.sample_limit.finish_job():
                 self.on_end()
         finally:
             self._compute_lock.release()
@@ -341,14 +360,6 @@ class NodeImpl(StagesMixin):
             return np.full_like(self._initial, np.nan), math.nan
         self._divergence_time = self.now()
         raise result
-
-    def _has_enough_samples(self) -> bool:
-        return self._max_samples is not None and self._backend.num_processed >= self._max_samples
-
-    def _end_after_round(self) -> None:
-        """End a run without a time limit. It waits for the next model or step, so that its last samples count."""
-        if self._run.horizon.open_end and self._has_enough_samples():
-            self.on_end()
 
     def _check_job(self, model: Vector, steps: int, size: int) -> None:
         if self.role != "worker":
@@ -425,10 +436,11 @@ class NodeImpl(StagesMixin):
             return
         if self._run.max_rounds is not None and version >= self._run.max_rounds:
             self.on_end()
-        self._end_after_round()
         if self.role == "worker" and version:
             self.has_submitted = True
         self.snapshots.add(model, version, average, self.now(), self.report_divergence)
+        if self.sample_limit.submit_model(version, self.role == "worker"):
+            self.on_end()
 
     def _count_round(self, rounds: RoundCounter, version: int) -> None:
         self.has_submitted = True
@@ -479,7 +491,16 @@ class NodeImpl(StagesMixin):
     ) -> Coroutine[Any, Any, None]:
         frame = self._pack(tag, vector, version, meta, payload_bytes)
         frame.num_receivers = len(peers)
+        if self.has_lr_schedule and vector is not None and not (self._announces_rounds or self._run.algorithm.builtin):
+            self._check_recipients(peers)
         return self._send(list(peers), tag, frame, deadline)
+
+    def _check_recipients(self, peers: Sequence[str]) -> None:
+        """Warn if the only server seems to sample clients without saying so."""
+        is_only_server = self.role == "server" and len(self.indices) == len(self.workers) + 1
+        if is_only_server and not self.has_outages and 0 < len(peers) < len(self.workers):
+            text = "its server sends a model to only some workers, but the learning rate schedule expects all to train"
+            self.warn(text, action="first pass the workers that train at a time to node.start_round")
 
     def post(
         self, peer: str, tag: str, vector: Vector | None = None, *, version: int = 0,
@@ -496,6 +517,8 @@ class NodeImpl(StagesMixin):
     ) -> Frame:
         # The caller may modify the vector while the send is in progress.
         vector = None if vector is None else vector.copy()
+        if self._announces_rounds and self.round_plan.announcement and vector is not None:
+            meta = {**(meta or {}), ROUND: self.round_plan.announcement}
         is_exact = self._is_simulated and payload_bytes is None and self._run.workload.payload is None
         padding = 0 if vector is None or is_exact else self._compute_padding(vector.nbytes, payload_bytes)
         return self._pack_frame(tag, version, self.now(), self._wire_names.encode(meta), vector, padding)
@@ -594,7 +617,10 @@ class NodeImpl(StagesMixin):
                 self._add_span((self.name, "recv", sender or "", start, end, 0))
 
     def poll(self, tag: str, sender: str | None = None, *, version: int | None = None) -> Message | None:
-        return self.mailbox.pop(tag, sender, version)
+        message = self.mailbox.pop(tag, sender, version)
+        if message is None and self.empty_polls is not None:
+            self.empty_polls[tag] += 1
+        return message
 
     def on_message(self, tag: str, callback: Callable[[Message], None]) -> None:
         self.mailbox.handlers[tag] = callback
@@ -684,6 +710,10 @@ class NodeImpl(StagesMixin):
         self._add_message((sender, self.name, header.tag, version, header.size, header.send_time, self.now()))
         if self._rounds is not None and (header.payload or header.padding):
             self._rounds.has_received = True
+        if self.has_lr_schedule and ROUND in header.meta:
+            self.round_plan.adopt(header.meta.pop(ROUND))
+        if self.sample_limit.awaits_model and header.payload:
+            self.sample_limit.on_vector()
         if self.has_outages:
             self._observe(sender, vector)
         if self._lr.is_agreed and header.tag not in (JOIN, PING, PONG):

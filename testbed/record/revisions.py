@@ -88,6 +88,8 @@ REVISION_LOG: list[tuple[str, str]] = [
     ("network.large_packets", "a payload of 10 MB or more is sent in GSO packets of up to 64 kB on long, fast links"),
     ("horizon.outages", "a server's last model before an outage is evaluated"),
     ("algorithm.prague", "the smart generator also assigns groups to workers that are still averaging"),
+    ("workload.lr_schedule.pace", "a schedule keeps its pace with sampled clients, and with epochs of unequal length"),
+    ("horizon.last_round", "a run in samples or epochs without a time limit finishes its last round"),
 ]  # fmt: skip
 """Append-only log of revision bumps as (component, reason) pairs, oldest first."""
 
@@ -240,6 +242,9 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
         run.algorithm.name == "dse_sgd" and run.algorithm.hyper.get("variance_reduction")
     ),
     "workload.lr_schedule": lambda run: run.workload.lr_drops or run.workload.lr_warm_up or run.workload.lr_cosine,
+    "workload.lr_schedule.pace": lambda run: (
+        FEATURES["workload.lr_schedule"](run) and (run.algorithm.traits.samples_clients or run.has_unequal_steps)
+    ),
     "workload.payload": lambda run: run.workload.payload is not None,
     "workload.payload.shapes": lambda run: (
         run.workload.payload
@@ -266,6 +271,7 @@ FEATURES: dict[str, Callable[[RunSpec], object]] = {
         and run.can_stop_early
         and (run.traffic or run.network.forwarding == "sdn")
     ),
+    "horizon.last_round": lambda run: run.horizon.open_end and run.max_samples,
     "horizon.outages": _may_delay_global_model,
     "horizon.adaptive": lambda run: run.horizon.evaluation == "adaptive",
     "horizon.average": lambda run: run.horizon.score == AVERAGE,

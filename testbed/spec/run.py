@@ -151,6 +151,14 @@ class Workload:
         """Whether the optimiser keeps state from one step to the next."""
         return self.momentum > 0 or self.optimiser in (*ADAPTIVE_OPTIMISERS, "adaptive_momentum")
 
+    def find_unfinished_schedules(self, samples: float) -> dict[str, int]:
+        """Return the key and the length of each schedule that a run of `samples` leaves clearly unfinished."""
+        gradual = {"workload.lr_warm_up": self.lr_warm_up, "workload.lr_cosine": self.lr_cosine or 0}
+        lengths = {key: length for key, length in gradual.items() if samples < 0.9 * length}
+        if self.lr_drops and samples < self.lr_drops[-1][0]:
+            lengths["workload.lr_drops"] = self.lr_drops[-1][0]
+        return lengths
+
     def get_lr(self, samples: int, global_batch_size: int = 1) -> float:
         """Return the learning rate at the global sample count `samples`.
 
@@ -168,7 +176,7 @@ class Workload:
             rate *= 0.01 + 0.99 * (1 + math.cos(math.pi * progress)) / 2
         return rate
 
-    def get_lrs(self, steps: int, samples: int, samples_per_step: int) -> tuple[float, ...]:
+    def get_lrs(self, steps: int, samples: int, samples_per_step: float) -> tuple[float, ...]:
         """Return the learning rates of the next steps, or an empty tuple if the rate is constant.
 
         Args:
@@ -178,7 +186,7 @@ class Workload:
         """
         if not (self.lr_drops or self.lr_warm_up or self.lr_cosine):
             return ()
-        return tuple(self.get_lr(samples + index * samples_per_step) for index in range(steps))
+        return tuple(self.get_lr(samples + round(index * samples_per_step)) for index in range(steps))
 
 
 @dataclass(frozen=True)
@@ -545,6 +553,16 @@ class RunSpec:
         if omits_workers or self.failures or self.compute.jitter.kind != "none":
             return False
         return self.algorithm.traits.rounds == "periodic"
+
+    @cached_property
+    def has_unequal_steps(self) -> bool:
+        """Whether `local_epochs` may give the workers of a round very different numbers of steps."""
+        partition = self.workload.partition
+        kind = partition if isinstance(partition, str) else next(iter(partition))
+        has_unequal_sites = self.workload.partition_by == "site" and len(set(map(self.sites.count, self.sites))) > 1
+        return self.algorithm.traits.has_epoch_rounds and (
+            has_unequal_sites or kind in ("classes", "natural", "quantity")
+        )
 
     @property
     def can_stop_early(self) -> bool:

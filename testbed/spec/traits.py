@@ -13,7 +13,7 @@ from dataclasses import dataclass, fields, replace
 from functools import cache
 from typing import Any, Literal
 
-from testbed.api import Algorithm, GraphKind, GraphOptions, Traits
+from testbed.api import Algorithm, EpochOptions, GraphKind, GraphOptions, SamplingOptions, SelectionOptions, Traits
 from testbed.api.traits import inherit_traits
 from testbed.errors import UserError
 from testbed.network.model import Network
@@ -30,12 +30,16 @@ class TraitError(UserError, ValueError):
 
 @dataclass(frozen=True, kw_only=True)
 class ResolvedTraits(Traits):
-    """The declared traits, and what follows from the algorithm's `GraphOptions`."""
+    """The declared traits, and what follows from the algorithm's groups of options."""
 
     has_graph_option: bool = False
     """Whether the hyperparameter `graph` selects the graph."""
     edges: str = ""
     """Digest of the graph's edges, or its name if they are not known in advance; empty without a network."""
+    samples_clients: bool = False
+    """Whether its options sample the workers of a round."""
+    has_epoch_rounds: bool = False
+    """Whether workers wait for each other in rounds whose steps depend on the sizes of their data."""
 
 
 def encode_traits(traits: ResolvedTraits) -> dict[str, Any]:
@@ -153,9 +157,22 @@ def _describe_type(hint: Any) -> str:
     return _describe_type(arguments[0])  # the other member of the union is None
 
 
+def has_synchronous_rounds(cls: type[Algorithm[Any]], hyper: Any, traits: Traits) -> bool:
+    """Return whether an algorithm has rounds of `local_steps`, in which the workers wait for each other."""
+    if not isinstance(hyper, EpochOptions):
+        return False
+    if hyper.workers_share_rounds is not None:
+        return hyper.workers_share_rounds
+    return cls.family != "asynchronous" and not traits.has_stale_updates
+
+
 def _resolve(traits: Traits, cls: type[Algorithm[Any]], hyper: Any, network: Network | None) -> ResolvedTraits:
-    """Add what the class and its hyperparameters say about the graph."""
+    """Add what the class and its hyperparameters say about the rounds and the graph."""
     resolved = ResolvedTraits(**{name: getattr(traits, name) for name in _TRAIT_TYPES})
+    if isinstance(hyper, SamplingOptions | SelectionOptions):
+        resolved = replace(resolved, samples_clients=getattr(hyper, "fraction", 1) != 1)
+    if has_synchronous_rounds(cls, hyper, traits):
+        resolved = replace(resolved, has_epoch_rounds=bool(hyper.local_epochs) and not hyper.equal_steps)
     graph = cls.fixed_graph or traits.graph
     options = None
     if isinstance(hyper, GraphOptions) and not cls.fixed_graph and graph in (None, "", hyper.graph_name):

@@ -194,6 +194,12 @@ CASES: dict[str, Case] = {
         **use_algorithm("dgc"),
     },
     "collectives.lr_schedule": {"workload": {"lr_cosine": 1500}, **use_algorithm("diloco", nesterov=False)},
+    "workload.lr_schedule.sampled": {"workload": {"lr_cosine": 1500}, **use_algorithm("fedavg", fraction=0.5)},
+    "workload.lr_schedule.unequal": {
+        "workload": {"lr_cosine": 3000, "partition": {"quantity": 0.5}},
+        "algorithms": [{"use": "diloco", "local_epochs": 0.3}],
+    },
+    "horizon.last_round": {"horizon": {"time": None, "samples": 500}, **use_algorithm("fedprox", local_steps=3)},
     "model.cuts.tied": {"workload": {"model": "./custom.py:tied"}} | use_algorithm("splitfed", shared_server=True),
     "model.custom.frozen": use_model("./custom.py:frozen_norm", "./custom.py:images"),
     "dataset.custom.one_hot": {"workload": {"data": "./custom.py:one_hot", "model": "softmax"}},

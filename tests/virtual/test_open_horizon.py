@@ -13,6 +13,7 @@ from testbed.spec.horizon import GROWING, OPEN_TIME, Horizon
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import format_result
 from tests.support.edited_project import ALGORITHM, MINE, Project
+from tests.support.recipes import NETWORK, Recipe
 
 ENGINES = ["sim", pytest.param("virtual", marks=pytest.mark.exhaustive)]
 NUM_DIGITS = 1438
@@ -118,3 +119,21 @@ def test_invalid_length_gets_one_message(tmp_path, setting, message):
     with pytest.raises(UserError, match=message) as error:
         read_experiment(make_project(tmp_path, {"epochs": 2}).file, settings=[setting])
     assert len(error.value.diagnostics) == 1
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("seed", range(6))
+def test_emulated_recipe_has_the_rounds_and_losses_of_the_simulated_one(tmp_path, kernel, seed):
+    project = Project(tmp_path, **Recipe.draw(seed).to_sections())
+    simulated, emulated = (
+        tb.Results(project.run(f"engine={name}", results=name)).metrics for name in ("sim", "virtual")
+    )
+    assert list(emulated["version"]) == list(simulated["version"])
+    assert list(emulated["loss"]) == pytest.approx(list(simulated["loss"]), rel=1e-5)
+
+
+@pytest.mark.exhaustive
+def test_emulated_replicas_all_finish_the_last_round(tmp_path, kernel):
+    algorithms = [MINE, {"diloco": {"local_steps": 3}}]
+    project = make_project(tmp_path, {"samples": 4 * 576}, algorithms=algorithms, network=NETWORK, engine="virtual")
+    assert set(tb.Results(project.run()).metrics.groupby(["algorithm", "node"], observed=True)["version"].max()) == {4}

@@ -148,7 +148,7 @@ class HostNode(NodeImpl):
         self._workers = [node for node in host.placements if node.role == "worker"]
         self._headers = [host.slots[2 * node.index].header for node in self._workers]
         self._recorded_count = 0
-        if self.has_lr_schedule or self._max_samples is not None:
+        if self.has_lr_schedule or host.run.max_samples is not None:
             self._pack_frame = self._pack_with_counts
         self._flush_records()
 
@@ -173,7 +173,7 @@ class HostNode(NodeImpl):
             is_remote = worker.host != self._placement.host  # a local worker may be updating its own count
             if is_remote and count > header[Slot.SAMPLES]:
                 header[Slot.SAMPLES] = count
-        if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
+        if self.sample_limit.finish_job():
             self.on_end()
 
     async def _compute(self, *arguments: Any, **options: Any) -> tuple[Vector, float]:

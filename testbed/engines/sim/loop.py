@@ -100,6 +100,10 @@ class SimLoop(asyncio.BaseEventLoop):
             if self._stopping:
                 return
 
+    def count_timers(self) -> int:
+        """Return the number of pending timers."""
+        return sum(not timer._cancelled for _, _, timer in self._timers)
+
     def _get_next_deadline(self) -> float | None:
         """Return the deadline of the next active timer, or None."""
         timers = self._timers

@@ -24,6 +24,7 @@ from testbed.engines.sim.loop import SimLoop
 from testbed.engines.sim.monitor import MonitoredBackend
 from testbed.engines.sim.packet.network import PacketNetwork
 from testbed.engines.sim.pausing import PausableLoop
+from testbed.engines.sim.polling import PollingDetector
 from testbed.engines.sim.protocols import NetworkModel
 from testbed.engines.sim.supervisor import NodeSupervisor
 from testbed.engines.sim.transport import SimTransport
@@ -138,6 +139,7 @@ class _Simulation:
         self._recorded_ports: set[int] = set()
         self._sample_times: list[float] = []
         self._network: NetworkModel
+        self._polling: PollingDetector
 
     def execute(self) -> SimulationResult:
         loop = self._loop
@@ -178,6 +180,7 @@ class _Simulation:
             node.on_end = self._request_stop
             outages = self._run.get_outages(spec.host)
             self._nodes[spec.name] = NodeSupervisor(node, outages, self._make_algorithm, make_transport, self._fail)
+        self._polling = PollingDetector([supervisor.node for supervisor in self._nodes.values()])
         for spec in specs:
             for peer in participants.get_initial_peers(spec):
                 self._transports[spec.name].connect(peer)
@@ -202,7 +205,8 @@ class _Simulation:
             evaluations = zip(horizon.iter_eval_times(), action, strict=False)
         times = horizon.list_sample_times(SAMPLES_PER_RUN)
         sentinel = math.inf, self._sample
-        return chain(merge(evaluations, zip(times, repeat(self._sample), strict=False), key=itemgetter(0)), [sentinel])
+        checks = zip(times if horizon.open_end else (), repeat(self._check_polling))
+        return chain(merge(evaluations, zip(times, repeat(self._sample)), checks, key=itemgetter(0)), [sentinel])
 
     def _fail(self, error: BaseException | None) -> None:
         """Stop the run on an error, retaining only the first one."""
@@ -261,9 +265,18 @@ class _Simulation:
             return False
         return any((main := self._nodes[worker].main) and not main.done() for worker in self._run.network.workers)
 
+    def _check_polling(self, now: float) -> None:
+        """End a run without a time limit whose only events are polls, as if it had no events."""
+        activity = self._counter.samples, self._results.num_events, self._results.sent_bytes
+        if self._polling.is_stuck(now, activity, self._loop.count_timers()) and not self._network.busy:
+            if self._is_deadlocked():
+                raise DeadlockError(self._format_deadlock())
+            self._end_time = min(self._end_time, now + STOP_GRACE_PERIOD)
+
     def _format_deadlock(self) -> str:
         nodes = [supervisor.node for supervisor in self._nodes.values()]
-        lines = [f"{node.name} waits for {item}" for node in nodes for item in node.pending_ops.values()]
+        lines = [f"{node.name} polls for {tag!r}" for node in nodes for tag in node.empty_polls or ()]
+        lines += [f"{node.name} waits for {item}" for node in nodes for item in node.pending_ops.values()]
         return f"deadlock at {self._loop.time():g} s: {'; '.join(lines)}"
 
     def _sample(self, now: float) -> None:

@@ -16,6 +16,7 @@ from testbed.api import ComputeError, DivergenceError, Gradient, Layer, Vector
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Job
 from testbed.node.messaging.membership import MembershipMixin
+from testbed.node.sample_limit import SampleLimit
 from testbed.node.snapshots import Snapshots
 from testbed.node.tasks import TaskHandle
 from testbed.node.wire.wire_format import Frame
@@ -44,7 +45,7 @@ class StagesMixin(MembershipMixin):
     _offset: int
     _peer_offsets: Counter[str]
     """Positions in the sample streams of other workers."""
-    _max_samples: int | None
+    sample_limit: SampleLimit
     _wire_names: WireNames
     _divergence_time: float
     _measured_step: float | None = None
@@ -104,6 +105,7 @@ class StagesMixin(MembershipMixin):
         model, size, rank = model.copy(), self.batch_size, self.workers.index(worker)
         async with self._compute_lock:
             holds = self._lr.get_holds()
+            is_overdue = self.sample_limit.start_job(size)
             if worker == self.name:
                 offset, self._offset = self._offset, self._offset + size
             else:
@@ -118,7 +120,7 @@ class StagesMixin(MembershipMixin):
                 result = np.full_like(model, np.nan), math.nan
         self._backend.add_samples_of(rank, size)
         self._lr.release(holds)
-        if self._max_samples is not None and self._backend.num_processed >= self._max_samples:
+        if is_overdue or self.sample_limit.finish_job():
             self.on_end()
         return Gradient(*result)
 

@@ -1,0 +1,57 @@
+"""The work of a round, which places a worker's local steps in the learning rate schedule.
+
+Local steps are computed in one job, before the samples of the other workers are counted. Each step therefore stands
+for its share of the round's samples. A server that samples clients sends these figures with its model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from testbed.compute.backend import ComputeBackend
+from testbed.spec.run import RunSpec
+
+ROUND = "\0r"
+"""Key of `RoundPlan.announcement` in the metadata of a message."""
+
+
+class RoundPlan:
+    """What a node knows about the workers of the current round."""
+
+    def __init__(self, run: RunSpec, name: str, backend: ComputeBackend) -> None:
+        self._run = run
+        self._name = name
+        self._backend = backend
+        self.count_steps: Callable[[str], int] = lambda worker: 1
+        """Function that returns the local steps of a worker. Only their ratios matter."""
+        self.announcement: list[int] = []
+        """The sample count at the start of the round, its number of workers, and the sum of their steps."""
+        self.num_clients = len(run.network.workers)
+        self._total_steps = 0
+        self._position = 0
+
+    def start(self, clients: Sequence[str]) -> None:
+        """Begin a round on the server. It needs no announcement as long as all workers take equal steps."""
+        if self.announcement or len(clients) < self.num_clients or self._run.has_unequal_steps:
+            self.adopt([self._backend.num_processed, len(clients), sum(map(self.count_steps, clients))])
+
+    def adopt(self, announcement: list[int]) -> None:
+        """Follow the server's announcement, which it repeats in each model of a round."""
+        if announcement != self.announcement:
+            self.announcement = announcement
+            self._position, self.num_clients, self._total_steps = announcement
+
+    @property
+    def pace(self) -> float:
+        """Steps of all the round's workers per step of this one."""
+        if not self._total_steps:
+            self._total_steps = sum(map(self.count_steps, self._run.network.workers))
+        return self._total_steps / self.count_steps(self._name)
+
+    def place(self, steps: int, batch_size: int) -> tuple[int, int] | None:
+        """Return the sample counts that a job spans, or None if each step stands for one step of every worker."""
+        if not self.announcement and not self._run.has_unequal_steps:
+            return None
+        start = self._position if self.announcement else self._backend.num_processed
+        self._position = start + round(steps * batch_size * self.pace)
+        return start, self._position
