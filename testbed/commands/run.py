@@ -139,8 +139,10 @@ def handle_interrupt() -> Iterator[None]:
     """Handle Ctrl-C by printing how to resume and exiting with code 130."""
     try:
         yield
-    except KeyboardInterrupt:
+    except KeyboardInterrupt as interrupt:
         typer.echo("interrupted; finished runs are kept. Rerun the command to resume", err=True)
+        for note in getattr(interrupt, "__notes__", ()):
+            typer.echo(note, err=True)
         raise typer.Exit(130) from None
 
 

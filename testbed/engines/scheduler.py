@@ -32,6 +32,11 @@ SAVE_TIMEOUT = 120.0
 """Seconds without a heartbeat after which the model of a stopped run is no longer awaited."""
 MAX_UPDATE_INTERVAL = 3.0
 """Seconds after which a run that advances repeats its progress update, which the client of a cluster relies on."""
+IDLE_TIMEOUT = 60.0
+"""Wall-clock seconds after which an idle run without a time limit is reported."""
+MIN_IDLE_TIME = 300.0
+MAX_IDLE_RATE = 1000.0
+"""Bytes per second and host that count as no traffic, which allows for heartbeats."""
 
 WorkItem = tuple[RunSpec, RunDir]
 ProgressCallback = Callable[[Progress], None]
@@ -58,6 +63,26 @@ class RunHandle(ABC):
         """Value of `elapsed` when virtual time, a gradient or an evaluation last advanced."""
         self.updates: deque[Progress] = deque()
         """Progress not yet passed to the callback. Queueing keeps callback errors separate from run errors."""
+        self._last_active = Progress(run.title, run.seed, "starting")
+        self._idleness = ""
+        self._has_warned = False
+
+    def check_activity(self, progress: Progress) -> None:
+        """Warn if only virtual time advances in a run without a time limit. It may still be healthy."""
+        last = self._last_active
+        duration = progress.time - last.time
+        has_traffic = progress.sent_bytes - last.sent_bytes > MAX_IDLE_RATE * len(self.run.network.hosts) * duration
+        if has_traffic or progress.samples != last.samples:
+            self._last_active = progress
+            self._idleness = ""
+        elif duration > MIN_IDLE_TIME:
+            problem = f"no step has finished for {duration:.0f} virtual seconds"
+            self._idleness = (
+                f"{problem}; check whether a node polls for a message that never comes, or set horizon.time"
+            )
+            if progress.machine_seconds - last.machine_seconds > IDLE_TIMEOUT and not self._has_warned:
+                self._has_warned = True
+                log.warning("%s seed %d: %s", self.run.title, self.run.seed, self._idleness)
 
     @property
     def elapsed(self) -> float:
@@ -72,6 +97,8 @@ class RunHandle(ABC):
 
     def describe_timeout(self, timeout: float) -> str:
         """Return the failure message of an overdue run."""
+        if self._idleness:
+            return f"timed out after {timeout:g} s, and {self._idleness}"
         if not restarts_on_progress(timeout, self.run):
             return format_timeout(timeout)
         cause = f"timed out after {timeout:g} s without progress in virtual time, gradients or evaluations"
@@ -161,6 +188,10 @@ def schedule_runs(
     except BaseException as error:
         kind = KeyboardInterrupt if isinstance(error, KeyboardInterrupt) else type(error)  # includes quitting pdb
         _abort(running, on_progress, f"interrupted: {kind.__name__} {error}")
+        for handle in running:
+            curve = handle.run_dir.table_path("metrics")
+            if curve.exists() and not handle.run_dir.done:
+                error.add_note(f"The unfinished curve is in {curve}; a rerun starts that run again, and replaces it")
         raise
     return sum(not run_dir.done for _, run_dir in work)
 
@@ -191,7 +222,10 @@ def _supervise(handle: Handle, running: list[Handle], on_progress: ProgressCallb
 
 def _flush(handle: RunHandle, on_progress: ProgressCallback) -> None:
     while handle.updates:
-        on_progress(handle.updates.popleft())
+        progress = handle.updates.popleft()
+        if handle.run.horizon.open_end and not handle.run.is_timed and progress.state == "training":
+            handle.check_activity(progress)
+        on_progress(progress)
 
 
 def _abort(running: Sequence[RunHandle], on_progress: ProgressCallback, reason: str) -> None:

@@ -27,6 +27,9 @@ from tests.support.small_runs import make_small_run
 ROOT = Path(__file__).resolve().parents[2]
 WARNINGS = "The untrained model meets the target (test accuracy 17.5%); use a harder target or another metric\n"
 INTERRUPTED = "interrupted; finished runs are kept. Rerun the command to resume\n"
+KEPT = (
+    "The unfinished curve is in results/x/{}/seed=1/metrics.parquet; a rerun starts that run again, and replaces it\n"
+)
 
 BLOCKING_ALGORITHM = '''\
 """Create a marker file and block while the gate file exists, except in the smoke test."""
@@ -185,6 +188,7 @@ class Command:
     [
         (signal.SIGINT, True, "interrupted: KeyboardInterrupt\n"),
         (signal.SIGTERM, False, "interrupted: KeyboardInterrupt signal 15\n"),
+        (signal.SIGHUP, True, "interrupted: KeyboardInterrupt signal 1\n"),
     ],
 )
 def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group: bool, reason: str) -> None:
@@ -193,7 +197,8 @@ def test_resumes_after_interrupt(project: Path, signum: signal.Signals, to_group
     first = Command(project)
     wait_for((project / "entered").exists)
     first.interrupt(signum, to_group)
-    assert first.wait() == (130, WARNINGS + INTERRUPTED)
+    assert first.wait() == (130, WARNINGS + INTERRUPTED + KEPT.format("stuck"))
+    assert len(pd.read_parquet(run_dirs["stuck", 1].table_path("metrics")))
     wait_for(lambda: first.list_processes() == [])
     assert run_dirs["ssgd", 1].done
     assert run_dirs["stuck", 1].failure == reason and not run_dirs["stuck", 1].done
@@ -215,7 +220,9 @@ def test_interrupt_during_startup_exits_cleanly(project: Path) -> None:
     run_dir = RunDir(project / "results" / "x" / "ssgd" / "seed=1")
     wait_for((run_dir.path / "spec.yaml").exists)  # the run's process is starting
     command.interrupt(signal.SIGINT, to_group=True)
-    assert command.wait() == (130, WARNINGS + INTERRUPTED)
+    outcome = command.wait()
+    kept = KEPT.format("ssgd") if run_dir.table_path("metrics").exists() else ""
+    assert outcome == (130, WARNINGS + INTERRUPTED + kept)
     assert run_dir.failure == "interrupted: KeyboardInterrupt\n"
     wait_for(lambda: command.list_processes() == [])
 

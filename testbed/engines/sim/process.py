@@ -79,6 +79,7 @@ def execute_run(
         os.environ.clear()
         os.environ.update({**variables, **LIBRARY_VARIABLES})
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C and kills this process
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # likewise for a closed terminal
     enable_determinism(run.torch.arithmetic)
     allocation = allocation or Allocation()
     pool = debugger = None

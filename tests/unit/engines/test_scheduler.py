@@ -113,3 +113,12 @@ def test_slow_call_does_not_make_a_later_run_negative(
     work = [(make_run_spec("ssgd", seed), RunDir(tmp_path / str(seed))) for seed in (1, 2)]
     schedule_runs(work, SlowRun, lambda _: None, 1, 60, lambda _: [])
     assert elapsed == [2, 2]
+
+
+def test_idle_run_warns_once_and_explains_its_timeout(tmp_path: Path, caplog) -> None:
+    handle = FakeRun(make_run_spec("ssgd", 1), RunDir(tmp_path), [])
+    for minute, samples in enumerate([8, 16, 24, 24, 24, 24]):
+        state = {"time": 1000 * minute, "machine_seconds": 60 * minute, "samples": {"w1": samples}}
+        handle.check_activity(Progress("ssgd", 1, "training", fraction=minute / 10_000, **state))
+        assert len(caplog.records) == (minute >= 4)
+    assert "for 3000 virtual seconds" in handle.describe_timeout(300)
