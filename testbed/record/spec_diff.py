@@ -85,6 +85,8 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
         spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
     for horizon in (before["horizon"], after["horizon"]):
         _hide_derived_keys(horizon)
+    if old.horizon.epochs and new.horizon.epochs and old.max_samples != new.max_samples:
+        _restore_epochs(before, after, old.horizon.epochs, new.horizon.epochs)
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
     if None in shapes or old.workload.payload != new.workload.payload:  # not recorded, or implied by the payload
         del before["workload"]["payload_shapes"], after["workload"]["payload_shapes"]
@@ -107,6 +109,15 @@ def _attribute_to_personal_target(old: RunSpec, new: RunSpec, changes: list[Chan
         metric = METRICS[horizon.metric]
         targets.append(f"{{{metric.name}: {metric.format_value(horizon.target)}}}")
     return [Change("horizon.target", *targets), *others]
+
+
+def _restore_epochs(before: dict[str, Any], after: dict[str, Any], old: float, new: float) -> None:
+    """Replace the sample limits of two serialised specs by their cause: the epochs, or else the size of the data."""
+    for spec, epochs in ((before, old), (after, new)):
+        size = spec["horizon"].pop("samples") / epochs
+        spec["horizon"]["epochs"] = epochs
+        if old == new:
+            spec["workload"]["data (training samples)"] = round(size)
 
 
 def _hide_derived_keys(horizon: dict[str, Any]) -> None:

@@ -18,6 +18,8 @@ MIN_INTERVALS = 5
 ADVISED_INTERVALS = 100
 MIN_FRACTION = 0.5
 """Fraction of its limit that the last model of a complete run has reached, even if the rounds are uneven."""
+MAX_ROUND_RATIO = 1.5
+"""Ratio of two algorithms' samples per round, above which a number of rounds does not suit both."""
 
 
 def check_open_end(comparison: Checked) -> Iterator[Caveat]:
@@ -41,6 +43,31 @@ def check_open_end(comparison: Checked) -> Iterator[Caveat]:
     if start > end:
         text = f"compute.changes: a change at {start:g} s has no effect, as the runs end by {format_time(end)}"
         yield Caveat("unused", "warning", text, action="make it earlier")
+
+
+def count_round_samples(results: Results) -> dict[str, float]:
+    """Return the mean number of samples that each algorithm processes, or would process, in `horizon.rounds`."""
+    last = results.metrics.groupby(["algorithm", "seed"], observed=True)[["samples", "version"]].max()
+    last = last[(last["version"] > 0) & (last["samples"] > 0)]
+    samples = (results.horizon.rounds or 0) * last["samples"] / last["version"]
+    return {str(label): float(mean) for label, mean in samples.groupby(level=0, observed=True).mean().items()}
+
+
+def check_schedules(comparison: Checked) -> Iterator[Caveat]:
+    """Find learning rate schedules that outlast `horizon.rounds`. Only a run shows the samples of its rounds."""
+    results = comparison.results
+    if not results.ends or not results.horizon.rounds or results.lacks_dataset:
+        return
+    runs = {label: run for label, run in results.specs_by_label.items() if not run.algorithm.programs}
+    counts = count_round_samples(results)
+    counts = {label: counts[label] for label in runs if label in counts and label not in results.controls}
+    for label, samples in counts.items():
+        for key, length in runs[label].workload.find_unfinished_schedules(samples).items():
+            text = f"horizon.rounds ends {name_algorithms(comparison, label)} after {samples / length:.0%} of {key}"
+            action = f"shorten it from {length:,} to at most {samples:,.0f} samples"
+            if max(counts.values()) > MAX_ROUND_RATIO * min(counts.values()):
+                action = "replace horizon.rounds with horizon.epochs, as the algorithms' rounds differ"
+            yield Caveat("limit", "warning", text, (label,), action)
 
 
 def _is_incomplete(results: Results, key: tuple[str, int]) -> bool:

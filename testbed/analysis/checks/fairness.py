@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 
 from testbed.analysis.checks.checked import Checked, Scored, name_algorithms
+from testbed.analysis.checks.evaluations import MAX_ROUND_RATIO, count_round_samples
 from testbed.analysis.checks.lineup import (
     Lineup,
     compare_graphs,
@@ -17,6 +18,8 @@ from testbed.analysis.checks.lineup import (
 )
 from testbed.analysis.checks.network import find_hashed_routes, find_tied_routes
 from testbed.analysis.entries import find_descriptions
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.epochs import get_epoch_sizes
 from testbed.analysis.measures.validity.graphs import find_contended
 from testbed.analysis.measures.validity.observed_traits import has_ring_messages, observe_traits
 from testbed.analysis.measures.validity.ordering import are_interchangeable, name_ranked_structure
@@ -28,6 +31,7 @@ from testbed.analysis.text.tuning import count_configurations, list_edges, list_
 from testbed.listing import format_count, join_names, join_truncated, list_names
 from testbed.record.annotations.search_edges import describe_edges
 from testbed.record.caveat import Caveat
+from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
 from testbed.spec.metric import METRICS
@@ -35,6 +39,8 @@ from testbed.spec.run import RunSpec
 
 MIN_HANDICAP = 1.2
 """Ratio of the times to target of the average and the server's own model, above which the score is a handicap."""
+LIMIT_MARGIN = 1.2
+"""Factor by which an advised limit exceeds its estimate."""
 
 
 def build_lineup(comparison: Scored) -> Lineup:
@@ -77,14 +83,35 @@ def check_limits(comparison: Checked) -> Iterator[Caveat]:
     """Find algorithms that `rounds` or `samples` stopped before a rival reached the target."""
     if len(comparison.results.algorithms) < 2:  # the figure of a single run needs no ranking
         return
-    rows = [row for row in comparison.ranking.values() if row.is_ranked]
-    latest = max((row.time.value for row in rows if math.isfinite(row.time.value)), default=0.0)
-    verb = "raise" if comparison.results.horizon.open_end else "raise or remove"
-    for row in rows:
-        if row.is_stopped_before(latest):
-            name = comparison.display_names[row.algorithm]
-            text = f"The rank of {name} is unknown, because {row.stopped_by} stopped it before a rival met the target"
-            yield Caveat("limit", "warning", text, (row.algorithm,), f"{verb} {row.stopped_by}")
+    rows = [row for row in comparison.ranking.values() if row.is_ranked or row.is_control]
+    times = [row.time.value for row in rows if row.is_ranked and math.isfinite(row.time.value)] or [0.0]
+    needed = {row.algorithm: min(times) if row.is_control else max(times) for row in rows}
+    stopped = [row for row in rows if row.is_stopped_before(needed[row.algorithm])]
+    for row in stopped:
+        name = comparison.display_names[row.algorithm]
+        text = f"The rank of {name} is unknown, because {row.stopped_by} stopped it before a rival met the target"
+        if row.is_control:
+            cause = f"{row.stopped_by} stopped the control ({name}) before the fastest algorithm met the target"
+            text = f"The benefit of communicating is unknown, because {cause}"
+        action = _advise_limit(comparison.results, row.stopped_by, stopped, needed)
+        yield Caveat("limit", "warning", text, (row.algorithm,), action)
+
+
+def _advise_limit(results: Results, key: str, stopped: list[AlgorithmSummary], needed: Mapping[str, float]) -> str:
+    """Say how to change the limit `key`, so that the stopped algorithms run for the `needed` seconds."""
+    action = f"raise {key}" if results.horizon.open_end else f"raise or remove {key}"
+    counts = count_round_samples(results) if key == "horizon.rounds" else {}
+    stopped = [row for row in stopped if row.algorithm in counts and row.limit]
+    if any(MAX_ROUND_RATIO * counts[row.algorithm] < max(counts.values()) for row in stopped):
+        samples = max(counts[row.algorithm] * needed[row.algorithm] / row.limit for row in stopped)
+        samples = max(LIMIT_MARGIN * samples, *counts.values())
+        size = get_epoch_sizes(results).max()
+        length = f"epochs: {math.ceil(samples / size)}" if size > 0 else f"samples: {samples:.0f}"
+        action = f'the algorithms\' rounds differ in length, so replace {key} with "{length}"'
+    workload = next(iter(results.specs.values())).workload
+    if schedules := [f"workload.{name}" for name in ("lr_drops", "lr_cosine") if getattr(workload, name)]:
+        action += f", and stretch {join_names(schedules)} to match"
+    return action
 
 
 def check_tuning(comparison: Checked) -> Iterator[Caveat]:

@@ -8,7 +8,7 @@ from testbed.analysis.checks.buffers import check_buffers
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.checks.control import check_control, check_sites
 from testbed.analysis.checks.disturbances import check_disturbances
-from testbed.analysis.checks.evaluations import check_evaluations, check_open_end
+from testbed.analysis.checks.evaluations import check_evaluations, check_open_end, check_schedules
 from testbed.analysis.checks.fairness import (
     check_contention,
     check_graphs,
@@ -58,6 +58,7 @@ CHECKS = (
     check_delivery,
     check_evaluations,
     check_open_end,
+    check_schedules,
     check_incidents,
     check_replicas,
     check_subsamples,

@@ -108,7 +108,9 @@ def _iter_open_end_issues(experiment: Experiment, engine: str) -> Iterator[Issue
         "tuning in real time": experiment.tune and ENGINES[experiment.tune.engine].real_time,
     }
     if causes := [cause for cause, applies in needs_time.items() if applies]:
-        yield ("horizon", "time"), f'is required with {causes[0]}; add e.g. "time: 1 h" as an upper limit.'
+        knows_step_time = not (needs_time["measured steps"] or ENGINES[engine].real_network)
+        keys = experiment.horizon.suggest_time(knows_step_time)
+        yield ("horizon", "time"), f"is required with {causes[0]}; add {keys} to horizon."
 
 
 def _iter_pricing_issues(experiment: Experiment) -> Iterator[Issue]:

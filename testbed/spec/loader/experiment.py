@@ -75,7 +75,7 @@ def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig
 def _parse_failures(value: Any, info: ValidationInfo) -> Failures:
     topology, horizon = info.data.get("network"), info.data.get("horizon")
     if value and horizon and horizon.is_open_ended:
-        raise field_error('they need a time limit, because a run may stall; add e.g. "time: 1 h" to horizon.')
+        raise field_error(f"they need a time limit, because a run may stall; add {horizon.suggest_time()} to horizon.")
     return parse_failures(value, Context.get(info).base_dir, topology and topology.network, horizon and horizon.time)
 
 

@@ -109,6 +109,15 @@ class HorizonSection(Section):
         """Whether the file omits `time`."""
         return bool(self._open_end)
 
+    def suggest_time(self, knows_step_time: bool = True) -> str:
+        """Return the keys that give an open horizon a generous time limit, without making its evaluations rarer."""
+        hours = math.ceil(100 * DEFAULT_EVALUATIONS * self.evaluate_every / 3600)
+        if self._open_end == FIXED:
+            return f'"time: {hours} h"'
+        if not knows_step_time:
+            return '"time: 1 h" or more, and an "evaluate_every" of about 1/200 of the expected duration,'
+        return f'"time: {hours} h" and "evaluate_every: {self.evaluate_every:g} s"'
+
     def resolve(self, epoch_size: int, step_size: int, step_time: float) -> Self:
         """Convert `epochs` to `samples`, and choose the first evaluation interval if there is no `time`.
 

@@ -26,6 +26,9 @@ _EXPECTED = 'a positive sample count, or a length such as "500 steps" or "30 epo
 def _count_samples(value: Any, info: ValidationInfo, minimum: int) -> int:
     """Convert a length to samples."""
     match = _LENGTH.fullmatch(str(value).strip())
+    if str(value).lower().endswith(("round", "rounds")):
+        formula = "rounds x workers per round x local steps x batch size"
+        raise ValueError(f'rounds differ between algorithms; use epochs, such as "30 epochs", or samples: {formula}.')
     if match is None:
         return parse_count(value, minimum, MAX_SAMPLES, _EXPECTED)
     number = match[1]
