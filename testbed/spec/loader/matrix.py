@@ -221,7 +221,8 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
             parent[step] = PartialMapping(child)
         elif isinstance(child, dict) and isinstance(loc[depth], str):
             if 1 < depth == len(loc) - 1 and loc[0] == "network" and loc[1] in LINK_KEYS:
-                child = expose_keys(child, {str(loc[-1]): content})
+                edits = [edit[depth:] for edit in cell.edits if edit[:depth] == loc[:depth]]
+                child = expose_keys(child, {str(loc[-1]): content}, edits)
             is_aliased = depth == len(loc) - 1 and _ALIASED_PATH.match(path)
             parent[step] = merge_keys(child, {str(loc[-1]): content}) if is_aliased else dict(child)
         elif isinstance(child, list) and isinstance(loc[depth], int) and int(loc[depth]) < len(child):
@@ -248,7 +249,7 @@ def set_field(cell: Document, path: str, content: Any, line: int) -> Document:
         added | {key: number for key, number in lines.items() if key[: len(loc)] != loc}
         for lines in (cell.keys, cell.values)
     )
-    return replace(cell, value=root, keys=keys, values=values)
+    return replace(cell, value=root, keys=keys, values=values, edits=(*cell.edits, loc))
 
 
 def _inherits(parent: Any, key: str | int, depth: int) -> bool:

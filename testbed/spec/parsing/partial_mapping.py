@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from testbed.spec.parsing.diagnostics import KeyPath, field_error, format_key_path, quote
@@ -42,16 +42,21 @@ def apply_partial(original: Any, value: Any, loc: KeyPath) -> Any:
     return result
 
 
-def expose_keys(link: dict[str, Any], changes: dict[str, Any]) -> dict[str, Any]:
-    """Return a link whose directions no longer have the keys that would leave a change without effect."""
+def expose_keys(link: dict[str, Any], changes: dict[str, Any], edits: Sequence[KeyPath] = ()) -> dict[str, Any]:
+    """Return a link whose directions no longer have the keys that would leave a change without effect.
+
+    The paths within the link that earlier `edits` have set are kept.
+    """
     sides = ("forward", "backward") if "between" in link else ("up", "down")
+    after = link | {side: apply_partial(link.get(side), changes[side], (side,)) for side in changes.keys() & sides}
     link = dict(link)
     for key, value in changes.items():
         names = {canonicalise(key), PREFERRED_KEYS.get(key, key), _REPLACED_KEYS.get(key)}
-        hiding = [side for side in sides if _has_any(link.get(side), names)]
+        hiding = [side for side in sides if _has_any(link.get(side), names) and _has_any(after.get(side), names)]
         # An RTT cannot be combined with the delay of even one direction.
         if value is not None and (len(hiding) == len(sides) or key == "rtt"):
-            for side in hiding:
+            edited = {edit[0] for edit in edits if edit and names.issuperset(edit[1:])}
+            for side in set(hiding) - edited:
                 link[side] = {name: item for name, item in link[side].items() if name not in names}
         if key in sides and "rtt" in link and _has_any(value, _REPLACED_KEYS):
             rtt = link.pop("rtt")

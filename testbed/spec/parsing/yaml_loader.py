@@ -87,6 +87,8 @@ class Document:
     diagnostics: tuple[Diagnostic, ...] = ()
     """Recoverable errors, such as duplicate keys and unsupported tags."""
     faults = property(lambda self: self.diagnostics, doc="Backward-compatible alias of `diagnostics`.")
+    edits: tuple[KeyPath, ...] = ()
+    """The paths that `--set` and the matrix have changed."""
 
     def line(self, loc: KeyPath) -> int:
         """Return the line to report for `loc`, or for its nearest existing ancestor.

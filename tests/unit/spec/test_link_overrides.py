@@ -24,6 +24,8 @@ def read_links(project, *settings):
     [
         (BOTH, [".bandwidth=1 Mbit/s", ".rtt=20 ms"], [({1}, 20)] * 2),
         (BOTH, [".rate=1 Mbit/s", ".up.bandwidth=2 Mbit/s"], [({1, 2}, 40)] * 2),
+        (BOTH, [".up.bandwidth=2 Mbit/s", ".bandwidth=1 Mbit/s"], [({1, 2}, 40)] * 2),
+        (BOTH, [".up=null", ".bandwidth=1 Mbit/s"], [({1, 50}, 40)] * 2),
         (ONE, [".bandwidth=9 Mbit/s"], [({5, 9}, 60)] * 2),
         (DELAYS, [".rtt=20 ms"], [({5}, 20)] * 2),
         ([BOTH, ONE], [".bandwidth=1 Mbit/s"], [({1}, 40), ({1, 5}, 60)]),
