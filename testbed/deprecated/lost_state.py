@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from testbed.usercode.reference import Reference
-from testbed.workload.datasets.user.loader import list_lost_globals
+from testbed.workload.datasets.registry import get_lost_globals
 
 
 class GlobalWrite(NamedTuple):
@@ -20,6 +20,6 @@ class GlobalWrite(NamedTuple):
 
 def find_global_write(loader: str, readers: list[str]) -> GlobalWrite | None:
     """Return a global that a loader changes and one of `readers` uses."""
-    for name, reader in list_lost_globals(loader, readers).items():
+    for name, reader in get_lost_globals(loader, readers).items():
         return GlobalWrite(name, Reference.parse(loader).find_file() or Path(), 0, reader)
     return None

@@ -67,7 +67,7 @@ def find_lost_globals(loader: str, readers: list[str], changes: Mapping[str, boo
             prefixes = (".".join(variable[:length]) for length in range(len(variable), 0, -1))
             if not next((changes[prefix] for prefix in prefixes if prefix in changes), False):
                 continue
-            if is_read:
+            if is_read and not (variable[-1] == "setdefault" and definition in loading):
                 lost.setdefault(variable[0], reader)
             elif definition in loading and isinstance(definition, ast.FunctionDef):  # runs fill it themselves
                 caches.add(variable[0])
@@ -103,7 +103,8 @@ class _Code:
         names = _list_global_names(definition)
         nodes = list(ast.walk(definition))
         prefixes = {node.value for node in nodes if isinstance(node, ast.Attribute | ast.Subscript)}
-        prefixes |= {node.func for node in nodes if isinstance(node, ast.Call) and _read_variable(node)}
+        for call in (node for node in nodes if isinstance(node, ast.Call) and _read_variable(node)):
+            prefixes.add(call.args[0] if isinstance(call.func, ast.Name) else call.func)  # len(x) or x.get(key)
         procedures = {getattr(node.value, "func", None) for node in nodes if isinstance(node, ast.Expr)}
         for node in nodes:
             variable = _read_variable(node)
@@ -118,6 +119,8 @@ def _read_variable(node: ast.AST) -> Variable:
     """Return the variable that an expression names, which is empty if there is none."""
     if isinstance(node, ast.Name):
         return (node.id,)
+    if isinstance(node, ast.Call) and ast.unparse(node.func) == "len" and node.args:
+        node = ast.Attribute(node.args[0], "shape", ast.Load())
     if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr == "get" and node.args:
         node = ast.Subscript(node.func.value, node.args[0], ast.Load())
     if not isinstance(node, ast.Attribute | ast.Subscript) or not (parent := _read_variable(node.value)):

@@ -14,7 +14,7 @@ from testbed.usercode.loader import observe
 from testbed.usercode.lost_state import find_lost_seeds
 from testbed.usercode.reference import Reference
 from testbed.usercode.workload_calls import call_workload_code, is_code
-from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.datasets.registry import get_dataset_info, get_lost_globals
 from testbed.workload.task import resolve_task
 
 
@@ -29,9 +29,7 @@ def find_loader_caveats(workload: Workload) -> Iterator[Caveat]:
         yield Caveat("data", "warning", text, action=f"move {' and '.join(calls)} to the start of {loader}")
     if info.lazy or not workload.functions:
         return
-    from testbed.workload.datasets.user.loader import list_lost_globals
-
-    lost = list_lost_globals(workload.data, list(workload.functions.values()))
+    lost = get_lost_globals(workload.data, list(workload.functions.values()))
     if not lost:
         return
     if call_workload_code([workload.model], _skips_loader, workload):

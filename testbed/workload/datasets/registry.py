@@ -131,6 +131,13 @@ def get_dataset_digest(name: str) -> str:
     return get_custom_digest(name)
 
 
+def get_lost_globals(name: str, readers: list[str]) -> dict[str, str]:
+    """Return each global that a custom loader changes and one of `readers` uses, with that reader."""
+    from testbed.workload.datasets.user.loader import list_lost_globals
+
+    return list_lost_globals(name, readers)
+
+
 def refresh_dataset(name: str) -> None:
     """Rebuild a custom dataset if any of its input files has changed."""
     if is_user_code(name):

@@ -72,6 +72,8 @@ def list_actions(directory, top="", statement="pass", use="pass"):
         ("STD = np.ones((2, 2)).T", "STD.fill(2)", "STD", True),
         ("WORDS = {}", "WORDS.update(dict.fromkeys(range(10**5)))", "len(WORDS)", True),
         ("CONFIG = {'a': 1}", "CONFIG['b'] = 3", "print(CONFIG.get('a'))", False),
+        ("X = np.arange(9)", "np.random.shuffle(X)", "X.shape, len(X)", False),
+        ("F = lambda: 0", "global F; F = lambda: 1", "print(F())", True),
         ("MEAN = 3", "global MEAN; MEAN = 3", "float(MEAN)", False),
         ("RNG = np.random.default_rng(0)", "RNG.random()", "pass", False),
         ("import logging; LOG = logging.getLogger('a')", "LOG.info('a')", "print(LOG)", False),

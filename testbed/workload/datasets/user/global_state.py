@@ -8,6 +8,7 @@ import pickle
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import cached_property
 from inspect import isfunction, ismodule, isroutine, unwrap
 from pathlib import Path
 from types import SimpleNamespace
@@ -117,15 +118,28 @@ def _hash_members(members: Mapping[Any, Any], prefix: str, depth: int) -> Iterat
         if not isinstance(key, str) or key.startswith("__"):
             continue
         with suppress(Exception):  # any attribute may run user code
-            if ismodule(value) or isroutine(value):
-                continue
-            yield prefix + key, _hash_value(value)
-            if type(value).__module__.startswith(("logging", "transformers.")):  # their attributes include caches
-                continue
-            inner = value if isinstance(value, dict) else vars(value)
-            if depth > 1 and len(inner) <= MAX_MEMBERS:
-                public = {name: item for name, item in inner.items() if not str(name).startswith("_")}
-                yield from _hash_members(public, f"{prefix}{key}.", depth - 1)
+            yield prefix + key, str(id(value)) if isfunction(value) else _hash_value(value)
+            if depth > 1 and not ismodule(value) and len(inner := _get_members(value)) <= MAX_MEMBERS:
+                yield from _hash_members(inner, f"{prefix}{key}.", depth - 1)
+
+
+def _get_members(value: Any) -> Mapping[Any, Any]:
+    """Return the parts of a value that code can read without depending on the others."""
+    kind = type(value)
+    if kind.__module__.startswith(("logging", "transformers.")):  # their attributes include caches
+        return {}
+    if isinstance(value, dict):
+        return value
+    if isinstance(value, type):
+        return vars(value)
+    if isinstance(value, list):
+        return {"shape": len(value)}
+    if hasattr(kind, "shape") and hasattr(kind, "__array__"):
+        columns = list(getattr(value, "columns", ()))[: MAX_MEMBERS - 1]
+        return {"shape": value.shape} | {name: value[name] for name in columns}
+    names = [*getattr(value, "__dict__", ()), *getattr(kind, "__slots__", ())]
+    members = {name: getattr(value, name, None) for name in names if not name.startswith("_")}
+    return members | {name: None for name, item in vars(kind).items() if isinstance(item, cached_property)}
 
 
 def _hash_value(value: Any) -> str:
