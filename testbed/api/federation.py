@@ -65,7 +65,8 @@ class FederatedServer(Rounds):
 
     def __init__(self, node: Node, hyper: object) -> None:
         options = SelectionOptions.of(hyper)
-        self._goal = options.count_updates(len(node.workers)) if options.over_selection > 1 else None
+        self._num_updates = options.count_updates(len(node.workers))
+        self._goal = self._num_updates if options.over_selection > 1 else None
         if self._goal is None:
             super().__init__(node, hyper)
         else:
@@ -85,7 +86,8 @@ class FederatedServer(Rounds):
         meta: dict[str, Any] | None = None,
     ) -> None:
         """Send a model as `Rounds.broadcast` does. With over-selection or a send order, this does not block."""
-        self._node.start_round(workers)
+        if len(workers) >= self._num_updates:  # otherwise, the round's other workers may get models of their own
+            self._node.start_round(workers)
         model = None if model is None else self._cipher.pad(model)
         if self._scheduler is None and self._goal is None:
             await super().broadcast(workers, tag, model, version=version, meta=meta)

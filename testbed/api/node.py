@@ -179,7 +179,7 @@ class Node(Membership, Stages, Protocol):
     def start_round(self, clients: Sequence[str]) -> None:
         """Declare which workers train next, so that their local steps follow the learning rate schedule.
 
-        Call it on the server, before it sends its model. `select_clients`, `ClientPool` and `FederatedServer` do so.
+        Call it on the server, before it sends its model. `select_clients` and `ClientPool` do so.
 
         Args:
             clients: The workers that train at the same time.

@@ -136,9 +136,11 @@ class NodeImpl(StagesMixin):
         self._last_batch: tuple[int, int] | None = None  # offset and size
 
         self._has_optimiser_state = False
-        self._announces_rounds = False
         self.has_lr_schedule = bool(run.workload.get_lrs(1, 0, 1))
         self.round_plan = RoundPlan(run, self.name, self._backend)
+        is_only_server = self.role == "server" and len(self.indices) == len(self.workers) + 1
+        if self.has_lr_schedule and is_only_server and run.algorithm.is_custom and not run.failures:
+            self.round_plan.first_recipients = set()
         self._lr = LearningRate(run, self._backend, self.round_plan)
 
         compute = run.compute
@@ -255,8 +257,7 @@ class NodeImpl(StagesMixin):
         self._lr.hold(lr)
 
     def start_round(self, clients: Sequence[str]) -> None:
-        self._announces_rounds = self.has_lr_schedule and self.role != "worker" and len(self.members(self.role)) == 1
-        if self._announces_rounds and len(clients):
+        if self.has_lr_schedule and self.role != "worker" and len(self.members(self.role)) == 1 and len(clients):
             self.round_plan.start(clients)
 
     def count_samples(self, worker: str) -> int:
@@ -439,6 +440,9 @@ class NodeImpl(StagesMixin):
         if self.role == "worker" and version:
             self.has_submitted = True
         self.snapshots.add(model, version, average, self.now(), self.report_divergence)
+        if self.has_lr_schedule and version and self.round_plan.end():
+            text = "its server sends a model to only some workers, but the learning rate schedule expects all to train"
+            self.warn(text, action="first pass the workers that train at a time to node.start_round")
         if self.sample_limit.submit_model(version, self.role == "worker"):
             self.on_end()
 
@@ -491,16 +495,7 @@ class NodeImpl(StagesMixin):
     ) -> Coroutine[Any, Any, None]:
         frame = self._pack(tag, vector, version, meta, payload_bytes)
         frame.num_receivers = len(peers)
-        if self.has_lr_schedule and vector is not None and not (self._announces_rounds or self._run.algorithm.builtin):
-            self._check_recipients(peers)
         return self._send(list(peers), tag, frame, deadline)
-
-    def _check_recipients(self, peers: Sequence[str]) -> None:
-        """Warn if the only server seems to sample clients without saying so."""
-        is_only_server = self.role == "server" and len(self.indices) == len(self.workers) + 1
-        if is_only_server and not self.has_outages and 0 < len(peers) < len(self.workers):
-            text = "its server sends a model to only some workers, but the learning rate schedule expects all to train"
-            self.warn(text, action="first pass the workers that train at a time to node.start_round")
 
     def post(
         self, peer: str, tag: str, vector: Vector | None = None, *, version: int = 0,
@@ -510,6 +505,8 @@ class NodeImpl(StagesMixin):
 
     def _post_frame(self, peer: str, tag: str, frame: Frame) -> TaskHandle[None]:
         self._check_peers(peer)
+        if self.round_plan.first_recipients is not None:
+            self.round_plan.first_recipients.add(peer)
         return self.tasks.spawn(self._send_quietly(peer, tag, frame, self._restarts.get(peer)))
 
     def _pack(
@@ -517,7 +514,7 @@ class NodeImpl(StagesMixin):
     ) -> Frame:
         # The caller may modify the vector while the send is in progress.
         vector = None if vector is None else vector.copy()
-        if self._announces_rounds and self.round_plan.announcement and vector is not None:
+        if self.has_lr_schedule and vector is not None and self.round_plan.announce(version):
             meta = {**(meta or {}), ROUND: self.round_plan.announcement}
         is_exact = self._is_simulated and payload_bytes is None and self._run.workload.payload is None
         padding = 0 if vector is None or is_exact else self._compute_padding(vector.nbytes, payload_bytes)
@@ -533,6 +530,8 @@ class NodeImpl(StagesMixin):
         return max(padding, 0)
 
     async def _send(self, peers: list[str], tag: str, frame: Frame, timeout: float | None) -> None:
+        if self.round_plan.first_recipients is not None:
+            self.round_plan.first_recipients.update(peers)
         if self.name in peers:
             self._loop_back(frame)
             peers = [peer for peer in peers if peer != self.name]
@@ -710,6 +709,8 @@ class NodeImpl(StagesMixin):
         self._add_message((sender, self.name, header.tag, version, header.size, header.send_time, self.now()))
         if self._rounds is not None and (header.payload or header.padding):
             self._rounds.has_received = True
+        if not self.round_plan.first_recipients:  # workers that begin by themselves are not sampled
+            self.round_plan.first_recipients = None
         if self.has_lr_schedule and ROUND in header.meta:
             self.round_plan.adopt(header.meta.pop(ROUND))
         if self.sample_limit.awaits_model and header.payload:

@@ -27,13 +27,35 @@ class RoundPlan:
         self.announcement: list[int] = []
         """The sample count at the start of the round, its number of workers, and the sum of their steps."""
         self.num_clients = len(run.network.workers)
+        self.first_recipients: set[str] | None = None
+        """The workers that got a model in the first round, while a custom server is checked."""
+        self._work: list[int] = []
+        self._version: int | None = None
         self._total_steps = 0
         self._position = 0
 
     def start(self, clients: Sequence[str]) -> None:
         """Begin a round on the server. It needs no announcement as long as all workers take equal steps."""
-        if self.announcement or len(clients) < self.num_clients or self._run.has_unequal_steps:
-            self.adopt([self._backend.num_processed, len(clients), sum(map(self.count_steps, clients))])
+        self.first_recipients = None
+        if self._work or len(clients) < self.num_clients or self._run.has_unequal_steps:
+            self._work = [len(clients), sum(map(self.count_steps, clients))]
+            self._version = None
+
+    def announce(self, version: int) -> list[int]:
+        """Return what a server sends with a model, if anything. A round starts with its first model."""
+        if not self._work:
+            return []
+        if version != self._version:
+            self._version = version
+            self.adopt([self._backend.num_processed, *self._work])
+        return self.announcement
+
+    def end(self) -> bool:
+        """End a round on the server, and return whether it seems to have sampled clients without declaring them."""
+        self._version = None
+        recipients = self.first_recipients or ()
+        self.first_recipients = None
+        return 0 < len(recipients) < self.num_clients
 
     def adopt(self, announcement: list[int]) -> None:
         """Follow the server's announcement, which it repeats in each model of a round."""

@@ -151,13 +151,16 @@ class Workload:
         """Whether the optimiser keeps state from one step to the next."""
         return self.momentum > 0 or self.optimiser in (*ADAPTIVE_OPTIMISERS, "adaptive_momentum")
 
-    def find_unfinished_schedules(self, samples: float) -> dict[str, int]:
-        """Return the key and the length of each schedule that a run of `samples` leaves clearly unfinished."""
-        gradual = {"workload.lr_warm_up": self.lr_warm_up, "workload.lr_cosine": self.lr_cosine or 0}
-        lengths = {key: length for key, length in gradual.items() if samples < 0.9 * length}
+    def find_unfinished_schedule(self, samples: float) -> tuple[str, int, str] | None:
+        """Return the key and the length of a schedule that a run of `samples` leaves clearly unfinished, and a fix."""
+        if self.lr_cosine and samples < 0.9 * self.lr_cosine:
+            others = ", and the rest of the schedule in proportion" if self.lr_warm_up or self.lr_drops else ""
+            return "workload.lr_cosine", self.lr_cosine, f"shorten it to {samples:,.0f} samples{others}"
         if self.lr_drops and samples < self.lr_drops[-1][0]:
-            lengths["workload.lr_drops"] = self.lr_drops[-1][0]
-        return lengths
+            return "workload.lr_drops", self.lr_drops[-1][0], f"move its drops well within {samples:,.0f} samples"
+        if samples < self.lr_warm_up:
+            return "workload.lr_warm_up", self.lr_warm_up, f"end it well within {samples:,.0f} samples"
+        return None
 
     def get_lr(self, samples: int, global_batch_size: int = 1) -> float:
         """Return the learning rate at the global sample count `samples`.

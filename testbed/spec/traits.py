@@ -161,8 +161,11 @@ def has_synchronous_rounds(cls: type[Algorithm[Any]], hyper: Any, traits: Traits
     """Return whether an algorithm has rounds of `local_steps`, in which the workers wait for each other."""
     if not isinstance(hyper, EpochOptions):
         return False
-    if hyper.workers_share_rounds is not None:
-        return hyper.workers_share_rounds
+    declared = hyper.workers_share_rounds
+    if declared is None and cls.copied_from in BUILTIN_ALGORITHMS:  # the copy may predate the declaration
+        declared = getattr(_find_builtin_class(cls.copied_from).Hyper, "workers_share_rounds", None)
+    if declared is not None:
+        return declared
     return cls.family != "asynchronous" and not traits.has_stale_updates
 
 

@@ -8,7 +8,8 @@ from itertools import count
 
 import pytest
 
-from testbed.api import Algorithm, FederatedOptions, select_clients
+from algorithms.fedavg import FedAvg
+from testbed.api import Algorithm, FederatedOptions, FederatedServer, select_clients
 from testbed.engines.sim import polling
 from testbed.engines.sim.simulate import DeadlockError, simulate
 from testbed.node.algorithm_loader import make_algorithm
@@ -100,6 +101,7 @@ class OneRound(Algorithm):
 
     async def server(self, node):
         await node.broadcast(self.choose(node), "model", node.initial_model())
+        node.snapshot(node.initial_model(), 1)
 
     async def worker(self, node):
         message = await node.recv("model")
@@ -127,6 +129,28 @@ def test_sampling_is_observed_and_not_inferred_from_a_name(tmp_path, hyper, choo
     rates = first + second if pace < NUM_WORKERS else first
     assert rates == pytest.approx([recipe.get_rate(10 * pace * step) for step in range(len(rates))])
     assert any("start_round" in note["name"] for note in outcome.result.rows.get("notes", ())) == warns
+
+
+class Personalised(FedAvg):
+    """Sends one model per client, and samples them only once."""
+
+    async def server(self, node):
+        model = node.initial_model()
+        server = FederatedServer(node, self.hyper)
+        size = len(self.choose(node))
+        for version in count():
+            clients = [node.workers[(version + index) % NUM_WORKERS] for index in range(size)]
+            for client in clients:
+                await server.broadcast([client], "model", model, version=version)
+            await node.gather("trained", clients, version=version)
+            node.snapshot(model, version + 1)
+
+
+@pytest.mark.parametrize("fraction", [0.5, 1])
+def test_round_starts_with_its_first_model(tmp_path, fraction):
+    recipe = Recipe({"rounds": 4}, {"lr_cosine": 900}, {"fraction": fraction, "local_steps": 5}, "iid")
+    outcome = Outcome(tmp_path, recipe.to_sections(), Personalised(FedAvg.Hyper(**recipe.hyper)))
+    outcome.assert_follows(recipe, outcome.list_selections())
 
 
 @pytest.mark.parametrize("samples", [610, 900])

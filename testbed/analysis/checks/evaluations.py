@@ -62,9 +62,12 @@ def check_schedules(comparison: Checked) -> Iterator[Caveat]:
     counts = count_round_samples(results)
     counts = {label: counts[label] for label in runs if label in counts and label not in results.controls}
     for label, samples in counts.items():
-        for key, length in runs[label].workload.find_unfinished_schedules(samples).items():
+        is_timed_out = all(end >= results.horizon.time for key, end in results.ends.items() if key[0] == label)
+        if is_timed_out or samples > (results.horizon.samples or math.inf):  # another limit comes first
+            continue
+        if unfinished := runs[label].workload.find_unfinished_schedule(samples):
+            key, length, action = unfinished
             text = f"horizon.rounds ends {name_algorithms(comparison, label)} after {samples / length:.0%} of {key}"
-            action = f"shorten it from {length:,} to at most {samples:,.0f} samples"
             if max(counts.values()) > MAX_ROUND_RATIO * min(counts.values()):
                 action = "replace horizon.rounds with horizon.epochs, as the algorithms' rounds differ"
             yield Caveat("limit", "warning", text, (label,), action)

@@ -20,23 +20,20 @@ class PollingDetector:
         self._nodes = nodes
         self._activity: object = None
         self._idle_since = 0.0
-        self._counts: dict[str, int] = {}
+        self._num_polls = 0
         self._has_read_clock = False
         self._watches_clocks = False
 
     def is_stuck(self, now: float, activity: object, num_timers: int) -> bool:
-        """Return whether `activity` has long been the same, and every timer belongs to a node that keeps polling."""
+        """Return whether `activity` has long been the same, and the only timer belongs to a node that keeps polling."""
         if activity != self._activity:
             self._activity = activity
             self._idle_since = now
             for node in self._nodes:
                 node.empty_polls = Counter()
-        previous = self._counts
-        self._counts = {node.name: node.empty_polls.total() for node in self._nodes if node.empty_polls}
-        pollers = [name for name, count in self._counts.items() if count > previous.get(name, 0)]
-        if any(self._counts[name] * len(pollers) < MIN_POLLS for name in pollers):
-            return False
-        if not pollers or num_timers > len(pollers) or now - self._idle_since < MIN_IDLE_TIME:
+        previous = self._num_polls
+        self._num_polls = max((node.empty_polls.total() for node in self._nodes if node.empty_polls), default=0)
+        if num_timers > 1 or self._num_polls <= max(previous, MIN_POLLS) or now - self._idle_since < MIN_IDLE_TIME:
             return False
         if not self._watches_clocks:
             self._watches_clocks = True

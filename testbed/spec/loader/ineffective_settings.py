@@ -166,15 +166,15 @@ def _check_late_schedules(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
             text = f"compute.changes: a change at {start:g} s has no effect within horizon.time ({end:g} s)"
             yield _describe_unused(text, "make it earlier")
     max_samples = max(run.horizon.samples or math.inf for run in runs)
-    unfinished = {item for run in runs for item in run.workload.find_unfinished_schedules(max_samples).items()}
-    limit = f"{runs[0].horizon.samples_key} ({max_samples:,} samples)"
-    for key, length in dict(sorted(unfinished)).items():
+    unfinished = [item for run in runs if (item := run.workload.find_unfinished_schedule(max_samples))]
+    if unfinished:
+        key, length, action = max(unfinished)
+        limit = f"{runs[0].horizon.samples_key} ({max_samples:,} samples)"
+        problem = f"its {length:,} samples exceed {limit}"
         if key == "workload.lr_drops":
-            text = f"{key}: the drop at {length:,} samples has no effect within {limit}"
-            yield _describe_unused(text, "make it earlier")
-        else:
-            text = f"{key}: its {length:,} samples exceed {limit}"
-            yield _describe_unused(text, f"shorten it to at most {max_samples:,} samples")
+            problem = f"the drop at {length:,} samples has no effect within {limit}"
+            action = "make it earlier"
+        yield _describe_unused(f"{key}: {problem}", action)
 
 
 def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
