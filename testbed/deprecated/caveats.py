@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from testbed.analysis.checks.learning import describe_task
-from testbed.analysis.checks.simulation import CONFIRM_ACTION
+from testbed.analysis.checks.simulation import CONFIRM_ACTION, describe_benchmark_error
 from testbed.analysis.preview import PlannedComparison, WorkloadPreview
 from testbed.analysis.text.failures import INCIDENT_KINDS
 from testbed.engines.inputs import describe_data
 from testbed.node.lifecycle import check_restarts
-from testbed.record.caveat import select_caveats
+from testbed.record.caveat import Caveat, select_caveats
 from testbed.record.results import Results
 from testbed.spec.catalogue import Catalogue
 from testbed.spec.loader.experiment import Experiment
@@ -121,3 +121,15 @@ def list_workload_warnings(run: RunSpec) -> list[str]:
         text = str(caveat)
         warnings.append(f"{key}: {text[0].lower()}{text[1:]}")
     return warnings + adjustments[num_notes:]
+
+
+def list_routine_caveats() -> dict[Caveat, float]:
+    """Return the caveats that only state the simulator's usual relative error, each with that error."""
+    errors = {}
+    for uses_flows in (False, True):
+        error, source = describe_benchmark_error(uses_flows=uses_flows)
+        text = f"Simulated times. {source}"
+        errors[Caveat("simulation", "note", text)] = error
+        doubt = f"{text}. An error of that size could change the winner"
+        errors[Caveat("simulation", "warning", doubt, action=CONFIRM_ACTION)] = error
+    return errors

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from testbed.api.datatypes import Severity
 
@@ -22,6 +22,8 @@ class Caveat:
     """Suggested remedy, if any."""
     details: tuple[str, ...] = ()
     """One line per affected run, if `text` abbreviates them."""
+    is_routine: bool = field(default=False, compare=False, metadata={"omit_default": True})
+    """Whether any first result has it, so that a numbered step can take its place in a brief answer."""
 
     def __str__(self) -> str:
         return f"{self.text}; {self.action}" if self.action else self.text

@@ -9,7 +9,6 @@ import pytest
 from matplotlib.figure import Figure
 
 from testbed.analysis.figures.drawing.styles import assign_styles
-from testbed.analysis.text.caption import format_subtitle
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record import load_results
 from testbed.record.results import create_empty_results
@@ -174,13 +173,34 @@ def test_spreads_labels_within_axes() -> None:
 
 def test_subtitle_describes_setup(tmp_path):
     write_demo_results(tmp_path)
-    results = load_results(tmp_path, "demo")
-    assert [line.replace("\N{EN DASH}", "-") for line in format_subtitle(results)] == [
-        "demo: 2 workers, star, 10-100 Mbit/s, RTT to the server 20-40 ms; "
-        "mnist (iid), mlp, batch 32, lr 0.1, seeds 1-3",
-        "virtual time: emulated network, Linux TCP (cubic, slow start after idle, buffers sized for the path), "
-        "modelled compute 40 ms/step, slowdown 1-3x",
+    lines = resolve("analysis.text.caption:format_subtitle")(load_results(tmp_path, "demo"))
+    assert [line.replace("\N{EN DASH}", "-") for line in lines] == [
+        "demo: 2 workers, star, with a bandwidth of 10-100 Mbit/s and a round-trip time to the server of 20-40 ms; "
+        "mlp on mnist (iid), with a batch size of 32 and a learning rate of 0.1; seeds 1-3",
+        "times are measured in virtual time on an emulated network with Linux TCP; "
+        "Cubic congestion control, slow start after idle and buffers sized for the path; "
+        "a modelled time of 40 ms per step and a slowdown factor of 1-3",
     ]
+
+
+def test_short_forms_of_settings(tmp_path):
+    write_demo_results(tmp_path)
+    results = load_results(tmp_path, "demo")
+    run = results.specs["fedavg", 1]
+
+    def call(name, *args, **kwargs):
+        return resolve(f"analysis.text.{name}")(*args, **kwargs)
+
+    bandwidth, rtt = call("environment:list_link_ranges", run.network)
+    assert bandwidth.endswith("100 Mbit/s") and rtt.endswith("40 ms")
+    assert call("caption:list_network_settings", [results], ()) == [bandwidth, rtt]
+    assert call("events:describe_events", [], left_out=["loss"]) == call("failures:describe_failures", results) == ""
+    assert "40 ms" in call("environment:describe_compute", run.compute)
+    assert call("environment:describe_tcp", run.tcp) == "cubic, slow start after idle"
+    assert call("costs:format_throughputs", replace(run.compute, aggregation=8 * 5e9)) == ["aggregation 5 GB/s"]
+    assert call("workload:format_learning_rates", run.workload, {"a": 0.1, "b": 0.2}) == "lr 0.1 (a), 0.2 (b)"
+    assert "a batch size of 32" in call("workload:describe_optimiser", run.workload, {}, False)
+    assert len(resolve("analysis.checks.simulation:list_routine_caveats")()) == 4  # two models, two severities
 
 
 def test_interpreters_for_workloads(tmp_path):

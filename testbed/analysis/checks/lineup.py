@@ -267,4 +267,4 @@ def compare_tuning(lineup: Lineup) -> Iterator[Caveat]:
     entries = [lineup.runs[label].algorithm for label in untuned]
     if any(entry.hyper or entry.lr for entry in entries):
         action += TUNED_ALTERNATIVE
-    yield Caveat("untuned", "warning", text, action=action)
+    yield Caveat("untuned", "warning", text, action=action, is_routine=not lineup.searched)

@@ -115,7 +115,7 @@ def find_sim_caveats(
         return
     yield from describe_ignored_settings(run, ignored)
 
-    error, source = _estimate_error(results, run, ignored)
+    error, source = estimate_error(results, run, ignored)
     if has_stall and (results.calibration is None or results.calibration_doubt):
         error = math.inf
         source = "Their error is unknown, because emulation may stall in other seeds"
@@ -123,31 +123,18 @@ def find_sim_caveats(
     action = _suggest_emulation(run, CONFIRM_ACTION)
     if not run.sim.slow_start and run.tcp.buffer:  # the other engines have only TCP
         action = "treat the times as lower bounds"
+    is_routine = results.calibration is None  # the error is that of the benchmarks
     if results.calibration_doubt:
         yield Caveat("simulation", "warning", text, action="run testbed calibrate again")
     elif math.isinf(error):
         yield Caveat("simulation", "warning", text, action=action)
     elif _could_change_winner(contenders, error):
-        yield _doubt_winner(text, action)
+        text += ". An error of that size could change the winner"
+        yield Caveat("simulation", "warning", text, action=action, is_routine=is_routine)
     elif results.calibration and error > MAX_ERROR:
         yield Caveat("simulation", "warning", text, action=action)
     else:
-        yield Caveat("simulation", "note", text)
-
-
-def _doubt_winner(text: str, action: str) -> Caveat:
-    return Caveat("simulation", "warning", f"{text}. An error of that size could change the winner", action=action)
-
-
-def list_routine_caveats() -> dict[Caveat, float]:
-    """Return the caveats that only state the simulator's usual relative error, each with that error."""
-    errors = {}
-    for uses_flows in (False, True):
-        error, source = describe_benchmark_error(uses_flows=uses_flows)
-        text = f"Simulated times. {source}"
-        errors[Caveat("simulation", "note", text)] = error
-        errors[_doubt_winner(text, CONFIRM_ACTION)] = error
-    return errors
+        yield Caveat("simulation", "note", text, is_routine=is_routine)
 
 
 def describe_ignored_settings(run: RunSpec, ignored: Sequence[str]) -> Iterator[Caveat]:
@@ -171,7 +158,7 @@ def _suggest_emulation(run: RunSpec, action: str) -> str:
     return action
 
 
-def _estimate_error(results: Results, run: RunSpec, ignored: Sequence[str]) -> tuple[float, str]:
+def estimate_error(results: Results, run: RunSpec, ignored: Sequence[str]) -> tuple[float, str]:
     """Return the relative error of the times, which is infinite if unknown, and a sentence with its source."""
     calibration = results.calibration
     if calibration and not results.calibration_doubt:

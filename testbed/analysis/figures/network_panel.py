@@ -15,7 +15,7 @@ from testbed.analysis.figures.drawing import map_layout as layout
 from testbed.analysis.figures.drawing.fonts import elide, measure_text, sanitise_text
 from testbed.analysis.figures.drawing.point_labels import Points, place_labels
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, RED
-from testbed.analysis.text.environment import format_range, list_link_ranges
+from testbed.analysis.text.environment import format_link_ranges, format_range
 from testbed.analysis.text.network import format_step_times
 from testbed.listing import format_count
 from testbed.network.model import Link, Network, Site
@@ -74,8 +74,10 @@ def draw_network(
         note: Line to add to the description below the map.
         compute: Compute model, whose step times are shown if they differ between workers.
     """
-    first, *others = *list_link_ranges(network), ""
-    lines = [", ".join(filter(None, [_count_nodes(network), first])), *filter(None, others)]
+    ranges = format_link_ranges([network], ignored=())
+    lines = [", ".join(filter(None, [_count_nodes(network), ranges.bandwidth]))]
+    if ranges.rtt:
+        lines.append(f"RTT{ranges.destination} {ranges.rtt}")
     speeds = _Speeds.compare(network, compute)
     if speeds:
         lines.append(speeds.describe(is_labelled=len(network.sites) <= MAX_NAMED_SITES))

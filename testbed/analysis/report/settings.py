@@ -11,14 +11,22 @@ from testbed.analysis.entries import describe_entries
 from testbed.analysis.measures.program_usage import describe_usage
 from testbed.analysis.quantities import format_time
 from testbed.analysis.tables import Cell, Column, Table, build_table, format_score_cell, format_time_cell
-from testbed.analysis.text.caption import ENGINE_CAPTIONS, describe_replica_scores, describe_seeds
+from testbed.analysis.text.caption import describe_replica_scores, describe_seeds
 from testbed.analysis.text.costs import describe_zero_costs
-from testbed.analysis.text.environment import describe_compute, describe_network, describe_tcp, format_buffers
-from testbed.analysis.text.events import describe_events
-from testbed.analysis.text.failures import describe_failures
+from testbed.analysis.text.environment import describe_network
+from testbed.analysis.text.phrases.settings import (
+    list_compute_phrases,
+    list_tcp_phrases,
+    state_clock,
+    state_containers,
+    state_events,
+    state_failures,
+    state_stopping_rules,
+)
 from testbed.analysis.text.tuning import Trial, describe_tuning, read_trials
 from testbed.analysis.text.workload import describe_training
-from testbed.network.scaling import scale_event, scale_network
+from testbed.listing import join_names
+from testbed.network.scaling import scale_network
 from testbed.record.results import Results
 from testbed.spec.horizon import DOUBLING_PERIOD, GROWING
 from testbed.spec.metric import METRICS, Metric
@@ -36,11 +44,11 @@ def list_settings(comparison: Comparison) -> dict[str, list[str]]:
     run = next(iter(specs.values()))
     rows = describe_run(run, specs, comparison.ignored_settings)
     rows["Evaluation"].append(describe_replica_scores(results))
-    rows["Engine"].append("workers run in containers" if run.container and not results.done["degraded"].any() else "")
+    rows["Engine"].append(state_containers(results))
     rows["Compute"] += describe_zero_costs(results)
     rows |= list_entry_rows([results])
     rows |= {
-        "Failures": [describe_failures(results)],
+        "Failures": state_failures(results),
         "Tuning": [describe_tuning(results)],
         "Programs": [] if results.lacks_dataset else describe_usage(results),
         "Seeds": [describe_seeds(comparison)],
@@ -66,19 +74,18 @@ def describe_run(
 ) -> dict[str, list[str]]:
     """Return the rows of the Setup table that need no results. `specs` has a run of each algorithm, by display name."""
     trained = {name: spec for name, spec in (specs or {"": run}).items() if not spec.algorithm.programs}
-    inverse_scale = 1 / run.workload.scale
-    events = describe_events([scale_event(event, inverse_scale) for event in run.events], run.traffic, ignored)
+    network = scale_network(run.network, 1 / run.workload.scale)
     rates = {name: spec.workload.lr for name, spec in trained.items()}
     workload = run.workload if len(trained) == 1 else replace(run.workload, momentum=0.0)
     prefixes = {name: f"{name}: " if len(trained) > 1 else "" for name in trained}
     return {
-        "Network": [describe_network(scale_network(run.network, inverse_scale), ignored), *filter(None, [events])],
-        "TCP": [f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}"],
+        "Network": [describe_network(network, ignored), *state_events(run, ignored)],
+        "TCP": [join_names(list_tcp_phrases(run, ignored))],
         "Workload": [describe_training(workload, rates)] if trained else [],  # unknown for programs
         "Hyperparameters": [prefixes[name] + _format_hyperparameters(spec) for name, spec in trained.items()],
-        "Compute": [describe_compute(run.compute)],
+        "Compute": [join_names(list_compute_phrases(run.compute))],
         "Evaluation": list(_describe_horizon(run)),
-        "Engine": [ENGINE_CAPTIONS.get(run.engine, run.engine)],
+        "Engine": [state_clock(run.engine)],
     }
 
 
@@ -104,14 +111,7 @@ def _describe_horizon(run: RunSpec) -> Iterable[str]:
     yield f"target {METRICS[horizon.metric].format_target(horizon.target)}{limit}{interval}"
     if horizon.evaluation == "adaptive":
         yield "adaptive evaluation: scores far from the target use a subsample of the test set"
-    if horizon.sustain > 1:
-        yield f"the target must hold for {horizon.sustain} consecutive evaluations"
-    if run.stops_at_target:
-        yield "runs stop at the target"
-    if run.max_rounds:
-        yield f"runs end after round {run.max_rounds}"
-    if run.max_samples:
-        yield f"runs end after {horizon.format_samples()}"
+    yield from filter(None, state_stopping_rules(run))
 
 
 def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric) -> Table:

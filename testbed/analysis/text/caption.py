@@ -3,39 +3,29 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
 
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.environment import (
-    describe_compute,
-    describe_limits,
-    describe_tcp,
-    format_buffers,
-    list_link_ranges,
     name_network,
 )
-from testbed.analysis.text.events import describe_events
-from testbed.analysis.text.failures import describe_failures
 from testbed.analysis.text.file_names import name_dataset, name_model, strip_paths
 from testbed.analysis.text.formatting import add_remarks, capitalise
 from testbed.analysis.text.phrases.merging import NUMBERS, merge_descriptions, merge_phrases
-from testbed.analysis.text.tuning import describe_tuning
+from testbed.analysis.text.phrases.settings import state_containers, state_stopping_rules
 from testbed.analysis.text.workload import (
     describe_model_size,
     describe_partition,
-    describe_training,
+    describe_task,
     list_optimiser_phrases,
-    name_validation_data,
-    strip_directory,
 )
 from testbed.listing import format_count, join_names, join_truncated
 from testbed.network.model import Network
-from testbed.network.scaling import scale_event, scale_network
+from testbed.network.scaling import scale_network
 from testbed.record.caveat import (
     PARTIAL,
     Caveat,
@@ -52,12 +42,6 @@ from testbed.spec.horizon import AVERAGE, CONSENSUS, SCORES
 from testbed.spec.metric import PERSONAL
 from testbed.spec.run import RunSpec, Workload
 
-ENGINE_CAPTIONS = {
-    "virtual": "virtual time: emulated network, Linux TCP",
-    "sim": "virtual time: simulated network",
-    "live": "wall-clock time: emulated network, Linux TCP",
-    "hosts": "wall-clock time: real hosts, Linux TCP",
-}
 MAX_FOOTNOTE_CHARS = 400
 """Number of characters of a warning that a footnote quotes."""
 MAX_WHOLE_CHARS = 160
@@ -103,29 +87,6 @@ def count_seeds(comparisons: Sequence[Comparison]) -> str:
     return f"{low} to {high} seeds"
 
 
-def format_subtitle(results: Results | Comparison, *, scores: bool = True, caveats: bool = True) -> list[str]:
-    """Return the subtitle lines of a figure: the setup, the engine, and the caveats that describe them.
-
-    Uses the spec of the first run, since all runs of an experiment share the network, workload and engine. `scores`
-    includes the note on how replicas are scored. `list_warnings` returns the remaining caveats.
-    """
-    comparison = Comparison.of(results)
-    results = comparison.results
-    if not results.specs or results.done.empty:
-        return [results.experiment]
-    setup = _describe_runs([comparison])
-    lines = [f"{results.experiment}: {setup.network}; {setup.workload}", setup.engine]
-    if caveats:
-        lines += [str(note) for note in select_caption_notes(comparison.caveats) if note.kind != "simulation"]
-    lines.append(setup.tuning)
-    if scores:
-        lines.append(describe_replica_scores(results))
-    lines += setup.rules
-    if caveats:
-        lines += [str(caveat) for caveat in comparison.caveats if caveat.kind == "simulation"]
-    return list(filter(None, lines))
-
-
 def format_setup_line(configs: Sequence[Results], by_size: bool = False) -> str:
     """Name the model, data, network and seeds of one or more configurations; "" if no run has finished.
 
@@ -147,40 +108,9 @@ def _name_task(run: RunSpec, by_size: bool) -> str:
     if run.algorithm.programs:
         return "external programs"
     workload = run.workload
-    if workload.parameters or (by_size and workload.payload):
+    if by_size and workload.payload:
         return describe_model_size(workload)
-    task = f"{strip_directory(workload.model)} on {strip_directory(workload.data)}"
-    return f"{task} ({describe_partition(workload.partition, workload.partition_by)})"
-
-
-class _Setup(NamedTuple):
-    network: str
-    workload: str
-    engine: str
-    tuning: str
-    rules: list[str]
-    """How runs are executed and when they end."""
-
-
-def _describe_runs(comparisons: Sequence[Comparison]) -> _Setup:
-    """Describe the setup of one or more configurations, with ranges for the numbers that differ between them."""
-    configs = [item.results for item in comparisons]
-    runs = list(map(get_first_run, configs))
-    ignored: set[str] = set()
-    for item in comparisons:
-        ignored.update(item.ignored_settings)
-
-    engine = ENGINE_CAPTIONS.get(runs[0].engine, runs[0].engine)
-    tcp = merge_descriptions(f"{describe_tcp(run.tcp)}, {format_buffers(run, ignored)}" for run in runs)
-    compute = merge_descriptions(describe_compute(run.compute) for run in runs)
-    networks = [merge_descriptions(name_network(run.network) for run in runs), *list_network_settings(configs, ignored)]
-    return _Setup(
-        network=", ".join(networks),
-        workload=f"{_describe_workloads(configs)}, {describe_seeds(*comparisons)}",
-        engine=f"{engine} ({tcp}), {compute}",
-        tuning=merge_descriptions(map(describe_tuning, configs)),
-        rules=list_rules(configs),
-    )
+    return describe_task(workload)
 
 
 def get_first_run(results: Results) -> RunSpec:
@@ -198,65 +128,18 @@ def list_unscaled_networks(runs: Iterable[RunSpec]) -> list[Network]:
     return networks
 
 
-def list_network_settings(configs: Sequence[Results], ignored: Collection[str]) -> list[str]:
-    """Describe the links, limits, events and failures of one or more configurations, except what is `ignored`."""
-    runs = list(map(get_first_run, configs))
-    networks = list_unscaled_networks(runs)
-    changes = []
-    for run in runs:
-        events = [scale_event(event, 1 / run.workload.scale) for event in run.events]
-        changes.append(describe_events(events, run.traffic, ignored))
-
-    parts = [
-        *list_link_ranges(*networks, ignored=ignored),
-        merge_descriptions(", ".join(describe_limits(network, ignored)) for network in networks),
-        merge_descriptions(changes),
-        merge_descriptions(map(describe_failures, configs)),
-    ]
-    return list(filter(None, parts))
-
-
 def describe_optimisers(configs: Sequence[Results]) -> str:
     """Describe the batch size and the optimiser settings of one or more configurations."""
-    variants = []
-    for training in _list_trainings(configs):
-        phrases = list_optimiser_phrases(training.workload, training.rates)
-        if training.has_several_momenta:
-            phrases.append("a momentum that depends on the algorithm")
-        if training.workload.validation:
-            phrases.append(f"evaluation on {name_validation_data(training.workload, training.has_loader_split)}")
-        variants.append(phrases)
-    return join_names(merge_phrases(variants) or ["external programs"])
-
-
-def _describe_workloads(configs: Sequence[Results]) -> str:
-    texts = []
-    for training in _list_trainings(configs):
-        text = describe_training(training.workload, training.rates, training.has_loader_split)
-        if training.has_several_momenta:
-            text += ", momentum by algorithm"
-        texts.append(text)
-    return merge_descriptions(texts) or "external programs"
-
-
-class _Training(NamedTuple):
-    workload: Workload
-    rates: Mapping[str, float]
-    has_loader_split: bool
-    has_several_momenta: bool
-
-
-def _list_trainings(configs: Sequence[Results]) -> list[_Training]:
     rates = list(map(_get_learning_rates, configs))
     variants = [rates[0]]
     if any(by_name != rates[0] for by_name in rates):  # give only their range
         values = [rate for by_name in rates for rate in by_name.values()]
         variants = [{"": min(values)}, {"": max(values)}]
-    trainings = []
+    phrases = []
     for results, by_name in zip(configs, rates, strict=True):
         if by_name:  # unknown for programs
-            trainings += [_read_training(results, variant) for variant in variants]
-    return trainings
+            phrases += [_list_training_phrases(results, variant) for variant in variants]
+    return join_names(merge_phrases(phrases) or ["external programs"])
 
 
 def _get_learning_rates(results: Results) -> dict[str, float]:
@@ -264,40 +147,22 @@ def _get_learning_rates(results: Results) -> dict[str, float]:
     return {names[label]: run.workload.lr for (label, _), run in results.specs.items() if not run.algorithm.programs}
 
 
-def _read_training(results: Results, rates: dict[str, float]) -> _Training:
+def _list_training_phrases(results: Results, rates: dict[str, float]) -> list[str]:
     workload = next(iter(results.specs.values())).workload
     momenta = {run.workload.momentum for run in results.specs.values() if not run.algorithm.programs}
     has_split = bool(workload.validation) and any(
         read_json(Path(path) / "env.json").get("validation_data") for path in results.done["path"]
     )
-    if len(momenta) > 1:
-        workload = replace(workload, momentum=0.0)
-    return _Training(workload, rates, has_split, has_several_momenta=len(momenta) > 1)
+    if len(momenta) == 1:
+        return list_optimiser_phrases(workload, rates, has_split)
+    phrases = list_optimiser_phrases(replace(workload, momentum=0.0), rates, has_split)
+    return [*phrases, "a momentum that depends on the algorithm"]
 
 
 def list_rules(configs: Sequence[Results]) -> list[str]:
     """Describe how the runs of one or more configurations are executed, and when they end."""
-    by_rule = zip(*map(_list_rules, configs), strict=True)
-    return [merge_descriptions(variants) for variants in by_rule if any(variants)]
-
-
-def _list_rules(results: Results) -> list[str]:
-    """Describe containers and each way of stopping, in a fixed order, with "" for those that do not apply."""
-    run = get_first_run(results)
-    rules = dict.fromkeys(["container", "target", "rounds", "samples"], "")
-    if run.container and not results.done["degraded"].any():
-        rules["container"] = "each worker runs in a container"
-    if run.horizon.sustain > 1:
-        rules["target"] = f"the target must hold for {run.horizon.sustain} consecutive evaluations"
-        if run.stops_at_target:
-            rules["target"] += "; runs then stop"
-    elif run.stops_at_target:
-        rules["target"] = "runs stop at the target"
-    if run.max_rounds and not run.workload.parameters:
-        rules["rounds"] = f"runs end after round {run.max_rounds}"
-    if run.max_samples:
-        rules["samples"] = f"runs end after {run.horizon.format_samples()}"
-    return list(rules.values())
+    rules = [[state_containers(results), *state_stopping_rules(get_first_run(results))] for results in configs]
+    return [merge_descriptions(variants) for variants in zip(*rules, strict=True) if any(variants)]
 
 
 def describe_replica_scores(results: Results) -> str:
@@ -357,7 +222,7 @@ def describe_setup(sweep: SweepSummary, first: Results | Sequence[Results]) -> C
 
 
 def list_warnings(results: Results | Comparison, headline: str = "") -> list[str]:
-    """Return the errors and warnings that are in neither the subtitle nor `headline`."""
+    """Return the errors and warnings that are not in `headline`, except those about simulation."""
     caveats = select_caveats(Comparison.of(results).caveats, headline=headline)
     lines = [str(caveat) for caveat in caveats if caveat.kind != "simulation"]
     if others := lines[MAX_WARNINGS:]:

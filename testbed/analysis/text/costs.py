@@ -6,12 +6,6 @@ from dataclasses import asdict
 
 from testbed.record.results import Results
 from testbed.spec.run import Compute
-from testbed.spec.throughput import format_throughput
-
-
-def format_throughputs(compute: Compute) -> list[str]:
-    """Return a phrase for each throughput that is set, such as "aggregation 5 GB/s"."""
-    return [f"{name} {format_throughput(rate)}" for name, rate in get_throughputs(compute).items()]
 
 
 def get_throughputs(compute: Compute) -> dict[str, float]:

@@ -6,31 +6,28 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import combinations
 from typing import NamedTuple
 
-from testbed.analysis.text.costs import format_throughputs
 from testbed.analysis.text.events import LOSS
-from testbed.analysis.text.formatting import add_remarks
-from testbed.listing import format_count, join_truncated
+from testbed.listing import format_count, join_names, join_truncated
 from testbed.network.model import Channel, Link, Network, Tcp
 from testbed.network.routes import compute_rtt, find_idle_links
 from testbed.paths import NETWORKS
 from testbed.spec.engines import ENGINES
 from testbed.spec.network.presets import PRESETS
-from testbed.spec.parsing.units import FLOP_RATE, format_quantity
 from testbed.spec.run import Compute, RunSpec
 from testbed.spec.sim_limits import BUFFER
 
 MAX_PAIRED_SITES = 100
 """Maximum number of sites between which all RTTs are computed."""
 RATE_UNITS = ((1e12, "Tbit/s"), (1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s"), (1.0, "bit/s"))
-SHORT_LIMITS = {
-    "connection": "{} per connection",
-    "host": "hosts process {}",
-    "message": "{} per message",
-    "mtu": "MTU {}",
+LIMIT_PHRASES = {
+    "connection": "a limit of {} per connection",
+    "host": "hosts that process {}",
+    "message": "a cost of {} per message",
+    "mtu": "an MTU of {} bytes",
     "ecn": "{}",
     "ecmp": "{}",
 }
-"""The short description of each value of `format_limits`."""
+"""The phrase for each value of `format_limits`."""
 
 
 class LinkRanges(NamedTuple):
@@ -44,14 +41,16 @@ class LinkRanges(NamedTuple):
 
 
 def describe_network(network: Network, ignored: Collection[str] = ()) -> str:
-    """Describe a network, such as "8 workers, star, 10-100 Mbit/s, RTT to the server 20-200 ms".
+    """Describe a network, such as "8 workers, star, with a bandwidth of 10-100 Mbit/s".
 
     Bandwidths are those of the links that a route uses. RTTs are between the server and the workers, or between
     workers if there is no server. A LAN is included if it is slower than all links, or if a link is unshaped. Settings
     in `ignored` were not simulated and are omitted.
     """
-    parts = [name_network(network), *list_link_ranges(network, ignored=ignored), *describe_limits(network, ignored)]
-    return ", ".join(parts)
+    phrases = list_link_phrases([network], ignored) + describe_limits(network, ignored)
+    if not phrases:
+        return name_network(network)
+    return f"{name_network(network)}, with {join_names(phrases)}"
 
 
 def name_network(network: Network) -> str:
@@ -84,17 +83,17 @@ def _format_name(network: Network) -> str:
     return f'topology "{network.name}"'
 
 
-def list_link_ranges(*networks: Network, ignored: Collection[str] = (LOSS,)) -> list[str]:
-    """Describe the ranges of bandwidth, RTT and packet loss over one or more networks; see `describe_network`."""
+def list_link_phrases(networks: Sequence[Network], ignored: Collection[str]) -> list[str]:
+    """Describe the ranges of bandwidth, round-trip time and packet loss over one or more networks."""
     ranges = format_link_ranges(networks, ignored)
-    parts = []
+    phrases = []
     if ranges.bandwidth:
-        parts.append(ranges.bandwidth)
+        phrases.append(f"a bandwidth of {ranges.bandwidth}")
     if ranges.rtt:
-        parts.append(f"RTT{ranges.destination} {ranges.rtt}")
+        phrases.append(f"a round-trip time{ranges.destination} of {ranges.rtt}")
     if ranges.loss:
-        parts.append(f"loss {ranges.loss}")
-    return parts
+        phrases.append(f"a packet loss of {ranges.loss}")
+    return phrases
 
 
 def format_link_ranges(networks: Sequence[Network], ignored: Collection[str]) -> LinkRanges:
@@ -156,11 +155,11 @@ def _list_limiting_lans(network: Network) -> list[Channel]:
 
 def describe_limits(network: Network, ignored: Collection[str] = ()) -> list[str]:
     """Describe the limits per connection and per host, the MTU, ECN and ECMP, if they are set and not `ignored`."""
-    return [SHORT_LIMITS[key].format(value) for key, value in format_limits(network, ignored).items()]
+    return [LIMIT_PHRASES[key].format(value) for key, value in format_limits(network, ignored).items()]
 
 
 def format_limits(network: Network, ignored: Collection[str]) -> dict[str, str]:
-    """Format the value of each limit that is set and not `ignored`, by its key in `SHORT_LIMITS`."""
+    """Format the value of each limit that is set and not `ignored`, by its key in `LIMIT_PHRASES`."""
     values = {}
     if network.has_connection_limits and "connection_bandwidth" not in ignored:
         channels = _list_wan_channels(network) + [site.lan for site in network.sites]
@@ -228,45 +227,16 @@ def _format_number(value: float) -> str:
     return f"{value:.3g}"
 
 
-def describe_compute(compute: Compute) -> str:
-    """Describe a compute model, such as "modelled compute 40 ms/step, slowdown 1-3x, stragglers 5x"."""
-    if compute.measured:
-        text = "compute time measured during the run, so not reproducible"
-    elif compute.device:
-        text = f"modelled compute {compute.device.name} at {compute.device.utilisation:.0%} of peak"
-    elif compute.flops:
-        text = f"modelled compute {format_quantity(compute.flops, FLOP_RATE)}"
-    elif not compute.step:
-        text = "zero compute time"
-    else:
-        text = f"modelled compute {_format_number(1e3 * compute.step)} ms/step"
-    text = add_remarks(text, list_step_notes(compute))
-    if any(factor != 1 for factor in compute.slowdown):
-        text += f", slowdown {format_range(compute.slowdown)}x"
-    if compute.jitter.kind != "none":
-        text += f", {compute.jitter.kind.replace('trace', 'traced')} jitter"
-    if compute.stragglers:
-        text += f", stragglers {_format_number(compute.stragglers.slowdown)}x"
-    if num_varying := len({change.rank for change in compute.changes}):
-        text += f", {format_count(num_varying, 'worker')} changing speed"
-    return ", ".join([text, *format_throughputs(compute)])
-
-
 def list_step_notes(compute: Compute) -> list[str]:
     """Return the remarks that follow the speed of a worker, in parentheses."""
     notes = []
     if compute.flops and compute.step:
-        notes.append(f"{_format_number(1e3 * compute.step)} ms/step")
+        notes.append(f"{_format_number(1e3 * compute.step)} ms per step")
     if compute.profile:
         notes.append(compute.profile)
     if compute.base:
         notes.append(f"{_format_number(1e3 * compute.base)} ms for any batch size")
     return notes
-
-
-def describe_tcp(tcp: Tcp) -> str:
-    """Describe TCP settings, such as "cubic, slow start after idle, 4 streams"."""
-    return ", ".join([tcp.congestion, *list_tcp_options(tcp)])
 
 
 def list_tcp_options(tcp: Tcp) -> list[str]:

@@ -1,4 +1,4 @@
-"""Descriptions of network events for captions."""
+"""The names of network events, and the selection of those that took effect."""
 
 from __future__ import annotations
 
@@ -13,18 +13,6 @@ MAX_EVENTS = 3
 """Maximum number of events described in a caption; the rest are only counted."""
 LOSS = "loss"
 """Name of the packet loss setting, in network files and in lists of settings that the simulator ignores."""
-
-
-def describe_events(events: Sequence[Event], traffic: Sequence[Traffic] = (), ignored: Collection[str] = ()) -> str:
-    """Describe events, such as "every 300 s another link 2-100x slower; cross traffic".
-
-    Packet loss is omitted if it is among the `ignored` settings.
-    """
-    events = select_events(events, ignored)
-    parts = [_describe_event(event) for event in events[:MAX_EVENTS]]
-    if num_omitted := len(events[MAX_EVENTS:]):
-        parts.append(f"{num_omitted} more event{'s' if num_omitted > 1 else ''}")
-    return "; ".join([*parts, *(["cross traffic"] if traffic else [])])
 
 
 def select_events(events: Sequence[Event], ignored: Collection[str]) -> list[Event]:
@@ -53,21 +41,6 @@ def _strip_loss(event: Event) -> Event | None:
         return event
     params = {name: value for name, value in event.numbers.items() if name != "loss"}
     return replace(event, numbers=params) if params.keys() - {"at", "lasts"} else None
-
-
-def _describe_event(event: Event) -> str:
-    params = event.numbers
-    links = name_links(event)
-    if event.kind == "wandering":
-        return f"every {params['period']:g} s another link {format_factors(params['least'], params['most'])} slower"
-    if event.kind == "bursts":
-        return f"bursts of {100 * params['loss']:g}% loss on {links}"
-    if event.kind == "daily":
-        return f"bandwidth down to 1/{params['slow']:g} once a day on {links}"
-    if event.kind == "trace":
-        return f"{join_names(list_traced(event))} from a trace on {links}"
-    duration = f" for {params['lasts']:g} s" if "lasts" in params else ""
-    return f"from {params['at']:g} s {links} {_describe_change(params)}{duration}"
 
 
 def name_event(event: Event) -> str:
@@ -111,17 +84,3 @@ def _name_change(params: dict[str, float]) -> str:
 def format_factors(low: float, high: float) -> str:
     """Format a factor or a range of factors, such as "2-100x"."""
     return f"{low:g}x" if low == high else f"{low:g}\N{EN DASH}{high:g}x"
-
-
-def _describe_change(params: dict[str, float]) -> str:
-    """Describe the effect of a one-off event on its links."""
-    if params.get("loss") == 1:
-        return "cut"
-    if "flap" in params:
-        return "flapping"
-    parts = [f"{params['slow']:g}x slower"] if params.get("slow", 1) != 1 else []
-    parts += [f"at {params['rate'] / 1e6:g} Mbit/s"] if "rate" in params else []
-    impairments = [f"{1e3 * params['delay']:g} ms"] if "delay" in params else []
-    impairments += [f"{100 * params['loss']:g}% loss"] if "loss" in params else []
-    parts += [f"with {' and '.join(impairments)}"] if impairments else []
-    return " ".join(parts) or "restored"

@@ -199,19 +199,6 @@ def _format_duration(seconds: float) -> str:
     return "-" if math.isnan(seconds) else "never" if math.isinf(seconds) else format_time(seconds)
 
 
-def describe_failures(results: Results) -> str:
-    """Describe the failure schedules for a caption: "w3 crashes at 2 s for 3 s", "14 outages scheduled"."""
-    if churn := find_only_churn(results):
-        repair = f", MTTR {format_time(churn.mttr)}" if churn.mttr else ""
-        hosts = format_count(len(churn.hosts), "host")
-        return f"churn of {hosts} ({churn.kind}, MTTF {format_time(churn.mttf)}{repair})"
-    if outages := list_outages(results):
-        return ", ".join(outages)
-    if count := count_outages(results):
-        return f"{count} scheduled"
-    return ""
-
-
 def find_only_churn(results: Results) -> Churn | None:
     """Return the process of random failures, if one such process causes all outages."""
     model = next((run.failure_model for run in results.specs.values() if run.failure_model), None)

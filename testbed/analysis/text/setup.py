@@ -20,7 +20,7 @@ from testbed.analysis.text.caption import (
     list_unscaled_networks,
 )
 from testbed.analysis.text.energy import describe_power
-from testbed.analysis.text.environment import describe_layout
+from testbed.analysis.text.environment import describe_layout, describe_limits, list_link_phrases
 from testbed.analysis.text.file_names import name_dataset, name_model, name_values, strip_paths
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.headline import format_headline
@@ -28,9 +28,8 @@ from testbed.analysis.text.job_cost import describe_assumptions
 from testbed.analysis.text.phrases.merging import group_phrases, merge_descriptions, merge_phrases
 from testbed.analysis.text.phrases.settings import (
     list_compute_phrases,
-    list_limit_phrases,
-    list_link_phrases,
     list_tcp_phrases,
+    state_clock,
     state_events,
     state_failures,
 )
@@ -43,12 +42,6 @@ from testbed.record.caveat import Caveat, select_caption_notes, select_caveats, 
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
 
-CLOCKS = {
-    "virtual": "in virtual time on an emulated network with Linux TCP",
-    "sim": "on a simulated network",
-    "live": "in real time on an emulated network with Linux TCP",
-    "hosts": "on real hosts with Linux TCP",
-}
 REWORDINGS = {
     "Simulated times. Not calibrated; usually": "The simulated times are not calibrated, but are usually",
     "Simulated times. Not calibrated": "The simulated times are not calibrated",
@@ -145,17 +138,17 @@ def _describe_training(configs: Sequence[Results]) -> str:
 
 
 def _describe_clock(runs: Sequence[RunSpec], ignored: Collection[str]) -> str:
-    clock = CLOCKS.get(runs[0].engine, f"on {runs[0].engine}")
+    clock = capitalise(state_clock(runs[0].engine))
     tcp = merge_phrases(list_tcp_phrases(run, ignored) for run in runs)
     compute = merge_phrases(list_compute_phrases(run.compute) for run in runs)
-    return f"Times are measured {clock}. Connections use {join_names(tcp)}. The workers have {join_names(compute)}"
+    return f"{clock}. Connections use {join_names(tcp)}. The workers have {join_names(compute)}"
 
 
 def _describe_network(runs: Sequence[RunSpec], ignored: Collection[str]) -> str:
     text = f"The network has {merge_descriptions(describe_layout(run.network) for run in runs)}"
     networks = list_unscaled_networks(runs)
     phrases = list_link_phrases(networks, ignored)
-    phrases += merge_phrases(list_limit_phrases(network, ignored) for network in networks)
+    phrases += merge_phrases(describe_limits(network, ignored) for network in networks)
     if phrases:
         text += f", with {join_names(phrases)}"
     return text

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from testbed.analysis.text.file_names import name_function
+from testbed.analysis.text.formatting import add_remarks
 from testbed.listing import join_names
 from testbed.spec.model_size import format_parameters
 from testbed.spec.run import Partition, Workload
@@ -44,15 +45,8 @@ def strip_directory(name: str) -> str:
     return name
 
 
-def format_learning_rates(workload: Workload, rates: Mapping[str, float]) -> str:
-    """Format learning rates, such as "lr 0.1" or "lr 0.1 (ssgd, fedavg), 0.05 (nbsync)".
-
-    If more than `MAX_NAMED` algorithms share the most common rate, they are listed as "others".
-    """
-    return f"lr {', '.join(_list_learning_rates(workload, rates))}"
-
-
-def _list_learning_rates(workload: Workload, rates: Mapping[str, float]) -> list[str]:
+def list_learning_rates(workload: Workload, rates: Mapping[str, float]) -> list[str]:
+    """Format each rate with its algorithms. More than `MAX_NAMED` that share the most common one are "others"."""
     if len(set(rates.values())) < 2:
         return [f"{next(iter(rates.values()), workload.lr):g}"]
     by_rate: dict[float, list[str]] = {}
@@ -76,11 +70,11 @@ def describe_model_size(workload: Workload) -> str:
 
 
 def describe_task(workload: Workload) -> str:
-    """Describe the task, such as "digits (iid), mlp, batch 32"."""
+    """Describe the task, such as "mlp on digits (iid)"."""
     if workload.parameters:
         return describe_model_size(workload)
     split = describe_partition(workload.partition, workload.partition_by)
-    return f"{strip_directory(workload.data)} ({split}), {strip_directory(workload.model)}, batch {workload.batch}"
+    return f"{strip_directory(workload.model)} on {strip_directory(workload.data)} ({split})"
 
 
 def describe_training(
@@ -93,24 +87,16 @@ def describe_training(
     """
     if workload.parameters:
         return describe_model_size(workload)
-    parts = [describe_task(workload), format_learning_rates(workload, rates), *_list_optimiser_settings(workload)]
-    if workload.loss:
-        parts.append(f"loss {strip_directory(workload.loss)}")
-    if workload.checkpoint:
-        parts.append(f"starting from {strip_directory(workload.checkpoint)}")
-    return ", ".join(parts) + _describe_validation(workload, loader_split)
+    phrases = list_optimiser_phrases(workload, rates, loader_split)
+    files = [strip_directory(name) for name in (workload.loss, workload.checkpoint) if name]  # a paper omits these
+    return add_remarks(f"{describe_task(workload)}, with {join_names(phrases)}", files)
 
 
-def describe_optimiser(workload: Workload, rates: Mapping[str, float], loader_split: bool) -> str:
-    """Describe what `describe_training` does, except for the task, in the words of a paper."""
-    return join_names(list_optimiser_phrases(workload, rates)) + _describe_validation(workload, loader_split)
-
-
-def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float]) -> list[str]:
-    """Return a noun phrase for the batch size and for each setting of the optimiser."""
+def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float], loader_split: bool = False) -> list[str]:
+    """Return a noun phrase for the batch size, for each setting of the optimiser, and for any validation data."""
     phrases = [
         f"a batch size of {workload.batch}",
-        f"a learning rate of {' or '.join(_list_learning_rates(workload, rates))}",
+        f"a learning rate of {' or '.join(list_learning_rates(workload, rates))}",
     ]
     if workload.lr_warm_up:
         phrases.append(f"a warm-up over {workload.lr_warm_up:,} samples")
@@ -132,33 +118,9 @@ def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float]) -> li
         phrases.append(f"the loss {name_function(workload.loss)}")
     if workload.checkpoint:
         phrases.append("initial weights from a checkpoint")
+    if workload.validation:
+        phrases.append(f"evaluation on {name_validation_data(workload, loader_split)}")
     return phrases
-
-
-def _list_optimiser_settings(workload: Workload) -> list[str]:
-    parts = []
-    if workload.lr_warm_up:
-        parts.append(f"warm-up over {workload.lr_warm_up:,} samples")
-    if workload.lr_cosine:
-        parts.append(f"cosine over {workload.lr_cosine:,} samples")
-    parts += [f"x{factor:g} from {samples:,} samples" for samples, factor in workload.lr_drops]
-    if workload.optimiser != "sgd":
-        parts.append(workload.optimiser)
-    if workload.momentum:
-        parts.append(f"momentum {workload.momentum:g}")
-    if workload.weight_decay:
-        parts.append(f"weight decay {workload.weight_decay:g}")
-    if workload.clip:
-        parts.append(f"gradients clipped at {workload.clip:g}")
-    if workload.flip_labels:
-        parts.append(f"labels flipped on {workload.flip_labels} of the workers")
-    return parts
-
-
-def _describe_validation(workload: Workload, loader_split: bool) -> str:
-    if not workload.validation:
-        return ""
-    return f"; evaluated on {name_validation_data(workload, loader_split)}"
 
 
 def name_validation_data(workload: Workload, loader_split: bool) -> str:

@@ -113,10 +113,8 @@ def _keep_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iter
 
 
 def _tune(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
-    from testbed.analysis.checks.lineup import TUNE_ACTION, TUNED_ALTERNATIVE
-
-    actions = {caveat.action for caveat in sweep.caveats if caveat.kind == "untuned"}
-    if not actions or actions - {TUNE_ACTION, TUNE_ACTION + TUNED_ALTERNATIVE}:
+    untuned = [caveat for caveat in sweep.caveats if caveat.kind == "untuned"]
+    if not untuned or not all(caveat.is_routine for caveat in untuned):
         return
     value = "{trials: 12}"
     runs = [run for item in comparisons for run in item.results.specs_by_label.values()]
@@ -143,21 +141,23 @@ def list_settling_steps(sweep: SweepSummary) -> list[NextStep]:
 
 
 def _emulate(comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
-    from testbed.analysis.checks.simulation import list_routine_caveats
+    from testbed.analysis.checks.simulation import estimate_error
     from testbed.network.plan import MAX_SITES
 
-    errors = list_routine_caveats()
+    errors = []
     caveats = []
     for comparison in comparisons:
         results = comparison.results
-        routine = [caveat for caveat in comparison.summary.caveats if caveat in errors]
+        routine = [caveat for caveat in comparison.summary.caveats if caveat.kind == "simulation" and caveat.is_routine]
         is_large = any(len(run.network.sites) > MAX_SITES for run in results.specs_by_label.values())
         if not routine or is_large or results.lacks_dataset:
             return
         caveats += routine
-    error = max(errors[caveat] for caveat in caveats)
+        run = next(iter(results.specs.values()))
+        error, _ = estimate_error(results, run, comparison.ignored_settings)
+        errors.append(error)
     instruction = "Run with --engine virtual, which uses real Linux TCP."
-    remark = f"Simulated times are usually within {error:.0%} of emulated ones."
+    remark = f"Simulated times are usually within {max(errors):.0%} of emulated ones."
     if select_caveats(caveats):
         remark += "\nAn error of that size could change the winner."
     yield NextStep("Emulate the network.", instruction=instruction, remark=remark, caveats=tuple(caveats))

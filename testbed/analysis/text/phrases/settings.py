@@ -1,4 +1,4 @@
-"""The settings of networks and workers in the words of a paper. Captions have shorter forms.
+"""The settings of networks and workers in words, for the paper, the report and the dashboard.
 
 A `list_` function returns noun phrases, and a `state_` function returns clauses that can each be a sentence.
 """
@@ -10,8 +10,6 @@ from collections.abc import Collection, Mapping, Sequence
 from testbed.analysis.text.costs import get_throughputs
 from testbed.analysis.text.environment import (
     format_buffers,
-    format_limits,
-    format_link_ranges,
     format_range,
     list_step_notes,
     list_tcp_options,
@@ -21,42 +19,21 @@ from testbed.analysis.text.failures import count_outages, find_only_churn, forma
 from testbed.analysis.text.formatting import add_remarks
 from testbed.listing import format_count, join_names
 from testbed.network.dynamics import Event
-from testbed.network.model import Network
 from testbed.network.scaling import scale_event
+from testbed.network.traffic import Traffic
 from testbed.record.results import Results
 from testbed.spec.parsing.units import FLOP_RATE, format_quantity
 from testbed.spec.run import Compute, RunSpec
 from testbed.spec.throughput import format_throughput
 
-CONGESTION_NAMES = {"cubic": "Cubic", "bbr": "BBR", "reno": "Reno", "dctcp": "DCTCP"}
-LIMIT_PHRASES = {
-    "connection": "a limit of {} per connection",
-    "host": "hosts that process {}",
-    "message": "a cost of {} per message",
-    "mtu": "an MTU of {} bytes",
-    "ecn": "{}",
-    "ecmp": "{}",
+CLOCKS = {
+    "virtual": "in virtual time on an emulated network with Linux TCP",
+    "sim": "on a simulated network",
+    "live": "in real time on an emulated network with Linux TCP",
+    "hosts": "on real hosts with Linux TCP",
 }
-"""The phrase for each value of `format_limits`."""
+CONGESTION_NAMES = {"cubic": "Cubic", "bbr": "BBR", "reno": "Reno", "dctcp": "DCTCP"}
 FAILURE_NOUNS = {"crash": "crashes", "silent": "silent failures", "pause": "pauses"}
-
-
-def list_link_phrases(networks: Sequence[Network], ignored: Collection[str]) -> list[str]:
-    """Describe the ranges of bandwidth, round-trip time and packet loss over one or more networks."""
-    ranges = format_link_ranges(networks, ignored)
-    phrases = []
-    if ranges.bandwidth:
-        phrases.append(f"a bandwidth of {ranges.bandwidth}")
-    if ranges.rtt:
-        phrases.append(f"a round-trip time{ranges.destination} of {ranges.rtt}")
-    if ranges.loss:
-        phrases.append(f"a packet loss of {ranges.loss}")
-    return phrases
-
-
-def list_limit_phrases(network: Network, ignored: Collection[str]) -> list[str]:
-    """Describe the limits per connection and per host, the MTU, ECN and ECMP."""
-    return [LIMIT_PHRASES[key].format(value) for key, value in format_limits(network, ignored).items()]
 
 
 def list_tcp_phrases(run: RunSpec, ignored: Collection[str]) -> list[str]:
@@ -97,11 +74,16 @@ def _describe_step(compute: Compute) -> str:
 
 def state_events(run: RunSpec, ignored: Collection[str]) -> list[str]:
     """Describe the changes to a run's links, at their full bandwidth, and its cross traffic."""
-    events = select_events([scale_event(event, 1 / run.workload.scale) for event in run.events], ignored)
+    return state_changes([scale_event(event, 1 / run.workload.scale) for event in run.events], run.traffic, ignored)
+
+
+def state_changes(events: Sequence[Event], traffic: Sequence[Traffic] = (), ignored: Collection[str] = ()) -> list[str]:
+    """Describe events and cross traffic. Packet loss is omitted if it is among the `ignored` settings."""
+    events = select_events(events, ignored)
     clauses = [_state_event(event) for event in events[:MAX_EVENTS]]
     if others := events[MAX_EVENTS:]:
         clauses.append(f"the network has {format_count(len(others), 'more event')}")
-    if run.traffic:
+    if traffic:
         clauses.append("the network also carries cross traffic")
     return clauses
 
@@ -157,3 +139,31 @@ def state_failures(results: Results) -> list[str]:
     if count := count_outages(results):
         return [f"each run has {count} scheduled"]
     return []
+
+
+def state_clock(engine: str) -> str:
+    """Say how an engine measures time."""
+    return f"times are measured {CLOCKS.get(engine, f'on {engine}')}"
+
+
+def state_containers(results: Results) -> str:
+    """Say that the workers ran in containers, or return "" if they may not have."""
+    if next(iter(results.specs.values())).container and not results.done["degraded"].any():
+        return "each worker runs in a container"
+    return ""
+
+
+def state_stopping_rules(run: RunSpec) -> list[str]:
+    """Describe each way of stopping, in a fixed order, with "" for those that do not apply."""
+    rules = dict.fromkeys(["target", "rounds", "samples"], "")
+    if run.horizon.sustain > 1:
+        rules["target"] = f"the target must hold for {run.horizon.sustain} consecutive evaluations"
+        if run.stops_at_target:
+            rules["target"] += "; runs then stop"
+    elif run.stops_at_target:
+        rules["target"] = "runs stop at the target"
+    if run.max_rounds and not run.workload.parameters:
+        rules["rounds"] = f"runs end after round {run.max_rounds}"
+    if run.max_samples:
+        rules["samples"] = f"runs end after {run.horizon.format_samples()}"
+    return list(rules.values())

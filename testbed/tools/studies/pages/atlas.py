@@ -11,8 +11,7 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING
 from testbed.analysis.sweep import SweepSummary, group_by_leader
-from testbed.analysis.text.environment import describe_compute, describe_network
-from testbed.analysis.text.events import describe_events
+from testbed.analysis.text.environment import describe_network
 from testbed.analysis.text.formatting import (
     capitalise,
     escape_markdown,
@@ -22,8 +21,9 @@ from testbed.analysis.text.formatting import (
     format_text_table,
 )
 from testbed.analysis.text.outcomes import format_time_to_target, format_verdict
+from testbed.analysis.text.phrases.settings import list_compute_phrases, state_changes
 from testbed.analysis.text.sweep import MAX_TIED, format_time_ratio
-from testbed.analysis.text.workload import describe_task
+from testbed.analysis.text.workload import describe_task, list_optimiser_phrases
 from testbed.listing import format_count, join_names
 from testbed.record.caveat import select_caveats
 from testbed.spec.loader.experiment import Experiment
@@ -152,7 +152,9 @@ def _describe_common(describe: Callable[[Experiment], str], suite: Sweep, axis: 
 def _describe_workload(experiment: Experiment) -> str:
     horizon = experiment.horizon.to_horizon()
     goal = METRICS[horizon.metric].format_value(horizon.target)
-    return f"{describe_task(experiment.workload.to_workload())}, to {goal}"
+    workload = experiment.workload.to_workload()
+    batch_size, *_ = list_optimiser_phrases(workload, {})  # the others are tuned
+    return f"{describe_task(workload)}, with {batch_size}, to {goal}"
 
 
 def _describe_links(experiment: Experiment) -> str:
@@ -162,9 +164,10 @@ def _describe_links(experiment: Experiment) -> str:
 def _describe_setup(experiment: Experiment) -> str:
     """Describe the network, events, compute model and payload size of an experiment."""
     topology, workload = experiment.network, experiment.workload.to_workload()
-    parts = [describe_network(topology.network), describe_events(topology.events, topology.traffic)]
+    parts = [describe_network(topology.network), *state_changes(topology.events, topology.traffic)]
     if experiment.compute:
-        parts.append(describe_compute(experiment.compute.to_compute(topology.network.workers, workload.batch)))
+        compute = experiment.compute.to_compute(topology.network.workers, workload.batch)
+        parts.append(f"the workers have {join_names(list_compute_phrases(compute))}")
     if workload.payload:
         parts.append(f"messages of {workload.payload / 1e6:.4g} MB")
     return "; ".join(filter(None, parts))

@@ -23,10 +23,11 @@ from testbed.analysis.figures.drawing.png import render_png
 from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
 from testbed.analysis.figures.drawing.styles import RED
 from testbed.analysis.text.caption import format_seeds, list_warnings
-from testbed.analysis.text.environment import describe_compute, describe_network
+from testbed.analysis.text.environment import describe_network
 from testbed.analysis.text.explanation import describe_bottleneck
+from testbed.analysis.text.phrases.settings import list_compute_phrases
 from testbed.analysis.text.setup import format_setup
-from testbed.analysis.text.workload import format_learning_rates
+from testbed.analysis.text.workload import list_learning_rates
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Network, Site
 from testbed.record import load_results
@@ -195,9 +196,9 @@ def test_caption_shows_unscaled_bandwidth(tmp_path: Path) -> None:
 
 def test_lists_per_algorithm_learning_rates() -> None:
     workload = make_run_spec("a", 1).workload
-    assert format_learning_rates(workload, dict.fromkeys("abcde", 0.1)) == "lr 0.1"
-    assert format_learning_rates(workload, {**dict.fromkeys("abcd", 0.1), "e": 0.05}) == "lr 0.05 (e), 0.1 (others)"
-    assert format_learning_rates(workload, {**dict.fromkeys("abc", 0.1), "e": 0.05}) == "lr 0.1 (a, b, c), 0.05 (e)"
+    assert list_learning_rates(workload, dict.fromkeys("abcde", 0.1)) == ["0.1"]
+    assert list_learning_rates(workload, {**dict.fromkeys("abcd", 0.1), "e": 0.05}) == ["0.05 (e)", "0.1 (others)"]
+    assert list_learning_rates(workload, {**dict.fromkeys("abc", 0.1), "e": 0.05}) == ["0.1 (a, b, c)", "0.05 (e)"]
 
 
 def test_caption_notes_averaged_scores(tmp_path: Path) -> None:
@@ -223,17 +224,26 @@ def test_describes_network() -> None:
     lossy = replace(build_star((1e9,)).links[0], backward=Channel(0.5e9, 0.03, loss=0.01))
     network = replace(build_star((1e9,)), links=(lossy,), name="pair")
     text = describe_network(network).replace("\N{EN DASH}", "-")
-    assert text == '1 worker, topology "pair", 500-1000 Mbit/s, RTT to the server 40 ms, loss 0-1%'
+    assert text == (
+        '1 worker, topology "pair", with a bandwidth of 500-1000 Mbit/s, '
+        "a round-trip time to the server of 40 ms and a packet loss of 0-1%"
+    )
     flat = Network("lan", (Site("s", ("a", "b"), Channel(1e6, 0.005)),), (), ("a", "b"))
-    assert describe_network(flat) == '2 workers, topology "lan", 1 Mbit/s, RTT 10 ms'
+    assert (
+        describe_network(flat)
+        == '2 workers, topology "lan", with a bandwidth of 1 Mbit/s and a round-trip time of 10 ms'
+    )
 
 
 def test_describes_compute_model() -> None:
     changes = (SpeedChange(1.0, 0, 2.0), SpeedChange(5.0, 0, 3.0))
     compute = Compute(0.042, (1.0,), Jitter("pareto", alpha=2.0), 0.01, Stragglers(5.0, 10.0, 60.0), changes)
-    assert describe_compute(compute) == (
-        "modelled compute 42 ms/step (10 ms for any batch size), pareto jitter, stragglers 5x, 1 worker changing speed"
-    )
+    assert list_compute_phrases(compute) == [
+        "a modelled time of 42 ms per step (10 ms for any batch size)",
+        "pareto jitter",
+        "stragglers that are 5 times slower",
+        "a speed that changes on 1 of them",
+    ]
 
 
 def test_formats_seeds() -> None:

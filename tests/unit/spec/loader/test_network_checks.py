@@ -64,9 +64,9 @@ def test_links_of_sites_without_workers_get_a_note(name: str) -> None:
 
 def test_captions_leave_out_idle_links() -> None:
     assert describe_network(parse_topology(TRIANGLE, []).network).endswith(
-        "custom, 100 Mbit/s, RTT to the server 130\N{EN DASH}230 ms"
+        "custom, with a bandwidth of 100 Mbit/s and a round-trip time to the server of 130\N{EN DASH}230 ms"
     )
-    assert "loss 0\N{EN DASH}0.5%" in describe_network(parse_topology(DIRECT, []).network)
+    assert "loss of 0\N{EN DASH}0.5%" in describe_network(parse_topology(DIRECT, []).network)
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,10 @@ def read_runs(network: str, keys: str = ""):
 
 def test_description() -> None:
     text = describe_topology(parse_network(make_pair(LINK, keys=LIMITS)))
-    assert text.endswith("200 Mbit/s per connection, hosts process 800 Mbit/s, 2 ms per message, MTU 9000")
+    assert text.endswith(
+        "a limit of 200 Mbit/s per connection, hosts that process 800 Mbit/s, "
+        "a cost of 2 ms per message, an MTU of 9000 bytes"
+    )
 
 
 def test_limits_are_stored_only_if_set() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from testbed.analysis.text.environment import describe_compute
+from testbed.analysis.text.phrases.settings import list_compute_phrases
 from testbed.cli import app
 from testbed.spec.loader.expand import expand
 from testbed.spec.sections.profiles import fit_step_model, load_builtin_profiles
@@ -60,10 +60,10 @@ def test_caption_includes_step_time_source(tmp_path: Path) -> None:
     output = []
     for step in ("p100/resnet-50", "measured"):
         (run,) = expand(load(tmp_path, FILE.replace("40 ms", step)))
-        output.append(describe_compute(run.compute))
+        output += list_compute_phrases(run.compute)
     assert output == [
-        "modelled compute 164 ms/step (ResNet-50 on Tesla P100; 36 ms for any batch size)",
-        "compute time measured during the run, so not reproducible",
+        "a modelled time of 164 ms per step (ResNet-50 on Tesla P100; 36 ms for any batch size)",
+        "compute times that are measured during the run (so not reproducible)",
     ]
     assert "runs are not reproducible" in CliRunner().invoke(app, ["check", str(tmp_path / "small.yaml")]).stdout
 

@@ -267,7 +267,10 @@ def test_every_state_of_a_run_has_a_page(results: Path, base_url: str) -> None:
     start_run(results, Progress("fedavg", 4, "training", time=3.0, score=0.5, scored=2.0))
     running = read_text(f"{base_url}demo/fedavg/seed=4/")
     assert "FedAvg seed 4: training" in running and "Test accuracy" in running
-    assert all("mnist (iid), mlp, batch 32, lr 0.1" in page for page in (done, stopped, failed, running))
+    assert all(
+        "mlp on mnist (iid), with a batch size of 32 and a learning rate of 0.1" in page
+        for page in (done, stopped, failed, running)
+    )
 
 
 @pytest.mark.parametrize("first", ["race", "race-1"])

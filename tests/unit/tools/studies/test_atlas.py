@@ -93,10 +93,10 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
     assert explanation.startswith("AllReduce: ")
     assert samples / throughput == pytest.approx(times["allreduce"] / times["fedavg"], rel=0.1)  # two digits each
     choices = [[cell.strip() for cell in line.split("|")[1:3]] for line in page.splitlines() if line.count("|") == 3]
-    links = "3 workers, star, 2 Mbit/s, RTT to the server 20 ms"
+    links = "3 workers, star, with a bandwidth of 2 Mbit/s and a round-trip time to the server of 20 ms"
     assert ["thin links", links] in choices
     assert "safest" not in page.lower() and "* Only digits were tried." in page.partition("## Limitations")[2]
-    assert "* **short:** digits (iid), softmax, batch 16, to 70%" in page
+    assert "* **short:** softmax on digits (iid), with a batch size of 16, to 70%" in page
     assert (suite / "atlas" / "winners.png").read_bytes().startswith(b"\x89PNG")
     assert "](atlas/profile.png)" in page and (suite / "atlas" / "profile.png").read_bytes().startswith(b"\x89PNG")
 

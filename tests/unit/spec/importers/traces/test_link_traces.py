@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.text.events import describe_events
+from testbed.analysis.text.phrases.settings import state_changes
 from testbed.network.scaling import scale_event
 from testbed.spec.network.topology import parse_topology
 from tests.support.measurement_files import follow_hint, get_error, get_notes, import_file
@@ -168,8 +168,8 @@ def test_every_quantity_changes_the_link(tmp_path: Path) -> None:
         0: [(4e6, 0.02, 0), (40e6, 0.02, 0)], 2: [(1e6, 0.1, 0.02), (20e6, 0.1, 0.02)],
         4: [(1e6, 0.1, 1), (20e6, 0.1, 1)], 5: [(4e6, 0.02, 0), (40e6, 0.02, 0)],
     }  # fmt: skip
-    text = describe_events(topology.events)
-    assert text == "bandwidth, delay and loss from a trace on the link between site1 and hub"
+    (text,) = state_changes(topology.events)
+    assert text == "a trace sets the bandwidth, delay and loss of the link between site1 and hub"
     scaled = scale_event(topology.events[0], 0.5).series
     assert (scaled["up"][0], scaled["delay"][0]) == ((0, 2e6), (0, 0.02))
 
