@@ -74,6 +74,7 @@ from testbed.analysis.measures.waiting.phases import (
 from testbed.analysis.measures.waiting.stragglers import StragglerStats, analyse_stragglers
 from testbed.analysis.sweep import AxisValues, SweepSummary, build_sweep_summary
 from testbed.analysis.text.failures import format_stalls
+from testbed.analysis.text.tuning import list_searched
 from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming
@@ -581,6 +582,8 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
     horizon = get_common_horizon(results)
     algorithms = comparison._add_details()
     caveats = comparison.caveats
+    tuned = {label for label, run in results.specs_by_label.items() if run.algorithm.is_tuned}
+    tuned.update(comparison.guard.call("the list of tuned algorithms", list_searched, results) or ())
 
     def get_texts(*kinds: str) -> tuple[str, ...]:
         return tuple(str(caveat) for caveat in caveats if caveat.kind in kinds)
@@ -612,6 +615,7 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
         version_warnings=results.warnings,
         payload_warnings=get_texts("payload", "oversized"),
         program_warnings=get_texts("program"),
+        has_tuning=any(row.is_ranked and row.algorithm in tuned for row in algorithms),
     )
 
 

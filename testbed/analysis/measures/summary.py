@@ -17,6 +17,7 @@ from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
 from testbed.analysis.measures.failures.stalls import Stall
 from testbed.analysis.measures.inference.control import find_winning_control
 from testbed.analysis.measures.inference.significance import (
+    have_enough_seeds,
     is_ahead,
     is_practical_tie,
     is_significantly_faster,
@@ -96,6 +97,9 @@ class Summary(RestoresDefaults):
     version_warnings: tuple[str, ...] = ()
     payload_warnings: tuple[str, ...] = ()
     program_warnings: tuple[str, ...] = ()
+
+    has_tuning: bool = field(default=False, metadata={"omit_default": True})
+    """Whether a search or the user tuned a ranked algorithm. The seeds do not repeat that selection."""
 
     def get_name(self, label: str) -> str:
         """Return the display name of an algorithm."""
@@ -194,7 +198,7 @@ class Summary(RestoresDefaults):
             return Verdict.TIE
         if len(self.ranked) == 1 and not self.unfinished:
             return Verdict.UNOPPOSED
-        if len(self.leaders) > 1 or self.unfinished or self.has_one_seed:
+        if len(self.leaders) > 1 or self.unfinished or not have_enough_seeds(*self.ranked):
             return Verdict.UNCERTAIN
         return Verdict.SIGNIFICANT
 
@@ -204,8 +208,7 @@ class Summary(RestoresDefaults):
             return self.verdict
         if other in self.winners:
             return Verdict.TIE
-        has_one_seed = min(self.winners[0].num_seeds, other.num_seeds) == 1
-        if other in self.leaders or has_one_seed:
+        if other in self.leaders or not have_enough_seeds(self.winners[0], other):
             return Verdict.UNCERTAIN
         return Verdict.SIGNIFICANT
 

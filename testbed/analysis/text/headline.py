@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.inference.significance import compute_energy_ratio, compute_gap
+from testbed.analysis.measures.inference.significance import compute_energy_ratio, compute_gap, have_enough_seeds
 from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.analysis.measures.inference.ties import are_close, get_margin, is_at_first_evaluation
 from testbed.analysis.measures.summary import Summary, Verdict
@@ -211,13 +211,19 @@ def _describe_certainty(summary: Summary) -> str:
     """State whether the lead of a single winner is certain."""
     first, *rivals = summary.leaders
     if summary.verdict is Verdict.SIGNIFICANT:
+        text = "The lead is statistically significant"
+        if summary.has_tuning:
+            text += " for the selected settings"
         if first.sequential:
-            return f"The lead is statistically significant (sequential test, {first.num_seeds} seeds)."
-        return "The lead is statistically significant."
+            text += f" (sequential test, {first.num_seeds} seeds)"
+        return f"{text}."
     if summary.has_one_seed:
         return "With one seed, the lead is uncertain."
     if summary.unfinished:
         return f"The lead is uncertain until {join_truncated(summary.unfinished)} can be compared."
+    few = [row for row in summary.ranked if not have_enough_seeds(row)]
+    if few and first not in few:
+        return f"The lead is uncertain, because {few[0].algorithm} has only {spell_count(few[0].num_seeds, 'seed')}."
     if first.sequential:
         if first.num_seeds >= first.sequential.rule.max_seeds:
             return f"The lead is uncertain after {first.num_seeds} seeds, the maximum."

@@ -84,6 +84,8 @@ def _describe_outcome(sweep: SweepSummary, brief: bool, advice: bool) -> str:
         ranking += " With one seed, the leads are uncertain."
     elif uncertain:
         ranking += f" The lead is uncertain in {format_count(len(uncertain), 'configuration')}."
+    if any(summary.has_tuning and summary.verdict is Verdict.SIGNIFICANT for _, summary in sweep.configs):
+        ranking += " Significant leads hold for the selected settings."
     if num_coarse := sum(bool(summary.unresolved) for _, summary in sweep.configs):
         ranking += f" The evaluation interval is too long to decide {format_count(num_coarse, 'configuration')}."
     stalls = Counter(label for _, summary in sweep.configs for label, _ in summary.stalls)

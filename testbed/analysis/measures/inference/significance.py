@@ -16,6 +16,8 @@ from testbed.analysis.measures.inference.speedup import Speedup, compare_times, 
 from testbed.spec.horizon import TIME_RTOL
 
 RATIO_INTERVAL_NAME = "the 95% confidence interval"
+MIN_SEEDS = 3
+"""Fewest seeds that can show a lead or a tie. With two, equal algorithms that often miss get a lead in about 10%."""
 TIME_DECIMALS = 9
 """Decimal places to which times in seconds are compared. Smaller differences are rounding errors."""
 
@@ -106,11 +108,16 @@ def compute_ratio_interval(
     return stats.compute_ratio_interval(sample, other_sample, paired, censored_at=censored_at, resolution=resolution)
 
 
+def have_enough_seeds(*rows: AlgorithmSummary) -> bool:
+    """Return whether a verdict may rely on the confidence intervals between these algorithms."""
+    return all(row.num_seeds >= MIN_SEEDS for row in rows)
+
+
 def is_significantly_faster(result: AlgorithmSummary, other: AlgorithmSummary, resolution: float) -> bool:
     """Return whether the 95% confidence interval for the speedup of `result` over `other` is entirely above 1.
 
     The medians must also differ by more than `resolution` seconds. With a single seed there is no interval, so the
-    observed times are compared and the caller must report that the variance is unknown.
+    observed times are compared. A verdict also needs `have_enough_seeds`.
     """
     if math.isinf(other.time.value) and other.bounds.value < result.time.value:
         return False

@@ -9,6 +9,7 @@ from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.significance import (
     compute_gap,
     compute_speedup_interval,
+    have_enough_seeds,
     is_practical_tie,
     is_significantly_faster,
 )
@@ -43,7 +44,7 @@ def are_close(first: AlgorithmSummary, other: AlgorithmSummary) -> bool:
     if first.sequential:
         return is_practical_tie(first, other) and not is_coarse(first)
     interval = compute_speedup_interval(first, other)
-    if interval is None:
+    if interval is None or not have_enough_seeds(first, other):
         return False
     low, high = interval
     limit = 1 + get_margin(first) + TIME_RTOL
@@ -55,12 +56,12 @@ def needs_evaluations(first: AlgorithmSummary, other: AlgorithmSummary) -> bool:
     resolution = max(first.resolution, other.resolution)
     if not resolution or not first.time.value or math.isinf(other.time.value):
         return False
+    if not is_coarse(replace(first, resolution=resolution)):  # more seeds can show a tie
+        return False
     if first.sequential and is_practical_tie(first, other):  # its margin is at least one interval
-        return is_coarse(first)
+        return True
     if compute_gap(first.time.value, other.time.value, resolution) > 0 or are_close(first, other):
         return False
-    if are_equal(first, other):
-        return is_coarse(first)
     if is_at_first_evaluation(other) or _agree_in_every_seed(first, other, resolution):
         return True
     return is_significantly_faster(replace(first, resolution=0.0), replace(other, resolution=0.0), 0.0)

@@ -11,6 +11,7 @@ from testbed.analysis.measures.algorithm_summary import Estimate
 from testbed.analysis.measures.inference.significance import (
     compute_epoch_speedup,
     compute_speedup,
+    have_enough_seeds,
     is_significantly_faster,
 )
 from testbed.analysis.measures.inference.speedup import Speedup
@@ -109,7 +110,8 @@ def evaluate_claim(claim: Claim, summary: Summary) -> list[ClaimResult]:
     result, findings = results[claim.algorithm], []
     for label, claimed in claim.faster_than.items():
         speedup, per_epoch = compute_speedup(result, results[label]), compute_epoch_speedup(result, results[label])
-        significant = is_significantly_faster(result, results[label], summary.resolution)
+        is_faster = is_significantly_faster(result, results[label], summary.resolution)
+        significant = is_faster and have_enough_seeds(result, results[label])
         findings.append(ClaimResult(summary.get_name(label), claimed, speedup, significant, per_epoch))
     return findings
 

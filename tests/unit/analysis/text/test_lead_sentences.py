@@ -113,3 +113,35 @@ def test_sweep_with_one_seed_has_no_clear_winner():
     summary = summarise_counts({f"idea{index}": [10 + 2 * index] for index in range(11)}, 2.0)
     sweep = SweepSummary("demo", (({"case": "a"}, summary), ({"case": "b"}, summary)))
     assert "None has a clear winner" in format_sweep_headline(sweep)
+
+
+@pytest.mark.parametrize("rival", [[math.inf, math.inf], [200, 200]])
+def test_two_seeds_show_no_significant_lead(rival):
+    summary = summarise_counts({"a": [100, 100], "b": rival}, 1.0)
+    assert summary.verdict is summary.get_verdict(summary.ranked[1]) is Verdict.UNCERTAIN
+    assert format_headline(summary).endswith("The lead holds in both seeds, which are too few to be certain.")
+    assert advise(summary) == "seeds=auto"
+
+
+def test_headline_names_a_rival_with_too_few_seeds():
+    summary = summarise_counts({"a": [100] * 6, "b": [200] * 2}, 1.0)
+    assert format_headline(summary).endswith("The lead is uncertain, because b has only two seeds.")
+
+
+@pytest.mark.parametrize("num_seeds", [2, 3])
+def test_two_seeds_show_no_tie(num_seeds):
+    summary = summarise_counts({"a": [100] * num_seeds, "b": [101] * num_seeds}, 1.0)
+    assert summary.is_shown_tie == summary.is_settled == (num_seeds == 3)
+
+
+@pytest.mark.parametrize(("count", "advice"), [(25, "seeds=auto"), (5, "horizon.evaluate_every=0.1 s")])
+def test_interval_below_the_margin_of_a_tie_calls_for_seeds(count, advice):
+    assert advise(summarise_counts({"a": [count], "b": [count + 1]}, 1.0)) == advice  # 4% or 20% apart
+
+
+@pytest.mark.parametrize("has_tuning", [False, True])
+def test_tuned_lead_holds_for_the_selected_settings(has_tuning):
+    summary = replace(summarise_counts({"a": [100] * 3, "b": [200] * 3}, 1.0), has_tuning=has_tuning)
+    sweep = SweepSummary("demo", (({"x": "1"}, summary), ({"x": "2"}, summary)))
+    for text in (format_headline(summary), format_sweep_headline(sweep)):
+        assert ("for the selected settings" in text) == has_tuning
