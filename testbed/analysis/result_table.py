@@ -32,7 +32,6 @@ from testbed.analysis.tables import (
     build_table,
     format_cell,
     format_interval,
-    format_score_cell,
     format_span,
     format_traffic,
 )
@@ -301,7 +300,7 @@ def _format_final_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
         return None
     if layout.view is View.BRIEF and all(math.isfinite(other.result.time.value) for other in layout.rows):
         return None
-    return format_score_cell(row.summary.metric, row.result.final.value)
+    return format_cell(row.result.final.value, row.summary.format_score)
 
 
 def _format_held_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
@@ -312,8 +311,8 @@ def _format_held_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
     if row.result.final is None:
         return None
     if row.result.scores:
-        return format_score_cell(summary.metric, row.result.scores[WORKERS].final)
-    return format_score_cell(summary.metric, row.result.final.value)  # it has only one model
+        return format_cell(row.result.scores[WORKERS].final, summary.format_score)
+    return format_cell(row.result.final.value, summary.format_score)  # it has only one model
 
 
 def _format_incidents(row: ResultRow, layout: ResultLayout) -> str:

@@ -107,9 +107,9 @@ def format_time_cell(time: float, limit: float) -> Cell:
     return Cell(format_time(time, limit), time)
 
 
-def format_score_cell(metric: Metric, score: float | None) -> Cell | None:
+def format_score_cell(metric: Metric, score: float | None, target: float | None = None) -> Cell | None:
     """Return the cell of a score."""
-    return format_cell(score, lambda value: metric.format_value(value, 1))
+    return format_cell(score, lambda value: metric.format_score(value, target))
 
 
 def format_traffic(size: float) -> str:

@@ -9,6 +9,8 @@ from typing import Any
 
 CUSTOM_KEY = re.compile(r"([^\W\d]\w*):(max|min)")
 """Key of a custom metric. It includes the direction, so that results can be analysed without the user's code."""
+SCORE_TOLERANCE = 1e-9
+"""Tolerance for comparing scores: well below one test sample and well above the rounding error of a mean."""
 
 
 @dataclass(frozen=True)
@@ -62,6 +64,21 @@ class Metric:
         if not self.is_percentage:
             return f"{value:.4g}"
         return f"{value * 100:.6g}%" if digits is None else f"{value * 100:.{digits}f}%"
+
+    def format_score(self, score: float, target: float | None) -> str:
+        """Format a score, with more digits if rounding would move it to the other side of the target."""
+        for extra_digits in range(7):
+            if self.is_percentage:
+                text = self.format_value(score, 1 + extra_digits)
+                shown = float(text.removesuffix("%")) / 100
+            else:
+                text = f"{score:.{4 + extra_digits}g}"
+                shown = float(text)
+            if target is None:
+                break
+            if self.meets_target(shown, target, SCORE_TOLERANCE) == self.meets_target(score, target, SCORE_TOLERANCE):
+                break
+        return text
 
     def format_target(self, value: float) -> str:
         """Format a target, such as "80%", "80% for every worker" or "loss 0.5"."""

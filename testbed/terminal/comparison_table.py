@@ -98,9 +98,9 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     metric, final = summary.metric, row.final
     scores = [MISSING]
     if final:
-        scores = [metric.format_value(final.value, 1), *format_score_range(metric, final, row.num_seeds)]
+        scores = [summary.format_score(final.value), *format_score_range(metric, final, row.num_seeds, summary.target)]
     if replicas := row.replicas:
-        scores += [f"worst {metric.format_value(replicas.worst, 1).rstrip(' %')}", f"dist. {replicas.distance:.2g}"]
+        scores += [f"worst {summary.format_score(replicas.worst).rstrip(' %')}", f"dist. {replicas.distance:.2g}"]
     costs = ["" if row.is_control else f"of {format_megabytes(row.total_bytes)}"]
     if row.energy:
         costs += [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]

@@ -41,9 +41,10 @@ def create_view(batch: Batch, console: Console) -> LiveView:
     names = {
         run.title: run.title.replace(run.algorithm.label, format_algorithm([run.algorithm]), 1) for run in batch.runs
     }
+    targets = {run.title: run.horizon.target for run in batch.runs}
     return LiveView(
         first.horizon.time, len(batch.runs), console,
-        metric=metric, real_time=real_time, eta=batch.seconds_left, horizons=horizons, names=names,
+        metric=metric, real_time=real_time, eta=batch.seconds_left, horizons=horizons, names=names, targets=targets,
     )  # fmt: skip
 
 

@@ -45,9 +45,9 @@ def format_elapsed(progress: Progress, horizon: float) -> str:
     return f"{progress.time:.1f} s ({100 * progress.time / horizon:.0f}%)" if horizon > 0 else "-"
 
 
-def format_latest_score(progress: Progress, metric: Metric) -> str:
+def format_latest_score(progress: Progress, metric: Metric, target: float | None = None) -> str:
     """Format the most recent score."""
-    return "-" if progress.score is None else metric.format_value(progress.score, 1)
+    return "-" if progress.score is None else metric.format_score(progress.score, target)
 
 
 def format_traffic(progress: Progress) -> str:
@@ -62,14 +62,16 @@ def format_speed(progress: Progress) -> str:
     return f"{progress.time / progress.machine_seconds:.1f}x"
 
 
-def format_progress(progress: Progress, horizon: float, metric: Metric = ACCURACY, name: str = "") -> str:
+def format_progress(
+    progress: Progress, horizon: float, metric: Metric = ACCURACY, name: str = "", target: float | None = None
+) -> str:
     """Format the progress of a run on one line, under its display `name`."""
     state, detail = _get_status(progress)
     limit = "" if progress.state in FINAL_STATES or metric == STEP_TIME else f" of {horizon:g} s"
     if limit and (progress.fraction is not None or horizon == OPEN_TIME):
         limit = f" ({progress.fraction or 0:.0%})"
     fields = [f"{name or progress.label} seed {progress.seed}: {state}", f"trained for {progress.time:.1f} s{limit}"]
-    fields += [] if progress.score is None else [f"{metric.name} {format_latest_score(progress, metric)}"]
+    fields += [] if progress.score is None else [f"{metric.name} {format_latest_score(progress, metric, target)}"]
     fields.append(f"{progress.machine_seconds:.1f} s wall-clock")
     return ", ".join(fields) + (f"; {_join_lines(detail)}" if detail else "")
 
@@ -101,6 +103,7 @@ class LiveView:
         eta: Function that estimates the remaining wall-clock seconds.
         horizons: Durations by run label, if they differ from `horizon`.
         names: Display names by run label.
+        targets: Target scores by run label.
     """
 
     def __init__(
@@ -115,8 +118,10 @@ class LiveView:
         eta: Callable[[], float | None] = lambda: None,
         horizons: Mapping[str, float] | None = None,
         names: Mapping[str, str] | None = None,
+        targets: Mapping[str, float] | None = None,
     ) -> None:
         self._horizons, self._names = horizons or {}, names or {}
+        self._targets = targets or {}
         self._horizon, self._metric, self._time_heading = horizon, metric, "time" if real_time else "virtual time"
         self._total, self._estimate_remaining = total, eta
         self._console = console or Console()
@@ -162,7 +167,9 @@ class LiveView:
             if self._console.is_terminal:
                 return  # redrawn by Rich's refresh thread
             if previous is None or previous.state != progress.state:
-                line = format_progress(progress, self._get_horizon(progress), self._metric, self._get_name(progress))
+                name = self._get_name(progress)
+                target = self._targets.get(progress.label)
+                line = format_progress(progress, self._get_horizon(progress), self._metric, name, target)
                 if progress.state in FINAL_STATES:
                     self._console.out(line, highlight=False)
                 else:
@@ -190,7 +197,8 @@ class LiveView:
             if detail and status not in ("failed", "stopped"):
                 state.append(f" {_join_lines(detail)}", style="dim")
             elapsed = f"{run.time:.1f} s" if run.state in FINAL_STATES else format_elapsed(run, self._get_horizon(run))
-            values = elapsed, format_latest_score(run, self._metric), f"{run.machine_seconds:.1f} s", format_speed(run)
+            score = format_latest_score(run, self._metric, self._targets.get(run.label))
+            values = elapsed, score, f"{run.machine_seconds:.1f} s", format_speed(run)
             table.add_row(Text(self._get_name(run)), str(run.seed), state, *values)
         return table
 

@@ -102,8 +102,9 @@ def check_sites(comparison: Ranked) -> Iterator[Caveat]:
     steps = steps[(steps["algorithm"] == best.algorithm) & (steps["time"] <= time)]
     if alone.empty or steps.empty:
         return
-    together = metric.format_value(steps.groupby("seed")["score"].last().mean(), 1)
-    items = [f"{metric.format_value(score, 1)} at {site}" for site, score in alone.items()]
+    target = comparison.results.horizon.target
+    together = metric.format_score(steps.groupby("seed")["score"].last().mean(), target)
+    items = [f"{metric.format_score(score, target)} at {site}" for site, score in alone.items()]
     text = f"After {format_time(time)}, the {metric.label} of each site training alone"
     text += f" is {list_names(items, MAX_SITES)}"
     yield Caveat("sites", "note", f"{text}, against {together} together with {name}")

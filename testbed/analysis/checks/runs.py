@@ -176,7 +176,7 @@ def check_saved_models(comparison: Checked) -> Iterator[Caveat]:
         hits = metric.meets_target(scores, run.horizon.target, 0.0)
         if last["node"].nunique() == 1 and hits.any() and not hits.iloc[-1]:
             subject = f"{name_algorithms(comparison, label)} seed {seed}"
-            score = metric.format_value(scores.iloc[-1], 1)
+            score = metric.format_score(scores.iloc[-1], run.horizon.target)
             text = f"The saved model of {subject} scores {score}, as it replaced the version that met the target"
             yield Caveat("saved", "warning", text, (label,), "run another seed, and use its model")
 

@@ -103,7 +103,7 @@ def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
     if 0 < result.num_reached < result.num_seeds:
         note = f"{result.num_reached} of {result.num_seeds} seeds reach it"
     elif not result.num_reached:
-        note = f"ends at {summary.metric.format_value(result.final.value, 1)}" if result.final else "not evaluated"
+        note = f"ends at {summary.format_score(result.final.value)}" if result.final else "not evaluated"
     if summary.ranked[1:] and any(row.algorithm == result.algorithm for row in summary.winners):
         text += f" ({name_verdict(summary)})"
     seeds = list(result.times.values())
@@ -115,9 +115,7 @@ def _describe_score(result: AlgorithmSummary, comparison: Comparison) -> Row:
         return Row(result.algorithm, "diverged" if result.final else "not evaluated")
     steps = comparison.steps
     seeds = steps[steps["algorithm"] == result.algorithm].groupby("seed")["score"].last().tolist()
-    return Row(
-        result.algorithm, comparison.summary.metric.format_value(result.final.value, 1), result.final.value, seeds
-    )
+    return Row(result.algorithm, comparison.summary.format_score(result.final.value), result.final.value, seeds)
 
 
 def _describe_lost_runs(results: Results, label: str) -> str:

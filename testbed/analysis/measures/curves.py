@@ -18,10 +18,7 @@ from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import CONSENSUS, WORKERS
-from testbed.spec.metric import ACCURACY, METRICS, PERSONAL, Metric
-
-SCORE_TOLERANCE = 1e-9
-"""Tolerance for comparing scores: well below one test sample and well above the rounding error of a mean."""
+from testbed.spec.metric import ACCURACY, METRICS, PERSONAL, SCORE_TOLERANCE, Metric
 
 RUN_KEY = ["algorithm", "seed"]
 

@@ -336,6 +336,10 @@ class Summary(RestoresDefaults):
         """Whether a no-communication baseline reached the target in any run."""
         return any(result.is_control and result.num_reached for result in self.algorithms)
 
+    def format_score(self, score: float) -> str:
+        """Format a score so that one that misses the target does not look like it."""
+        return self.metric.format_score(score, self.target)
+
     @property
     def goal(self) -> str:
         """The formatted target, such as "80%" or "loss 0.5"."""

@@ -53,7 +53,7 @@ def build_cost_table(comparison: Comparison) -> Table | None:
 
     def format_finals(label: str) -> Cell | None:
         scores = finals[finals.index.get_level_values("algorithm") == label]
-        return format_span(list(scores), lambda score: summary.metric.format_value(score, 1))
+        return format_span(list(scores), summary.format_score)
 
     columns: list[Column[str]] = [("Algorithm", summary.get_name)]
     for name, (heading, formatter) in quantities.items():

@@ -298,7 +298,7 @@ def _describe_missed_target(summary: Summary) -> str:
     if not scores:
         return f"No algorithm has an evaluated model within {limit}"
     best, score = scores[0]
-    final = summary.metric.format_value(score, 1)
+    final = summary.format_score(score)
     if len(summary.ranked) == 1:
         return f"{best} does not reach {target} within {limit}; it ends at {final}"
     return f"No algorithm reaches {target} within {limit}"
@@ -311,7 +311,7 @@ def _describe_closest(summary: Summary) -> str:
         return ""
     if any(row.stopped_by and row.limit < first.limit for row in others):
         return ""
-    return f"{first.algorithm} comes closest, with {summary.metric.format_value(first.final.value, 1)}."
+    return f"{first.algorithm} comes closest, with {summary.format_score(first.final.value)}."
 
 
 def format_energy_headline(summary: Summary) -> str:

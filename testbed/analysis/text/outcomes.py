@@ -93,20 +93,20 @@ def format_time_range(result: AlgorithmSummary) -> list[str]:
     return notes
 
 
-def format_score(metric: Metric, final: Estimate | None, num_seeds: int) -> str:
+def format_score(metric: Metric, final: Estimate | None, num_seeds: int, target: float | None = None) -> str:
     """Format the mean score and, for multiple seeds, its range: "81.2% (80.9 to 81.6)"."""
     if final is None:
         return MISSING
-    notes = format_score_range(metric, final, num_seeds)
-    return add_remarks(metric.format_value(final.value, 1), notes)
+    notes = format_score_range(metric, final, num_seeds, target)
+    return add_remarks(metric.format_score(final.value, target), notes)
 
 
-def format_score_range(metric: Metric, final: Estimate, num_seeds: int) -> list[str]:
+def format_score_range(metric: Metric, final: Estimate, num_seeds: int, target: float | None = None) -> list[str]:
     """Format the range of a score over seeds; empty for a single seed."""
     if num_seeds < 2:
         return []
-    low = metric.format_value(final.low, 1).rstrip(" %")
-    high = metric.format_value(final.high, 1).rstrip(" %")
+    low = metric.format_score(final.low, target).rstrip(" %")
+    high = metric.format_score(final.high, target).rstrip(" %")
     return [f"{low} to {high}"]
 
 

@@ -45,13 +45,13 @@ def describe_scores(summary: Summary) -> str:
 
 def _explain_own_model(summary: Summary) -> str:
     """Explain the column "Own model", with the first algorithm that has two scores as the example."""
-    text = f'"Own model" is the final {_name_metric(summary)} of the model that you would deploy'
+    text = f'"Own model" is the {_name_metric(summary)} of a node\'s model before a final average'
     for row in summary.algorithms:
         own = row.scores.get(WORKERS)
         if not own or not math.isfinite(own.final):
             continue
         name = summary.get_name(row.algorithm)
-        final = summary.metric.format_value(own.final, 1)
+        final = summary.format_score(own.final)
         if own.has_server:
             return f"{text}: {name}'s server model ends at {final}."
         return f"{text}: {name}'s individual workers end at {final} on average."
@@ -68,7 +68,7 @@ def describe_score_gap(summary: Summary) -> str:
         gap = consensus - workers if metric.higher_is_better else workers - consensus
         is_large = gap >= (MIN_GAP if metric.is_fraction else MIN_RELATIVE_GAP * abs(consensus))
         if is_large and not metric.meets_target(workers, summary.target, 0.0):
-            name, scores = summary.get_name(row.algorithm), [metric.format_value(x, 1) for x in (consensus, workers)]
+            name, scores = summary.get_name(row.algorithm), [summary.format_score(x) for x in (consensus, workers)]
             subject = f"{name} is scored by the average of its workers' models"
             return f"{subject} ({scores[0]}); individually, they score {scores[1]}."
     return ""
@@ -82,7 +82,7 @@ def describe_winner_score(summary: Summary) -> str:
         held = row.scores.get(WORKERS)
         if held and not summary.metric.meets_target(held.final, summary.target, 0.0):
             name = summary.get_name(row.algorithm)
-            final = summary.metric.format_value(held.final, 1)
+            final = summary.format_score(held.final)
             averaged = [summary.get_name(other.algorithm) for other in summary.ranked if other.scores]
             if len(averaged) > 1:
                 subject = f"{list_names(averaged)} are scored by the average of their workers' models"
@@ -132,7 +132,7 @@ def format_score_table(summary: Summary) -> list[list[str]]:
             for score in NAMES:
                 outcome, bound = result.scores[score], summary.get_score_bound(result, score)
                 time = format_time_or_failure(result, outcome.time, bound)
-                rows[-1] += [time, summary.metric.format_value(outcome.final, 1)]
+                rows[-1] += [time, summary.format_score(outcome.final)]
     return rows if len(rows) > 1 else []
 
 

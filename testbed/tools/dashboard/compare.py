@@ -175,12 +175,12 @@ def _format_cells(data: PageData, label: str) -> list[Cell]:
     if summary is None or not matches:
         return [(MISSING, "")] * 4
     result, metric, final = matches[0], summary.metric, matches[0].final
-    score_range = "".join(format_score_range(metric, final, result.num_seeds)) if final else ""
+    score_range = "".join(format_score_range(metric, final, result.num_seeds, summary.target)) if final else ""
     notes = *format_time_range(result), format_short_stalls(result.incidents)
     return [
         (format_outcome(result), "; ".join(filter(None, notes))),
         (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
-        (metric.format_value(final.value, 1) if final else MISSING, score_range),
+        (summary.format_score(final.value) if final else MISSING, score_range),
         (f"{result.num_reached} of {result.num_seeds}", ""),
     ]
 

@@ -54,7 +54,8 @@ def build_run_table(experiments: Sequence[Experiment], root: str, algorithm: str
 
     def format_score(row: _Row) -> Cell | None:
         score = row.outcome.score if row.outcome else row.progress.score if row.progress else None
-        return format_score_cell(row.metric, score) if row.metric else None
+        spec = row.experiment.spec
+        return format_score_cell(METRICS[spec.horizon.metric], score, spec.horizon.target) if spec else None
 
     def format_outcome(row: _Row) -> Cell | None:
         if row.outcome is None:

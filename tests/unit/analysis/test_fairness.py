@@ -76,7 +76,8 @@ def test_outputs_name_the_score_beside_the_held_model(by_score, tmp_path):
     comparison = by_score["average"]
     held = f"{by_score['consensus'].ranking['nbsync'].final.value:.1%}"
     text = describe_scores(comparison.summary)
-    assert text.startswith('Accuracy is measured on the average of the workers\' models. "Own model" is the final')
+    assert text.startswith('Accuracy is measured on the average of the workers\' models. "Own model" is the')
+    assert "a node's model before a final average" in text and "deploy" not in text
     terminal = render_plain(build_answer_table(comparison.summary), width=120)
     table = build_result_table(comparison.summary)
     cells = {row[0].text: row[table.headings.index("Own model")].text for row in table.rows}

@@ -96,3 +96,26 @@ def test_stored_results_of_an_edited_file_say_so(tmp_path: Path) -> None:
     file.write_text(EXPERIMENT.replace("lr: 0.1", "lr: 0.25"))
     results = tb.load_or_run(file, results=tmp_path / "results")
     assert "mine.yaml has changed since it produced these results (workload)" in " ".join(str(results).split())
+
+
+@pytest.mark.parametrize(
+    ("metric", "score", "target", "text"),
+    [
+        ("accuracy", 323 / 359, 0.9, "89.97%"),
+        ("accuracy", 323 / 359, 0.8, "90.0%"),
+        ("accuracy", 0.899996, 0.9, "89.9996%"),
+        ("accuracy", 0.7 + 0.1, 0.8, "80.0%"),
+        ("accuracy", 0.9004, 0.9003, "90.04%"),
+        ("loss", 0.50002, 0.5, "0.50002"),
+        ("loss", math.inf, 0.5, "inf"),
+        ("bleu:max", 29.9991, 30, "29.999"),
+    ],
+)
+def test_rounding_keeps_a_score_on_its_side_of_the_target(metric: str, score: float, target: float, text: str) -> None:
+    assert METRICS[metric].format_score(score, target) == text
+
+
+def test_near_miss_is_not_printed_as_the_target(tmp_path: Path) -> None:
+    FakeRun("a", 1, [(1.0, 0.1), (10.0, 0.7997)]).write(tmp_path)
+    text = str(tb.load(tmp_path / "demo"))
+    assert text.count("79.97%") == 2 and "80.0%" not in text  # the headline and the table

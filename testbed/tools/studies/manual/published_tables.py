@@ -118,7 +118,7 @@ def format_results(publication: Publication) -> str:
         held = ""
         if outcome := result.scores.get(WORKERS):
             time = format_time_or_failure(result, outcome.time, summary.get_score_bound(result, WORKERS))
-            held = f"{time}; ends at {summary.metric.format_value(outcome.final, 1)}"
+            held = f"{time}; ends at {summary.format_score(outcome.final)}"
         utilisation = f"{result.phase_fractions['compute']:.0%}" if result.phase_fractions else ""
         name = summary.display_names.get(result.algorithm, result.algorithm)
         rows.append([name, format_time_to_target(result), held, format_megabytes(result.bytes_to_target), utilisation])

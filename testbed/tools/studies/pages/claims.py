@@ -191,7 +191,7 @@ def render_final_scores(claim: QualityClaim, summary: Summary) -> Iterator[str]:
     rows = []
     for label, published in claim.final.items():
         measured = results[label].final
-        score = format_score(summary.metric, measured, results[label].num_seeds)
+        score = format_score(summary.metric, measured, results[label].num_seeds, summary.target)
         verdict = evaluate_final_score(published, measured)
         rows.append([summary.get_name(label), summary.metric.format_value(published), score, verdict])
     yield format_text_table(["algorithm", f"published {summary.metric.name}", "measured", "verdict"], rows)

@@ -59,7 +59,8 @@ def make_headline(directory: Path, times: dict[str, list[float | None]]) -> str:
         ),
         (
             {"a": [24.0, 24.0], "b": [None, None]},
-            "a reaches 80% first, in 24 s. b does not reach it within 120 s. The lead holds in both seeds, which are too few to be certain.",
+            "a reaches 80% first, in 24 s. b does not reach it within 120 s. "
+            "The lead holds in both seeds, which are too few to be certain.",
         ),
         (
             {"a": [20.0], "b": [60.0]},
