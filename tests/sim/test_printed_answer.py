@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from pathlib import Path
 
 import numpy as np
@@ -37,10 +36,10 @@ def test_grid_prints_its_selection_and_a_wider_list_that_can_be_pasted(tmp_path:
     tune = {"lr": [0.0001, 0.001, 0.01]}
     before, after = run(tmp_path, tune=tune)
     assert "edge" not in before and "Tuning selected {lr: 0.01} for SSGD." in after
-    (options,) = re.findall(r"Warning: .*edge of the search: lr 0.01 \(SSGD\); widen it with (.*)\.\n", after)
-    assert shlex.split(options) == ["--set", "tune.lr=[0.0001, 0.001, 0.01, 0.1, 1]"]
+    (line,) = re.findall(r'Warning: .*edge of the search: lr 0.01 \(SSGD\); .* file, set "(.*)" under tune\.\n', after)
+    assert line == "lr: [0.0001, 0.001, 0.01, 0.1, 1]"
     assert "edge of the search" in str(tb.load(tmp_path / "results/x"))
-    _, after = run(tmp_path, *shlex.split(options), tune=tune)
+    _, after = run(tmp_path, tune=yaml.safe_load(line))
     assert "{lr: 0.01}" not in after and "lr 0.01 (SSGD)" not in after
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,7 +23,7 @@ class Edge:
     key: str
     value: float
     wider: str
-    """The argument of `--set` that widens the search, such as "tune.lr=[0.1, 0.3, 1, 3]"."""
+    """The setting that widens the search, such as "tune.lr=[0.1, 0.3, 1, 3]"."""
 
 
 def read_edges(root: Path, experiment: str) -> list[Edge]:
@@ -45,6 +44,10 @@ def describe_edges(edges: Sequence[Edge], names: Mapping[str, str]) -> Iterator[
         groups.setdefault(f"{edge.key} {edge.value:g}", []).append(names.get(edge.label, edge.label))
     settings = join_names([f"{setting} ({list_names(labels)})" for setting, labels in groups.items()])
     text = f"Tuning found its best values at the edge of the search: {settings}"
-    options = " ".join(f"--set {shlex.quote(wider)}" for wider in dict.fromkeys(edge.wider for edge in edges))
+    edits = []
+    for wider in dict.fromkeys(edge.wider for edge in edges):
+        path, _, values = wider.partition("=")
+        section, _, key = path.rpartition(".")
+        edits.append(f'"{key}: {values}" under {section}')
     subject = tuple(dict.fromkeys(edge.label for edge in edges))
-    yield Caveat("search edge", "warning", text, subject, f"widen it with {options}")
+    yield Caveat("search edge", "warning", text, subject, f"in the experiment file, set {join_names(edits)}")

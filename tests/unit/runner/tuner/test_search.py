@@ -77,7 +77,7 @@ def test_search_selects_the_fastest_trial_stops_slower_ones_and_can_be_extended(
     delays = trials["settings"].map(lambda text: json.loads(text)["delay"])
     assert trials["time"].isna().tolist() == (delays > trials["time_limit"]).tolist() and trials["time"].hasnans
     assert "edge of the search: delay 2 (delayed)" in result.stdout
-    assert "widen it with --set 'tune.space.delayed.delay={min: 0." in result.stdout
+    assert 'set "delay: {min: 0.' in result.stdout and '}" under tune.space.delayed' in result.stdout
 
 
 LUCKY = ALGORITHM.replace(
