@@ -368,7 +368,7 @@ class Results(Plots):
             The results at that target.
 
         Raises:
-            UserError: If the target is invalid, or harder than one at which the runs stopped.
+            UserError: If the target is invalid, or `until_target` stopped a run before it met this one.
         """
         try:
             option = format_target_option(target)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 import numpy as np
 import pandas as pd
@@ -83,19 +84,37 @@ def _score_run(run: pd.DataFrame, score: str = CONSENSUS) -> pd.DataFrame:
     return pd.DataFrame({"time": by_node.index.to_numpy(), "score": by_node.mean(axis=1).to_numpy()})
 
 
-def reject_harder_targets(results: Results, targets: Sequence[float]) -> None:
-    """Check that the runs did not stop before they could reach any of `targets`.
+def reject_harder_targets(results: Results, targets: Sequence[float], metric: str = "") -> None:
+    """Check that no run stopped at its own target before it met all `targets`, which may be of another `metric`.
 
     Raises:
-        ValueError: If a run stopped at an easier target.
+        ValueError: If a run did.
     """
-    for run in results.specs.values():
-        metric, original = METRICS[run.horizon.metric], run.horizon.target
-        for target in targets:
-            if run.stops_at_target and target != original and metric.meets_target(target, original, 0.0):
-                easier, harder = metric.format_target(original), metric.format_target(target)
-                cause = f"runs stopped at {easier}, before {harder}"
-                raise ValueError(f"{results.experiment}: {cause}; rerun without until_target")
+    if not targets or not any(run.stops_at_target for run in results.specs.values()):
+        return
+    horizon = results.horizon
+    metric = metric or horizon.metric
+    complete = {key for key, end in results.ends.items() if end >= horizon.time}
+    stopped = _find_reached(results) - complete
+    for target in targets:
+        if early := stopped - _find_reached(replace_target(results, metric, target)):
+            cause = f"runs stopped at {METRICS[horizon.metric].format_target(horizon.target)}"
+            cause += f", {len(early)} of them before {METRICS[metric].format_target(target)}"
+            raise ValueError(f"{results.experiment}: {cause}; rerun without until_target")
+
+
+def replace_target(results: Results, metric: str, target: float) -> Results:
+    """Return a copy of `results` with another target. `retarget` also checks that the runs can answer it."""
+    specs = {key: replace(run, horizon=run.horizon.retarget(metric, target)) for key, run in results.specs.items()}
+    return replace(results, specs=specs)
+
+
+def _find_reached(results: Results) -> set[tuple[str, int]]:
+    """Return the algorithm and seed of each run that met the target."""
+    horizon = results.horizon
+    steps = compute_target_scores(results)
+    times = compute_time_to_target(steps, horizon.target, horizon.time, METRICS[horizon.metric], horizon.sustain)
+    return {(label, seed) for label, seed, _, reached in times.itertuples(index=False, name=None) if reached}
 
 
 def compute_time_to_target(

@@ -58,7 +58,7 @@ def milestones(results: Results, targets: Sequence[float] = (), steps: pd.DataFr
             (joules) and `cost`. All quantities except `epoch` are infinite if the run missed the target.
 
     Raises:
-        ValueError: If the runs stopped at an easier target than one in `targets`.
+        ValueError: If a run stopped at its own target before it met one in `targets`.
     """
     columns = [*RUN_KEY, "target", *list_quantities(results)]
     if not results.specs:

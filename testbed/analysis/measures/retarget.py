@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import numpy as np
 import pandas as pd
 
-from testbed.analysis.measures.curves import RUN_KEY, compute_scores, compute_time_to_target, reject_harder_targets
+from testbed.analysis.measures.curves import (
+    RUN_KEY,
+    compute_scores,
+    compute_time_to_target,
+    reject_harder_targets,
+    replace_target,
+)
 from testbed.record.results import Results
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import WORKERS, Horizon
@@ -22,7 +26,7 @@ def retarget(results: Results, metric: str, target: float) -> Results:
     """Return a copy of `results` with a different metric and target.
 
     Raises:
-        ValueError: If the runs did not record `metric`, or may have stopped before reaching `target`.
+        ValueError: If the runs did not record `metric`, or one stopped before it met `target`.
     """
     requested = METRICS[metric]
     if any(run.is_timed for run in results.specs.values()):
@@ -33,14 +37,8 @@ def retarget(results: Results, metric: str, target: float) -> Results:
         raise ValueError(f"{results.experiment}: runs did not record {requested.label}; {action}")
     if len(results.metrics) and requested.extract(results.metrics).isna().all():
         raise ValueError(f"{results.experiment}: runs did not record {requested.label}")
-    for run in results.specs.values():
-        original = METRICS[run.horizon.metric]
-        if run.stops_at_target and original != requested:
-            cause = f"{results.experiment}: runs stopped at {original.format_target(run.horizon.target)}"
-            raise ValueError(f"{cause}, possibly before {requested.format_target(target)}; rerun without until_target")
-    reject_harder_targets(results, [target])
-    specs = {key: replace(run, horizon=run.horizon.retarget(metric, target)) for key, run in results.specs.items()}
-    return replace(results, specs=specs)
+    reject_harder_targets(results, [target], metric)
+    return replace_target(results, metric, target)
 
 
 def find_subsampled(results: Results) -> list[str]:

@@ -89,6 +89,8 @@ def test_rejects_harder_target_after_early_stop() -> None:
     metrics = [(10.0, "ps", 1, 320, 0.9, 0.7), (20.0, "ps", 2, 640, 0.5, 0.8)]
     results = make_run_results(early, metrics=metrics)
     assert summarise(retarget(results, "accuracy", 0.7)).algorithms[0].time.value == 10
-    for metric, target in (("accuracy", 0.9), ("loss", 0.6)):
+    assert summarise(retarget(results, "loss", 0.6)).algorithms[0].time.value == 20
+    assert summarise(retarget(retarget(results, "accuracy", 0.7), "accuracy", 0.8)).algorithms[0].time.value == 20
+    for metric, target in (("accuracy", 0.9), ("loss", 0.4)):
         with pytest.raises(ValueError, match="runs stopped at 80%"):
             retarget(results, metric, target)
