@@ -45,7 +45,7 @@ from testbed.analysis.measures.inference.sequential import SequentialTest
 from testbed.analysis.measures.inference.significance import TIME_DECIMALS, compute_speedup
 from testbed.analysis.measures.inference.speedup import find_slowest
 from testbed.analysis.measures.milestones import ENERGY, EPOCH_TIME, list_quantities, milestones
-from testbed.analysis.measures.network_bytes import get_network_messages
+from testbed.analysis.measures.network_bytes import get_network_messages, select_inter_site
 from testbed.analysis.measures.program_usage import describe_usage, get_active_ends, list_silent_programs
 from testbed.analysis.measures.replicas import ScoreOutcome, compare_scores, summarise_replicas
 from testbed.analysis.measures.retarget import retarget
@@ -535,6 +535,7 @@ class Comparison:
             row = replace(
                 row,
                 total_bytes=total_bytes,
+                bytes_between_sites=guard.call("the traffic between sites", self._count_between_sites, row, sent),
                 replicas=replicas,
                 phase_fractions=phases,
                 energy=guard.call("the energy", self._summarise_energy, label),
@@ -546,6 +547,16 @@ class Comparison:
             )
             rows.append(row)
         return tuple(rows)
+
+    def _count_between_sites(self, row: AlgorithmSummary, sent: pd.DataFrame) -> float | None:
+        """Return the median bytes that cross sites until the target, given the messages between hosts."""
+        if row.bytes_to_target is None:
+            return None
+        messages = select_inter_site(_select(sent, row.algorithm), self.results.specs_by_label[row.algorithm].network)
+        until_target = messages[messages["sent"] <= messages["seed"].map(row.times)]
+        totals = until_target.groupby("seed")["bytes"].sum()
+        by_seed = [totals.get(seed, 0.0) if math.isfinite(time) else math.inf for seed, time in row.times.items()]
+        return stats.sample_median(by_seed)
 
     def _get_target_costs(self, label: str) -> TargetCosts:
         return TargetCosts(self.ranking[label], self.costs[label], self._by_seed[label])

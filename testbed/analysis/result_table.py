@@ -277,6 +277,10 @@ def _format_traffic(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
     return f"{format_number(size / unit_size)} {unit}"
 
 
+def _format_site_traffic(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    return format_cell(row.result.bytes_between_sites, format_traffic)
+
+
 def _format_energy(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
     if layout.view is View.PAPER:
         return _format_cost("energy", row, layout)
@@ -346,6 +350,7 @@ RESULT_COLUMNS = [
     ResultColumn(
         _format_traffic, brief="Traffic", full="Traffic", paper=HEADINGS["bytes"] + "{suffix}", narrow="Traffic\n(MB)"
     ),
+    ResultColumn(_format_site_traffic, full="Traffic between sites"),
     ResultColumn(partial(_format_cost, "rounds"), paper="rounds{suffix}", narrow=""),
     ResultColumn(partial(_format_cost, "samples"), paper="samples{suffix}", narrow=""),
     ResultColumn(partial(_format_cost, "epoch"), paper=HEADINGS["epoch"] + " (s)", narrow=""),

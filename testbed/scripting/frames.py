@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pandas as pd
 
 from testbed.analysis.measures.inference.significance import compute_speedup, compute_speedup_interval
+from testbed.analysis.measures.network_bytes import get_network_messages, get_sites
 
 if TYPE_CHECKING:
     from testbed.analysis.comparison import Comparison
@@ -34,3 +35,17 @@ def build_lead_frame(comparison: Comparison) -> pd.DataFrame:
         is_bound = bool(speedup and speedup.bound)
         rows.append((first.algorithm, other.algorithm, factor, low, high, is_bound, summary.get_verdict(other).value))
     return pd.DataFrame(rows, columns=["algorithm", "baseline", "speedup", "low", "high", "is_bound", "verdict"])
+
+
+def build_score_frame(comparison: Comparison) -> pd.DataFrame:
+    """Return the curve by which each run is ranked."""
+    return comparison.steps.assign(metric=comparison.summary.metric.name)
+
+
+def build_traffic_frame(comparison: Comparison) -> pd.DataFrame:
+    """Return the messages that count as traffic, with the sites of their ends."""
+    messages = get_network_messages(comparison.results)
+    network = next(iter(comparison.results.specs.values())).network
+    return messages.assign(
+        source_site=get_sites(messages["source"], network), target_site=get_sites(messages["target"], network)
+    )

@@ -32,7 +32,7 @@ from testbed.record.results import Results as Records
 from testbed.record.saved_model import list_saved_models
 from testbed.runner.reporting.comparison import find_label, retarget_comparison, split_configurations
 from testbed.runner.reporting.stored_runs import LoadedRuns
-from testbed.scripting.frames import build_lead_frame, build_time_frame
+from testbed.scripting.frames import build_lead_frame, build_score_frame, build_time_frame, build_traffic_frame
 from testbed.scripting.plots import Plots
 from testbed.scripting.what_if import WhatIf, what_if
 from testbed.spec.metric import METRICS
@@ -187,18 +187,35 @@ class Results(Plots):
 
     @cached_property
     def metrics(self) -> pd.DataFrame:
-        """Model evaluations: time in virtual seconds, node, version, samples, loss, accuracy and additional metrics."""
+        """Model evaluations: time in virtual seconds, node, version, samples, loss, accuracy and additional metrics.
+
+        A run can have rows for several nodes. To compare algorithms, use `scores`.
+        """
         return self._get_table("metrics")
 
     @cached_property
     def summary(self) -> pd.DataFrame:
         """One row per algorithm: time to target with its interval, number of runs that reached it, and final score.
 
-        Includes the median `bytes_to_target`, and the energy to target if the experiment specifies power parameters.
+        Includes the median traffic up to the target: `bytes_to_target` between all hosts, and `bytes_between_sites`.
+        It has the energy to target if the experiment specifies power parameters.
         """
         sweep = self._comparison.sweep
-        traffic = [row.bytes_to_target for _, summary in sweep.configs for row in summary.algorithms]
-        return sweep.to_frame().assign(bytes_to_target=pd.Series(traffic, dtype=float))
+        rows = [row for _, summary in sweep.configs for row in summary.algorithms]
+        return sweep.to_frame().assign(
+            bytes_to_target=pd.Series([row.bytes_to_target for row in rows], dtype=float),
+            bytes_between_sites=pd.Series([row.bytes_between_sites for row in rows], dtype=float),
+        )
+
+    @cached_property
+    def scores(self) -> pd.DataFrame:
+        """The curve by which each run is ranked, in order of time: time, score, is_control and the score's metric."""
+        return self._concat_compared(build_score_frame)
+
+    @cached_property
+    def traffic(self) -> pd.DataFrame:
+        """The `messages` between different hosts, at full size, with their source_site and target_site."""
+        return self._concat_compared(build_traffic_frame)
 
     @cached_property
     def curves(self) -> pd.DataFrame:

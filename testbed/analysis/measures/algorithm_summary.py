@@ -107,6 +107,8 @@ class AlgorithmSummary(RestoresDefaults):
     """The key, such as `horizon.rounds`, that ended a run before it met the target; otherwise empty."""
     identical_to: str = field(default="", metadata={"omit_default": True})
     """Label of the first better-ranked algorithm that has the same evaluations in every seed; otherwise empty."""
+    bytes_between_sites: float | None = field(default=None, metadata={"omit_default": True})
+    """As `bytes_to_target`, but without the messages that stay within a site."""
 
     def is_stopped_before(self, time: float) -> bool:
         """Return whether its median time exceeds `time`, but might not if a limit had not stopped its runs."""

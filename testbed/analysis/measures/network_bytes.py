@@ -25,8 +25,12 @@ def select_inter_host(messages: pd.DataFrame, scale: float) -> pd.DataFrame:
 
 def select_inter_site(messages: pd.DataFrame, network: Network) -> pd.DataFrame:
     """Return the messages whose sender and receiver are at different sites."""
-    sites = {host: site.name for site in network.sites for host in site.hosts}
-    return messages[get_hosts(messages["source"]).map(sites) != get_hosts(messages["target"]).map(sites)]
+    return messages[get_sites(messages["source"], network) != get_sites(messages["target"], network)]
+
+
+def get_sites(nodes: pd.Series[str], network: Network) -> pd.Series[str]:
+    """Return the site of each node."""
+    return get_hosts(nodes).map({host: site.name for site in network.sites for host in site.hosts})
 
 
 def get_hosts(nodes: pd.Series[str]) -> pd.Series[str]:

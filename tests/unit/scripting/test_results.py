@@ -9,7 +9,10 @@ import pandas as pd
 import pytest
 
 import testbed as tb
+from testbed.analysis.comparison import summarise
 from testbed.analysis.measures.retarget import suggest_easier_target
+from testbed.analysis.report.tables import build_result_table
+from testbed.network.model import Channel, Link, Network, Site
 from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS
 from tests.support.cli import call_without_report
@@ -119,3 +122,48 @@ def test_near_miss_is_not_printed_as_the_target(tmp_path: Path) -> None:
     FakeRun("a", 1, [(1.0, 0.1), (10.0, 0.7997)]).write(tmp_path)
     text = str(tb.load(tmp_path / "demo"))
     assert text.count("79.97%") == 2 and "80.0%" not in text  # the headline and the table
+
+
+class RunWithReplicas(FakeRun):
+    """The curve is that of the averaged model, and a worker's own model scores half as much."""
+
+    def build_rows(self):
+        rows = super().build_rows()
+        mean = [row | {"node": "(mean)", "distance": 1.0} for row in rows["metrics"]]
+        own = [row | {"node": "w0", "accuracy": row["accuracy"] / 2} for row in mean]
+        return rows | {"metrics": mean + own}
+
+
+def test_scores_have_only_the_ranked_model_of_each_run(tmp_path: Path) -> None:
+    for workers in (2, 4):
+        RunWithReplicas("a", 1, [(5.0, 0.7), (10.0 * workers, 0.9)], experiment=f"workers={workers}").write(tmp_path)
+        FakeRun("b", 1, [(5.0, 0.6)], experiment=f"workers={workers}").write(tmp_path)
+    results = tb.load(tmp_path)
+    by_run = results.scores.query("time <= 30").groupby(["workers", "algorithm", "seed"])["score"].last()
+    assert by_run.tolist() == [0.9, 0.6, 0.7, 0.6]
+    losses = results.with_target("loss 0.5").scores
+    assert set(losses["metric"]) == {"loss"} and set(losses["score"]) == {1.0}
+
+
+class RunOnTwoSites(FakeRun):
+    """Each message is sent three times: within the server's host, within its site, and from another site."""
+
+    def build_rows(self):
+        rows = super().build_rows()
+        messages = [row | {"source": node} for row in rows["messages"] for node in ("monitor@ps", "w0", "relay@w1")]
+        return rows | {"messages": messages}
+
+
+def test_traffic_between_sites_omits_the_lan_and_ends_at_the_target(tmp_path: Path) -> None:
+    sites = Site("near", ("ps", "w0")), Site("far", ("w1",))
+    channel = Channel(1e6, 0.01)
+    network = Network("pair", sites, (Link("near", "far", channel, channel),), ("w0", "w1"), "ps")
+    for seed, size, accuracy in ((1, 2_000_000, 0.9), (2, 3_000_000, 0.9), (3, 1_000_000, 0.5)):
+        RunOnTwoSites("a", seed, [(10.0, accuracy)], [(2.0, size), (30.0, 500)]).write(tmp_path, network)
+    results = tb.load(tmp_path / "demo")
+    (row,) = results.summary.itertuples()
+    assert (row.bytes_to_target, row.bytes_between_sites) == (6e6, 3e6)  # the seed that misses counts as the largest
+    by_pair = results.traffic.query("seed == 1").groupby(["source_site", "target_site"])["bytes"].sum()
+    assert by_pair.to_dict() == {("far", "near"): 2_000_500, ("near", "near"): 2_000_500}
+    table = build_result_table(summarise(results.records))
+    assert table.rows[0][table.headings.index("Traffic between sites")].text == "3 MB"
