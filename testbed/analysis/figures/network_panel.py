@@ -26,6 +26,10 @@ FONT_SIZE = 9.0
 """Font size of the labels in points."""
 MAX_NAMED_SITES = 16
 """Maximum number of sites that are all named."""
+MAX_TIMED_SITES = 9
+"""Maximum number of sites that have room for step times. More sites show their slowdowns."""
+MAX_EQUAL_RTTS = 6
+"""Maximum number of links that repeat an RTT which all have."""
 MAX_NAME_WIDTH = 64.0
 """Width in points at which a site's name is elided."""
 LINK_COLOUR, SITE_COLOUR = "#AEB7C2", "#2C3E50"
@@ -39,6 +43,8 @@ class _Speeds:
     slowdowns: dict[str, float]
     step: float
     """Seconds at slowdown 1; 0 if that is not known in advance."""
+    shows_times: bool
+    """Whether labels have step times, rather than slowdowns."""
 
     @classmethod
     def compare(cls, network: Network, compute: Compute | None) -> _Speeds | None:
@@ -46,26 +52,39 @@ class _Speeds:
         if compute is None or len(set(compute.slowdown)) < 2:
             return None
         slowdowns = dict.fromkeys(network.workers, 1.0) | dict(zip(network.workers, compute.slowdown, strict=False))
-        return cls(slowdowns, compute.step)
+        return cls(slowdowns, compute.step, bool(compute.step) and len(network.sites) <= MAX_TIMED_SITES)
 
     def format(self, hosts: Iterable[str]) -> str:
         """Format the range of the step times of the workers among `hosts`."""
         factors = [self.slowdowns[host] for host in hosts if host in self.slowdowns]
-        if not self.step:
+        if not self.shows_times:
             return f"{format_range(factors)}x"
-        return format_step_times(self.step * factor for factor in factors)
+        return f"{format_step_times(self.step * factor for factor in factors)}/step"
 
-    def describe(self, is_labelled: bool) -> str:
-        """Return the line below the map, which also explains the sites' labels if they have any."""
-        quantity = "step times" if self.step else "slowdowns"
-        subject = "sites show" if is_labelled else "workers have"
-        return f"{subject} {quantity} of {self.format(self.slowdowns)}"
+    def describe(self) -> str:
+        """Return the line below the map that explains the slowdowns."""
+        text = f"slowdowns of {self.format(self.slowdowns)}"
+        if self.step:
+            return f"{text}; 1x is {format_step_times([self.step])}/step"
+        return f"workers have {text}"
+
+
+@dataclass(frozen=True)
+class _Arrangement:
+    """The places of a map's sites, links and labels, in points."""
+
+    points: Points
+    paths: dict[Link, layout.Array]
+    labels: list[layout.LinkLabel]
+    has_boxes: bool
+    has_rtts: bool
+    is_legible: bool
 
 
 def draw_network(
     axes: Axes, network: Network, culprit: str = "", note: str = "", compute: Compute | None = None
 ) -> str:
-    """Draw a network on axes of a fixed size, and return the unit of the bandwidth labels.
+    """Draw a network on axes of a fixed size, and return what the links' labels show, such as "Mbit/s, RTT".
 
     Args:
         axes: Axes to draw on. Their data coordinates become points.
@@ -79,8 +98,8 @@ def draw_network(
     if ranges.rtt:
         lines.append(f"RTT{ranges.destination} {ranges.rtt}")
     speeds = _Speeds.compare(network, compute)
-    if speeds:
-        lines.append(speeds.describe(is_labelled=len(network.sites) <= MAX_NAMED_SITES))
+    if speeds and not speeds.shows_times:
+        lines.append(speeds.describe())
     idle = {frozenset((link.a, link.b)) for link in find_idle_links(network)}
     if not network.links or any(link.is_unshaped for link in network.links):
         network = layout.expand_lans(network) if not network.links or len(network.hosts) <= MAX_NAMED_SITES else network
@@ -100,7 +119,7 @@ def draw_network(
     if len(shown.links) < len(network.links):
         lines.append(f"{len(shown.links)} of {len(network.links):,} links shown")
     if any(link.forward.rate != link.backward.rate for link in shown.links):
-        lines.append("each number: from the nearer site")
+        lines.append("each bandwidth: from the nearer site")
     if any(map(is_idle, shown.links)):
         lines.append("dashed: no route uses the link")
     lines += [note] if note else []
@@ -109,33 +128,67 @@ def draw_network(
     is_small, workers = len(shown.sites) <= MAX_NAMED_SITES, set(network.workers)
     named = [site for site in shown.sites if is_small or site.name in marked]
     names = {site.name: _name_site(site, workers, network.server, ends, speeds) for site in named}
-    positions = layout.compute_layout(shown)
+    positions = layout.lengthen_links(layout.compute_layout(shown))
     sizes = np.array([_measure_box(names.get(name, "")) for name in positions])
-    points = layout.fit_layout(positions, *((width, min(height, 1.15 * width)) - 2 * sizes.max(axis=0)))
-    has_boxes = is_small and _have_room(layout.box_points(points, sizes))
-    radii: layout.Array | float = sizes if has_boxes else 3.5 if is_small else 2.0
-    if not has_boxes:
+    radius = 3.5 if is_small else 2.0
+
+    def arrange(has_boxes: bool, has_rtts: bool) -> _Arrangement:
+        radii: layout.Array | float = sizes if has_boxes else radius
+        if has_boxes:
+            points = layout.fit_layout(positions, *((width, min(height, 1.15 * width)) - 2 * sizes.max(axis=0)))
+        else:
+            points = layout.fit_layout(positions, *[width - (60 if is_small else 16)] * 2)
+        boxes = layout.box_points(points, radii)
+        routes = layout.route_links(shown.links, points, radii, 9 if has_boxes else 3)
+        paths = dict(zip(shown.links, routes, strict=True))
+        labels = layout.label_links(paths, get_priority, boxes, FONT_SIZE, with_rtt=has_rtts)
+        labels = [label for label in labels if not is_idle(label.link)]
+        is_crowded = (has_boxes and not _have_room(boxes)) or (has_rtts and not _are_legible(labels, boxes))
+        return _Arrangement(points, paths, labels, has_boxes, has_rtts, is_legible=not is_crowded)
+
+    rtts = [link.rtt for link in shown.links if not is_idle(link)]
+    options = (arrange(*option) for option in _list_options(shown, rtts))
+    chosen = next(option for option in options if option.is_legible)
+    points = chosen.points
+    paths = chosen.paths
+    if not chosen.has_boxes:
         for site in named:
             if site.name not in blamed:
                 names[site.name] = names[site.name].partition("\n")[0]
                 if speeds and not workers.isdisjoint(site.hosts):
                     names[site.name] = f"{_name_briefly(site)}\n{speeds.format(site.hosts)}"
-        points = layout.fit_layout(positions, *[width - (60 if is_small else 16)] * 2)
-    paths = dict(zip(shown.links, layout.route_links(shown.links, points, radii, 9 if has_boxes else 3), strict=True))
-    labels = layout.label_links(paths, get_priority, layout.box_points(points, radii), FONT_SIZE)
-    labels = [label for label in labels if not is_idle(label.link)]
     routed = {link: path for link, path in paths.items() if not is_idle(link)}
-    _draw_links(axes, routed, ends, {label.link for label in labels})
+    _draw_links(axes, routed, ends, {label.link for label in chosen.labels})
     draw_idle_links(axes, [path for link, path in paths.items() if is_idle(link)])
-    _draw_link_labels(axes, labels, ends)
+    _draw_link_labels(axes, chosen.labels, ends)
     colours = {site.name: RED if site.name in blamed else SITE_COLOUR if site.hosts else GREY for site in shown.sites}
-    if has_boxes:
+    if chosen.has_boxes:
         _draw_boxes(axes, points, names, colours)
     else:
         x, y = np.transpose([points[name] for name in colours])
-        axes.scatter(x, y, s=(2 * radii) ** 2, c=[*colours.values()], zorder=3, linewidth=0)
+        axes.scatter(x, y, s=(2 * radius) ** 2, c=[*colours.values()], zorder=3, linewidth=0)
         place_labels(axes, names, points, [path for link, path in paths.items() if is_small or get_priority(link) < 0])
-    return layout.choose_link_unit(shown.links)[1]
+    _, unit = layout.choose_link_unit(shown.links)
+    return ", ".join(filter(None, [unit, "RTT" if chosen.has_rtts else ""]))
+
+
+def _list_options(network: Network, rtts: Sequence[float]) -> list[tuple[bool, bool]]:
+    """Return the choices of whether sites are boxes and whether links show their `rtts`, best first."""
+    if len(network.sites) > MAX_NAMED_SITES:
+        return [(False, False)]
+    without_rtts = [(True, False), (False, False)]
+    is_repetitive = len(set(rtts)) == 1 and len(rtts) > MAX_EQUAL_RTTS
+    if len(network.links) > layout.MAX_LINK_LABELS or is_repetitive or not any(rtts):
+        return without_rtts
+    if len(set(rtts)) == 1:  # the line below the map has it too, so the boxes matter more
+        return [(True, True), (True, False), (False, True), (False, False)]
+    return [(True, True), (False, True), *without_rtts]
+
+
+def _are_legible(labels: Sequence[layout.LinkLabel], boxes: layout.Array) -> bool:
+    """Return whether the labels cover neither each other nor the sites' `boxes`."""
+    own = [(label.x, label.y, *_measure_box(label.text, padding=-0.5)) for label in labels]
+    return _have_room(np.vstack([boxes, *own]), gap=0)
 
 
 def _draw_description(axes: Axes, lines: Sequence[str]) -> tuple[float, float]:
@@ -171,27 +224,29 @@ def _name_site(site: Site, workers: set[str], server: str | None, blamed: set[st
         content = f"{min(culprits)} + {len(hosts) - 1:,} more"
     role = "server" if server in site.hosts and server not in workers else ""
     lines = ["" if site.name in site.hosts else site.name, role, content]
-    if speeds and 0 < len(hosts) <= 2:
-        lines[-1:] = [f"{host}: {speeds.format([host])}" for host in hosts]
+    lines = [elide(line, FONT_SIZE, MAX_NAME_WIDTH) for line in lines]
+    if speeds and len(hosts) == 2 and speeds.format(hosts[:1]) != speeds.format(hosts[1:]):
+        lines[-1:] = [f"{elide(host, FONT_SIZE, MAX_NAME_WIDTH)}: {speeds.format([host])}" for host in hosts]
     elif speeds and hosts:
         lines.append(speeds.format(hosts))
-    return "\n".join(elide(line, FONT_SIZE, MAX_NAME_WIDTH) for line in lines if line) or sanitise_text(site.name)
+    return "\n".join(filter(None, lines)) or sanitise_text(site.name)
 
 
 def _name_briefly(site: Site) -> str:
     return elide(site.name, FONT_SIZE, MAX_NAME_WIDTH)
 
 
-def _measure_box(text: str) -> tuple[float, float]:
-    """Return half the width and half the height of a site's box in points."""
+def _measure_box(text: str, padding: float = 3) -> tuple[float, float]:
+    """Return half the width and half the height of a text's box in points."""
     lines = text.splitlines()
-    return max((measure_text(line, FONT_SIZE) for line in lines), default=0) / 2 + 3, 0.6 * FONT_SIZE * len(lines) + 3
+    width = max((measure_text(line, FONT_SIZE) for line in lines), default=0)
+    return width / 2 + padding, 0.6 * FONT_SIZE * len(lines) + padding
 
 
-def _have_room(boxes: layout.Array) -> bool:
-    """Return whether all boxes are far enough apart for the links between them to be seen."""
+def _have_room(boxes: layout.Array, gap: float = 12) -> bool:
+    """Return whether all boxes are `gap` points apart, by default enough to see the links between them."""
     gaps = (abs(boxes[:, None, :2] - boxes[:, :2]) - boxes[:, None, 2:] - boxes[:, 2:]).max(axis=2)
-    return bool((gaps[~np.eye(len(boxes), dtype=bool)] > 12).all())
+    return bool((gaps[~np.eye(len(boxes), dtype=bool)] > gap).all())
 
 
 def _draw_links(axes: Axes, paths: dict[Link, layout.Array], culprit: set[str], labelled: set[Link]) -> None:

@@ -36,7 +36,7 @@ _BENDS = np.array([0.0, *(side * bend for bend in np.geomspace(0.01, 0.35, 24) f
 
 
 class LinkLabel(NamedTuple):
-    """A bandwidth label, centred on a link."""
+    """A bandwidth or an RTT, centred on a link."""
 
     link: Link
     text: str
@@ -65,6 +65,17 @@ def compute_layout(network: Network) -> Points:
     coords -= coords.mean(axis=0)
     coords = coords @ np.linalg.svd(coords, full_matrices=False)[2].T  # the longest extent is horizontal
     return {site: (float(x), float(y)) for site, (x, y) in zip(positions, coords, strict=True)}
+
+
+def lengthen_links(points: Points) -> Points:
+    """Make room for labels: a row of sites becomes a zigzag, and a hub and its three sites take the corners."""
+    width, height = np.ptp(list(points.values()), axis=0)
+    if height <= 0.2 * width:
+        order = sorted(points, key=points.__getitem__)
+        return {site: (x, -width * (order.index(site) % 2)) for site, (x, _) in points.items()}
+    if len(points) == 4 and (0.0, 0.0) in points.values():
+        return dict(zip(points, [(1.0, 1.0), (1.0, -1.0), (-1.0, -1.0), (-1.0, 1.0)], strict=True))
+    return points
 
 
 def fit_layout(points: Points, width: float, height: float) -> Points:
@@ -167,7 +178,7 @@ def choose_link_unit(links: Sequence[Link], scale: float = 1.0) -> tuple[float, 
 
 def label_links(
     paths: Mapping[Link, Array], priority: Callable[[Link], float], boxes: Array, font_size: float,
-    format_rate: Callable[[float], str] | None = None,
+    format_rate: Callable[[float], str] | None = None, with_rtt: bool = False,
 ) -> list[LinkLabel]:  # fmt: skip
     """Place bandwidth labels where they avoid each other, sites and other links. An asymmetric link has one per half.
 
@@ -177,9 +188,16 @@ def label_links(
         boxes: Areas to avoid, as rows of x, y, half the width and half the height.
         font_size: Height of a label.
         format_rate: Formats a rate in bit/s. Defaults to a bare number in the unit of `choose_link_unit`.
+        with_rtt: Whether to add the RTT, below the bandwidth or between the two of an asymmetric link.
     """
     links, labels = sorted(paths, key=priority), []
     unit = choose_link_unit(links)[0]
+
+    def format_bandwidth(rate: float | None) -> str:
+        if rate is None:
+            return ""
+        return format_rate(rate) if format_rate else format_range([rate / unit])
+
     for link in links if len(links) <= MAX_LINK_LABELS else links[:NUM_SELECTED_LABELS]:
         others = [
             (path[:-1] + step * np.diff(path, axis=0))
@@ -187,16 +205,20 @@ def label_links(
             if key is not link
             for step in (0, 0.5)
         ]
-        crossings, (forward, backward) = (
-            np.vstack(others or [np.empty((0, 2))]),
-            (link.forward.rate, link.backward.rate),
-        )
-        halves = [(forward, 12, 8)] if forward == backward else [(forward, 8, 3), (backward, 16, 3)]
-        for rate, best, spread in halves:
-            if rate is None:
+        crossings = np.vstack(others or [np.empty((0, 2))])
+        forward = format_bandwidth(link.forward.rate)
+        backward = format_bandwidth(link.backward.rate)
+        rtt = f"{format_range([1e3 * link.rtt])} ms" if with_rtt and link.rtt else ""
+        # Each text has a preferred point of the path, from which it may move by some points.
+        parts = [(rtt, 12, 2), (forward, 8, 3), (backward, 16, 3)]
+        if link.forward.rate == link.backward.rate:
+            parts = [(f"{forward}\n{rtt}".strip(), 12, 8)]
+        for text, best, spread in parts:
+            if not text:
                 continue
-            text = format_rate(rate) if format_rate else format_range([rate / unit])
-            size, offsets = font_size * np.array([0.33 * len(text) + 0.1, 0.6]), np.arange(-spread, spread + 1)
+            lines = text.splitlines()
+            size = font_size * np.array([0.33 * max(map(len, lines)) + 0.1, 0.6 * len(lines)])
+            offsets = np.arange(-spread, spread + 1)
             places = paths[link][best + offsets]
             covered = (size + boxes[:, 2:] - abs(places[:, None] - boxes[:, :2])).clip(min=0).prod(axis=2).sum(axis=1)
             gaps = np.linalg.norm(places[:, None] - crossings, axis=2).min(axis=1, initial=np.inf)

@@ -19,7 +19,7 @@ from testbed.analysis.figures.paper.breakdown import plot_breakdown
 from testbed.analysis.figures.timeline import timeline
 from testbed.analysis.report.heatmaps import plot_link_utilisation
 from testbed.analysis.report.network_map import build_network_map
-from testbed.network.model import Channel, Link, Network
+from testbed.network.model import Channel, Link, Network, Site
 from testbed.paths import NETWORKS
 from testbed.record import load_results
 from testbed.spec.network.topology import load_topology
@@ -87,7 +87,7 @@ def draw_panel(network: Network, compute: Compute) -> tuple[list[str], list[int]
 def test_panel_shows_step_times_if_they_differ() -> None:
     network = load_topology(NETWORKS / "aws4.yaml").network
     lines, dashed = draw_panel(network, Compute(0.3, (1, 2, 3, 1, 1, 3, 2, 1)))
-    assert {"w1: 300 ms", "w2: 600 ms", "w6: 900 ms", "sites show step times of 300\N{EN DASH}900 ms"} <= set(lines)
+    assert {"w1: 300 ms/step", "w2: 600 ms/step", "w6: 900 ms/step"} <= set(lines)
     assert not dashed
     assert not any("step" in line for line in draw_panel(network, Compute(0.3, (2,) * 8))[0])
 
@@ -99,3 +99,16 @@ def test_maps_mark_idle_links() -> None:
     assert "5.25" in lines and "3.81" not in lines
     chart = build_network_map(network, [pd.DataFrame()])
     assert chart is not None and [text for *_, text in chart.bandwidths].count("unused") == 3
+
+
+@pytest.mark.parametrize("num_links", [1, 2, 3, 4])
+@pytest.mark.parametrize("uplink", [20e6, 3e6])
+def test_only_links_have_bare_times_and_these_are_their_rtts(num_links: int, uplink: float) -> None:
+    workers = tuple(f"w{rank}" for rank in range(num_links + 1))
+    sites = tuple(Site(f"city{rank}", (worker,)) for rank, worker in enumerate(workers))
+    ranks = range(1, num_links + 1)
+    links = tuple(Link("city0", f"city{rank}", Channel(20e6, 0.1 * rank), Channel(uplink, 0.005)) for rank in ranks)
+    lines, _ = draw_panel(Network("custom", sites, links, workers), Compute(0.3, (2, *[1] * num_links)))
+    times = [line for line in lines if line.endswith(" ms") and not line.startswith("RTT")]
+    assert sorted(times) == [f"{100 * rank + 5} ms" for rank in ranks]
+    assert "600 ms/step" in lines
