@@ -201,11 +201,17 @@ def create_notebook(file: Path, experiment: str = "default") -> Path:
     if not file.name:
         raise TemplateError("expected a file name such as analysis.ipynb")
     file = file if file.suffix == ".ipynb" else file.with_name(f"{file.name}.ipynb")
-    path = _find_experiment(experiment)  # a notebook runs in its own directory
+    home = file.parent.resolve()
+    working_dir = home.parent if home.name == "results" else home  # as in the notebook's first cell
+    path = _find_experiment(experiment)
     source = _guess_file(experiment)
     if os.path.isfile(source):
-        source = os.path.relpath(source, file.parent)
-    _write({file: render_notebook(os.path.relpath(path, file.parent) if path else experiment, source)})
+        source = os.path.relpath(source, working_dir)
+    if path and path.is_dir() and path.resolve().parent == home:
+        experiment = path.resolve().name
+    elif path:
+        experiment = os.path.relpath(path, working_dir)
+    _write({file: render_notebook(experiment, source)})
     return file
 
 

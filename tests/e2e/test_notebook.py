@@ -43,14 +43,20 @@ def results_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def execute(file: Path, cwd: Path) -> tuple[str, int]:
-    """Execute a notebook, and return its printed text and its number of figures."""
+    """Execute a notebook, and return its text and its number of figures."""
     notebook = nbformat.read(file, as_version=4)
     nbformat.validate(notebook)
     NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(cwd)}}).execute()
     outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
     assert not [output["text"] for output in outputs if output.get("name") == "stderr"]
-    text = "".join(output["text"] for output in outputs if output.get("name") == "stdout")
-    return " ".join(text.split()), sum("image/png" in output.get("data", {}) for output in outputs)
+    text = " ".join(output.get("text") or output["data"].get("text/plain", "") for output in outputs)
+    return " ".join(text.split()), count_figures(outputs)
+
+
+def count_figures(outputs: list) -> int:
+    """Count the images, including the one in the HTML of `Results`."""
+    bundles = [output.get("data", {}) for output in outputs]
+    return sum("image/png" in data or "<img" in data.get("text/html", "") for data in bundles)
 
 
 def test_notebook_prints_headline_and_plots(results_dir: Path) -> None:
@@ -77,7 +83,7 @@ def test_committed_notebook_is_the_template_and_uses_the_public_api(tmp_path: Pa
     new, committed = (nbformat.read(path, as_version=4).cells for path in (tmp_path / "analysis.ipynb", NOTEBOOK))
     assert [cell.source for cell in new] == [cell.source for cell in committed]
     modules = re.findall(r"^\s*(?:from|import) (\S+)", "\n".join(cell.source for cell in new), re.MULTILINE)
-    assert set(modules) == {"testbed"}
+    assert set(modules) == {"os", "testbed"}
     for arguments in ((), ("other", "--experiment", "missing")):  # an existing file, and an unknown experiment
         assert run_cli(tmp_path, "new", "notebook", *arguments).returncode == 2
 
@@ -85,7 +91,7 @@ def test_committed_notebook_is_the_template_and_uses_the_public_api(tmp_path: Pa
 def test_committed_notebook_has_plots_and_no_errors() -> None:
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
-    assert sum("image/png" in output.get("data", {}) for output in outputs) == 7
+    assert count_figures(outputs) == 7
     assert not [output for output in outputs if output["output_type"] == "error" or output.get("name") == "stderr"]
 
 
@@ -97,3 +103,12 @@ def test_figures_display_inline_in_a_fresh_kernel(results_dir: Path) -> None:
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(source) for source in sources])
     NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(results_dir)}}).execute()
     assert ["image/png" in cell.outputs[-1]["data"] for cell in notebook.cells] == [True, True]
+
+
+@pytest.mark.exhaustive
+def test_notebook_in_results_prints_commands_for_the_directory_above(tmp_path: Path) -> None:
+    (tmp_path / "mine.yaml").write_text(re.sub(r"algorithms: .*", "algorithms: [fedavg, ssgd]", EXPERIMENT))
+    assert run_cli(tmp_path, "new", "notebook", "results/a", "--experiment", "mine.yaml").returncode == 0
+    text, _ = execute(tmp_path / "results" / "a.ipynb", tmp_path / "results")
+    assert "testbed run mine.yaml" in text and "--results" not in text and "what_if needs" not in text
+    assert (tmp_path / "results" / "default" / "ssgd").is_dir()

@@ -303,19 +303,22 @@ def _iter_warnings(
 def _iter_notes(experiment: Experiment, algorithms: Sequence[AlgorithmGains]) -> Iterator[str]:
     intervals = [item.best.speedup.interval for item in algorithms if item.best and item.best.speedup]
     if any(interval and interval[0] <= 1 for interval in intervals):
-        yield "To narrow the intervals, raise --seeds; finished runs are kept"
+        yield "To narrow the intervals, raise --seeds (seeds in Python); finished runs are kept"
     has_unconfirmed = any(gain.time is None for item in algorithms for gain in item.gains)
     if has_unconfirmed and any(event.kind in RANDOM_KINDS for event in experiment.network.events):
-        yield "Short runs see few of the random events; to run more changes to the target, use --confirm 8"
+        action = "to run more changes to the target, use --confirm 8 (confirm=8 in Python)"
+        yield f"Short runs see few of the random events; {action}"
     absent = []
     for kind, subject in SUBJECTS.items():
         if not Relaxation.model_validate({kind: 2}).has_effect(experiment.network, experiment.compute):
             absent.append(subject)
     if absent:
         yield f"Not tried, because the experiment sets no such limit: {join_names(absent)}"
+    labels = {item.label for item in algorithms}
+    untuned = [entry for entry in experiment.algorithms if entry.label in labels and not entry.is_tuned]
     if experiment.tune:
         yield "Every change keeps the tuned hyperparameters, whereas testbed run tunes a changed experiment again"
-    elif any(_can_screen(experiment, entry) for entry in experiment.algorithms):
+    elif any(_can_screen(experiment, entry) for entry in untuned):
         yield "Hyperparameters, such as local steps, are also free; to search them, add tune: {trials: 12}"
     if experiment.workload.scale != 1:
         yield "workload.scale can distort the effects of latency, loss and queues"
