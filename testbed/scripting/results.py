@@ -224,7 +224,7 @@ class Results(Plots):
 
     @cached_property
     def phases(self) -> pd.DataFrame:
-        """One row per run and worker: node, and its time fractions compute, transfer and wait (all other waiting)."""
+        """One row per algorithm and worker: node, and its time fractions compute, transfer and wait (other waiting)."""
         return self._concat_compared(attrgetter("worker_phases"))
 
     @cached_property
