@@ -17,7 +17,7 @@ from testbed.record import load
 from testbed.record.run_dir import RunDir
 from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
-from tests.support.cli import run_cli
+from tests.support.cli import run_cli, run_without_report
 
 NOTEBOOK = Path(__file__).parents[2] / "results" / "analysis.ipynb"
 EXPERIMENT = """
@@ -109,6 +109,7 @@ def test_figures_display_inline_in_a_fresh_kernel(results_dir: Path) -> None:
 def test_notebook_in_results_prints_commands_for_the_directory_above(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text(re.sub(r"algorithms: .*", "algorithms: [fedavg, ssgd]", EXPERIMENT))
     assert run_cli(tmp_path, "new", "notebook", "results/a", "--experiment", "mine.yaml").returncode == 0
+    assert run_without_report(tmp_path, "mine.yaml").returncode == 0
     text, _ = execute(tmp_path / "results" / "a.ipynb", tmp_path / "results")
     assert "testbed run mine.yaml" in text and "--results" not in text and "what_if needs" not in text
-    assert (tmp_path / "results" / "default" / "ssgd").is_dir()
+    assert not (tmp_path / "results" / "results").exists()

@@ -72,7 +72,8 @@ def test_shows_network_curves_and_times(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     figure = plot_time_to_accuracy(load_results(tmp_path, "demo"))
     network, curves, bars = figure.axes
-    assert network.get_title(loc="left") == "Network (Mbit/s)" and {"10", "100"} <= set(read_texts(network))
+    assert network.get_title(loc="left") == "Network (Mbit/s, RTT)"
+    assert {"10\n20 ms", "100\n40 ms"} <= set(read_texts(network))
     assert curves.get_xlim() == (0.0, 120.0) and "target 80%" in read_texts(curves)
     assert (curves.get_xlabel(), bars.get_xlabel()) == ("Training time (s)", "Time to 80% accuracy (s)")
     assert [bar.get_width() for bar in bars.patches] == [22, 55]
@@ -99,7 +100,7 @@ def test_marks_ties_missed_targets_and_failures(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "cause, subject, red", [("bandwidth", "s0>centre", "10"), ("straggler", "w1", "s1\nw1: 120 ms")]
+    "cause, subject, red", [("bandwidth", "s0>centre", "10\n20 ms"), ("straggler", "w1", "s1\nw1\n120 ms/step")]
 )
 def test_marks_the_bottleneck_of_the_slowest(cause: Cause, subject: str, red: str, tmp_path: Path) -> None:
     write_demo_results(tmp_path)

@@ -88,7 +88,7 @@ def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
     rows = page.rows
     assert rows[0].startswith("Algorithm Time to 80% Range over seeds Untuned speedup over SSGD 95% CI of speedup")
     assert rows[1].startswith("FedAvg 22 s 20 to 24 s 2.5x")
-    assert rows[2] == "SSGD 55 s 50 to 66 s baseline - 8 MB 81.0%"
+    assert rows[2] == "SSGD 55 s 50 to 66 s baseline - 8 MB 8 MB 81.0%"
     assert {"score-time", "score-sent", "score-rounds", "speedup", "phases"} <= set(page.figures)
 
 

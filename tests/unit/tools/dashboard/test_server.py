@@ -104,7 +104,7 @@ def test_headline_matches_report(results: Path, base_url: str) -> None:
     assert "FedAvg reaches 80% first, in 22 s. SSGD takes 55 s, 2.5x as long" in read_loaded(base_url)
     FakeRun("ssgd", 1, [(10.0, 0.9)], experiment="other").write(results)
     table = read_text(f"{base_url}demo/")
-    assert "FedAvg 22 s 20 to 24 s 2.5x" in table and "SSGD 55 s 50 to 66 s baseline - 8 MB 81.0%" in table
+    assert "FedAvg 22 s 20 to 24 s 2.5x" in table and "SSGD 55 s 50 to 66 s baseline - 8 MB 8 MB 81.0%" in table
     assert "FedAvg seed 3 done 24 s 93.0% 0.1" in table
     table = read_text(f"{base_url}compare?experiment=demo&experiment=other")
     assert "FedAvg 22 s 20 to 24 - 92.0% 91.0 to 93.0 3 of 3" in table
