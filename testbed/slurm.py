@@ -4,18 +4,10 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 
 SLURM = "slurm"
 """The value of `--cluster` that selects the tasks of the current job."""
 EXAMPLE_COMMAND = 'sbatch --ntasks 64 --wrap "testbed run FILE --cluster slurm"'
-_JOB_OPTIONS = {
-    "SLURM_CPUS_PER_TASK": "--cpus-per-task",
-    "SLURM_GPUS_PER_TASK": "--gpus-per-task",
-    "SLURM_MEM_PER_CPU": "--mem-per-cpu",
-    "SLURM_JOB_PARTITION": "--partition",
-    "SLURM_JOB_ACCOUNT": "--account",
-}
 
 
 def is_in_job() -> bool:
@@ -42,10 +34,6 @@ def count_tasks() -> int:
 
 
 def format_submission(command: str) -> str:
-    """Return the shell command that submits `command` as a job like the current one."""
-    words = ["sbatch", "--ntasks", str(count_tasks())]
-    for variable, option in _JOB_OPTIONS.items():
-        if value := os.environ.get(variable):
-            words += [option, value]
+    """Return the shell command that submits `command` again. Slurm does not tell a job all of its options."""
     escaped = re.sub(r'(["$`\\])', r"\\\1", command)
-    return f'{shlex.join(words)} --wrap "{escaped}"'
+    return f'sbatch SAME_OPTIONS_AS_BEFORE --wrap "{escaped}"'

@@ -9,6 +9,7 @@ import asyncio
 import json
 import logging
 import os
+import re
 import signal
 import sys
 import tempfile
@@ -27,6 +28,8 @@ CONNECT_TIMEOUT = 60.0
 """Seconds to wait for the scheduler, which is listening before the task starts."""
 _GPU_BINDINGS = ("SLURM_GPUS_PER_TASK", "SLURM_NTASKS_PER_GPU", "SLURM_GPU_BIND")
 """Variables of the options with which Slurm itself gives each task its GPUs."""
+_TRES_GPU_BINDING = re.compile(r"gres/gpu:(?!(verbose,)?none)")
+"""The same in `SLURM_TRES_BIND`, which replaces `SLURM_GPUS_PER_TASK` from Slurm 23.11 on."""
 
 
 def _locate_task(variables: Mapping[str, str]) -> tuple[int, int]:
@@ -59,6 +62,8 @@ def select_own_gpus(variables: Mapping[str, str]) -> list[str]:
     """Divide the visible GPUs among the node's tasks, unless Slurm has. Tasks share them if there are too few."""
     gpus = variables[VISIBLE_GPUS].split(",")
     if any(variables.get(name, "none") != "none" for name in _GPU_BINDINGS):
+        return gpus
+    if _TRES_GPU_BINDING.search(variables.get("SLURM_TRES_BIND", "")):
         return gpus
     index, num_tasks = _locate_task(variables)
     return gpus[index % len(gpus) :: num_tasks]

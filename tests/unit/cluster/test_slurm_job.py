@@ -132,3 +132,23 @@ def test_second_of_two_tasks_takes_its_share():
     assert select_own_gpus(task) == ["3", "6"]
     assert select_own_gpus({**task, "SLURM_GPUS_PER_TASK": "4"}) == ["2", "3", "5", "6"]
     assert select_own_gpus({**task, "CUDA_VISIBLE_DEVICES": "2"}) == ["2"]
+
+
+@pytest.mark.parametrize(
+    ("binding", "gpus"),
+    [
+        ("gres/gpu:per_task:2", ["0", "1"]),
+        ("gres/nic:none+gres/gpu:verbose,closest", ["0", "1"]),
+        ("gres/gpu:verbose,none", ["1"]),
+        ("gres/nic:closest", ["1"]),
+    ],
+)
+def test_task_keeps_the_gpus_that_slurm_bound_to_it(binding, gpus):
+    task = {"SLURM_LOCALID": "1", "SLURM_GTIDS": "0,1", "CUDA_VISIBLE_DEVICES": "0,1", "SLURM_TRES_BIND": binding}
+    assert select_own_gpus(task) == gpus
+
+
+def test_suggested_submission_guesses_no_option(monkeypatch):
+    monkeypatch.setenv("SLURM_NTASKS", "2")
+    words = shlex.split(format_submission("testbed run x.yaml"))
+    assert [word for word in words if word.startswith("-")] == ["--wrap"]
