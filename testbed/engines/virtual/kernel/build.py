@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import fcntl
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -19,6 +18,7 @@ from pathlib import Path
 from typing import IO, TypeAlias
 
 from testbed.atomic_write import write_atomically
+from testbed.engines.host.resources import count_cpus
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.lookup import METADATA_FILE, find_large_kernel, read_metadata
@@ -280,7 +280,7 @@ def _compile_tree(runner: CommandRunner, progress: ProgressCallback) -> list[str
 def _make(runner: CommandRunner, progress: ProgressCallback, *arguments: str) -> None:
     num_compiled = sum(1 for _ in runner.cwd.rglob("*.o.cmd"))
     # Disabling warnings saves about 6% of the build time.
-    for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{len(os.sched_getaffinity(0))}", *arguments):
+    for line in runner.stream("make", "ARCH=um", "KCFLAGS=-w", f"-j{count_cpus()}", *arguments):
         num_compiled += line.startswith(("  CC  ", "  AS  "))
         progress("compiling", min(num_compiled, EXPECTED_OBJECTS), EXPECTED_OBJECTS)
 

@@ -11,9 +11,11 @@ import subprocess
 import tarfile
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from testbed.engines.host import resources
 from testbed.engines.preflight import require_kernel
 from testbed.engines.virtual.kernel import build, lookup, sources
 from testbed.engines.virtual.kernel.commands import CommandRunner, CommandTimeoutError
@@ -274,3 +276,17 @@ def test_named_old_kernel_refuses_only_large_runs(old_kernel: Path, monkeypatch:
     assert require_kernel([make_resnet_run("adpsgd")]) == old_kernel
     with pytest.raises(UserError, match=r"TESTBED_KERNEL: small needs more than 2 GiB .* unset it"):
         require_kernel([make_resnet_run("ssgd")])
+
+
+def test_compilers_respect_the_cpu_quota(tmp_path, monkeypatch):
+    (tmp_path / "cpu.max").write_text("300000 100000")
+    monkeypatch.setattr(resources, "_CGROUP", tmp_path)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(128)))
+    words = []
+
+    def stream(*command):
+        words.extend(command)
+        return ()
+
+    build._make(SimpleNamespace(cwd=tmp_path, stream=stream), print)
+    assert "-j3" in words
