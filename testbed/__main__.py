@@ -3,6 +3,8 @@
 import os
 import sys
 
+from testbed.matplotlib_backend import drop_rejected_backend
+
 
 def _is_command() -> bool:
     """Return whether the interpreter was started for the command, rather than for a program that calls it."""
@@ -16,6 +18,7 @@ def main() -> None:
     if os.environ.get("PYTHONHASHSEED") != "0" and "run" in sys.argv and _is_command():
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], {**os.environ, "PYTHONHASHSEED": "0"})
 
+    drop_rejected_backend()
     from testbed import cli  # after the restart, which would repeat the imports
 
     cli.main()

@@ -16,6 +16,7 @@ from pathlib import Path
 from testbed.engines.virtual.kernel.__main__ import interrupt_on_signals
 from testbed.engines.virtual.kernel.progress import StateProgress
 from testbed.errors import IncompleteError, UserError
+from testbed.matplotlib_backend import drop_rejected_backend
 from testbed.paths import restore_ownership
 from testbed.record.symlinks import check_paths
 from testbed.runner.events import Listener
@@ -74,6 +75,7 @@ def main(file: str) -> None:
 
 if __name__ == "__main__":
     interrupt_on_signals()
+    drop_rejected_backend()
     logging.disable(logging.WARNING)  # warnings about the sim engine do not apply to the emulated runs
     try:
         main(sys.argv[1])
