@@ -28,6 +28,7 @@ from typing import IO, Any, NoReturn, TypeVar
 
 import numpy as np
 
+from testbed.compute.threads import use_threads
 from testbed.record.output import Origin, attribute_output, get_origin
 from testbed.workload.objective import Objective
 
@@ -294,7 +295,7 @@ def _serve(
             continue
         try:
             function, args, origin = _load(slots[index])
-            with attribute_output(origin):
+            with attribute_output(origin), use_threads(objective.threads):
                 _store(slots[index], (True, function(objective, *args)))
         except Exception:  # the run's process repeats the job
             _store(slots[index], (False, None))

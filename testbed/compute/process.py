@@ -34,6 +34,7 @@ from testbed.compute.service import INTERRUPT_SIGNAL, MAX_PACKET_BYTES, MONITOR_
 from testbed.compute.shared_memory import RETRY_INTERVAL, Job, Slot, SlotLayout, Status
 from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.compute.spool import claim_files, consume_file
+from testbed.compute.threads import use_threads
 from testbed.heap import build_frozen_heap
 from testbed.record.output import EVALUATION, SETUP, Origin, OutputLog, capture_output, record_error
 from testbed.record.tables import MEAN
@@ -160,12 +161,13 @@ class ComputeProcess:
 
     def _compute_for(self, guest: Guest, function: Callable[[], T]) -> T:
         """Call a function, but raise `_RunStopped` if the guest's run is stopped before it returns."""
-        try:
-            self._computing = guest
-            self._abandon_if_stopped()
-            return function()
-        finally:
-            self._computing = None
+        with use_threads(guest.objective.threads):
+            try:
+                self._computing = guest
+                self._abandon_if_stopped()
+                return function()
+            finally:
+                self._computing = None
 
     def _is_queue_full(self) -> bool:
         """Return whether too many models wait in memory. Those of real-time runs wait in files."""
@@ -192,6 +194,7 @@ class ComputeProcess:
             set_label(label_workload(workload))
             sites = config["sites"]
             objective = Objective(workload, len(sites), config["seed"], sites, config["device"], config["locations"])
+            objective.threads = config["threads"]
             if config["measured"]:
                 objective.warm_up()
             slots = SlotLayout(**config["slots"]).map(memory_fd)
@@ -315,7 +318,8 @@ class ComputeProcess:
                 guest.output.close()
             try:
                 if (final_model := self._guests.pop(name).final_model) is not None:
-                    final_model.save()
+                    with use_threads(guest.objective.threads):
+                        final_model.save()
             except Exception as error:  # fail this run only
                 self._send(guest=name, failed=f"saving the model failed: {_describe(error)}")
             self._send(guest=name, finished=True)

@@ -19,6 +19,7 @@ from testbed.compute.client import SlotBackend
 from testbed.compute.job_channel import JobChannel
 from testbed.compute.jobs import SnapshotSink, run_job
 from testbed.compute.shared_memory import Slot, Status
+from testbed.compute.threads import use_threads
 from testbed.workload.objective import Objective
 
 ObjectiveLoader = Callable[[], Objective]
@@ -110,7 +111,8 @@ def _train(
                 slots[index].header[Slot.STATUS] = Status.FAILED
                 slots[index].text = f"loading the workload failed: {type(error).__name__}: {error}"
             else:
-                run_job(objective, slots, index, _reject_snapshot)
+                with use_threads(objective.threads):
+                    run_job(objective, slots, index, _reject_snapshot)
             control.send(b".")
     except (BrokenPipeError, ConnectionResetError, KeyboardInterrupt):
         pass  # the worker has exited

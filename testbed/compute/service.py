@@ -27,6 +27,7 @@ from testbed.spec.serialisation import serialise
 from testbed.usercode.open_log import OpenEvent, OpenRecorder
 from testbed.usercode.open_monitor import MISSED
 from testbed.usercode.search import build_child_env
+from testbed.workload.backends.base import resolve_torch
 
 IDLE_PREFIX = ("chrt", "--idle", "0")
 MAX_PACKET_BYTES = 2**18
@@ -151,7 +152,7 @@ class ComputeService:
                 "spool": None if spool is None else str(spool), "horizon": serialise(run.horizon),
                 "isolated": run.network.workers if run.algorithm.is_control else (),
                 "locations": run.locations if run.workload.partition == "natural" else (),
-                "workers": run.network.workers,
+                "workers": run.network.workers, "threads": resolve_torch(run).threads,
                 "run_dir": None if run_dir is None else str(run_dir.resolve()),
             }  # fmt: skip
             packet = json.dumps(config).encode()

@@ -43,10 +43,11 @@ ProgressCallback = Callable[[Progress], None]
 
 
 def get_num_compute_processes(torch: TorchConfig) -> int:
-    """Return the number of compute processes. The default is one per core or GPU, as far as memory allows."""
+    """Return the number of compute processes. By default, they fill the cores or GPUs, as far as memory allows."""
     if torch.processes:
         return torch.processes
-    count, free = count_cpus() if torch.device == "cpu" else len(list_gpus(torch.device)), get_free_memory()
+    count = count_cpus() // torch.threads if torch.device == "cpu" else len(list_gpus(torch.device))
+    free = get_free_memory()
     return max(1, count if free is None else min(count, free // PROCESS_BYTES))
 
 

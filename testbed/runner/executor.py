@@ -24,9 +24,11 @@ from testbed.record.run_dir import RunDir, find_run_dirs, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.forecast import EtaEstimator
+from testbed.runner.staleness import warn_once
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import ALGORITHM, PROGRAM, list_role_dirs
+from testbed.workload.backends.base import resolve_torch
 
 if TYPE_CHECKING:
     from testbed.engines.runtime_estimate import RuntimePredictor
@@ -86,6 +88,10 @@ class LocalExecutor:
         num_failed = 0
         for group in _group_by_engine_settings(work):
             run, _ = group[0]
+            if (threads := resolve_torch(run).threads) > count_cpus():
+                warn_once(
+                    f"torch.threads ({threads}) exceeds this machine's cores ({count_cpus()}), which slows every step"
+                )
             engine = create_engine(run, on_progress, self.kernel, self.jobs, timeout, keep_going, self.pdb)
             num_failed += engine.run(group)
         return num_failed
@@ -93,11 +99,11 @@ class LocalExecutor:
 
 def _group_by_engine_settings(work: WorkItems) -> Iterator[WorkItems]:
     """Yield the groups of runs that can share an engine instance: algorithms, then programs, by `torch` settings."""
-    torch_configs = dict.fromkeys(run.torch for run, _ in work)
+    torch_configs = dict.fromkeys(resolve_torch(run) for run, _ in work)
     for has_programs, torch_config in product((False, True), torch_configs):
         group = []
         for run, run_dir in work:
-            if bool(run.algorithm.programs) == has_programs and run.torch == torch_config:
+            if bool(run.algorithm.programs) == has_programs and resolve_torch(run) == torch_config:
                 group.append((run, run_dir))
         if group:
             yield group

@@ -466,6 +466,8 @@ class TorchConfig:
     """Number of compute processes; None means one per CPU core, or one per GPU."""
     arithmetic: str = "native"
     """Either native or portable; see `testbed.compute.determinism`. `env.json` records what a run used."""
+    threads: int = field(default=1, metadata={"omit_default": True})
+    """PyTorch's threads in each compute process. Results depend on their number."""
 
 
 @dataclass(frozen=True)

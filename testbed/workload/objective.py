@@ -20,7 +20,7 @@ from testbed.api.blocks import is_large
 from testbed.spec.metric import CROSS_ENTROPY_ACCURACY
 from testbed.spec.run import RunSpec, Workload
 from testbed.usercode.errors import UserCodeError
-from testbed.workload.backends.base import ModelBackend, is_customised, make_model_backend, uses_numpy
+from testbed.workload.backends.base import ModelBackend, is_customised, make_model_backend, resolve_torch, uses_numpy
 from testbed.workload.backends.numpy_mlp import NumpyMLP
 from testbed.workload.batch_reader import SAMPLE_SIZE, BatchReader
 from testbed.workload.datasets.base import Dataset
@@ -65,6 +65,8 @@ DIVERGENCE_PATTERN = re.compile(r"the loss is (nan|inf)|(numbers|values) that ar
 class Objective:
     """Loss function of a workload whose data is partitioned across workers."""
 
+    threads = 1
+    """Number of threads that a compute process uses for this objective."""
     _trains_on_device = False
     _uses_numpy = True
 
@@ -127,7 +129,9 @@ class Objective:
     @classmethod
     def from_run(cls, run: RunSpec) -> Self:
         """Create the objective of a run."""
-        return cls(run.workload, len(run.network.workers), run.seed, run.sites, run.torch.device, run.locations)
+        objective = cls(run.workload, len(run.network.workers), run.seed, run.sites, run.torch.device, run.locations)
+        objective.threads = resolve_torch(run).threads
+        return objective
 
     @cached_property
     def _torch_net(self) -> TorchBackend:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from testbed.breakpoints import BreakpointError, set_breakpoint_hook
 from testbed.compute.determinism import enable_determinism
 from testbed.compute.device import select_gpu
+from testbed.compute.threads import use_threads
 from testbed.engines.host.resources import get_free_memory
 from testbed.engines.sim.debugger import Debugger
 from testbed.engines.sim.gc_tuning import throttle_gc
@@ -165,7 +166,8 @@ def _simulate_and_write(
                 write_rows(path, table, rows.get(table, []), evaluations.metric_names)
         output.close()
         run_dir.remove_records()
-        final_model.save()
+        with use_threads(objective.threads):
+            final_model.save()
 
     def get_score() -> dict[str, object]:
         return {"score": evaluations.score, "scored": evaluations.score_time}
@@ -185,13 +187,14 @@ def _simulate_and_write(
     termination.write_results = partial(write_partial, SimulationResult())
     factory = partial(make_algorithm, run.algorithm)
     find_algorithm(run.algorithm)  # import its file before the working directory changes
-    with chdir(run_dir.path if run.algorithm.file else "."):
+    with chdir(run_dir.path if run.algorithm.file else "."), use_threads(objective.threads):
         result = simulate(
             run, factory, objective, evaluator.add_snapshot, report, evaluator.evaluate_replicas, should_stop
         )
     if pool is not None and pool.error is not None:  # in a step that the end of the run cancelled
         raise pool.error
-    evaluator.evaluate_final_replicas(result.end_time, result.num_samples)
+    with use_threads(objective.threads):
+        evaluator.evaluate_final_replicas(result.end_time, result.num_samples)
     pipe.send(get_score())  # the last report predates the final model
     release_free_memory()  # Arrow has its own allocator, so writing the tables would raise the peak
     termination.ignore_sigterm()

@@ -19,6 +19,7 @@ from testbed.node.algorithm_loader import build_catalogue
 from testbed.node.lifecycle import check_restarts
 from testbed.record.caveat import Caveat, is_urgent, select_caveats, sort_caveats, write_caveats
 from testbed.runner.validation.workload_preview import inspect_workloads
+from testbed.spec.engines import ENGINES
 from testbed.spec.loader import ineffective_settings
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.experiment import Experiment
@@ -26,6 +27,7 @@ from testbed.spec.loader.network_checks import check_networks
 from testbed.spec.loader.sweep import Sweep, SweepConfig
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithm_options import find_option_caveats
+from testbed.workload.backends.base import resolve_torch
 from testbed.workload.checks import find_workload_caveats
 
 log = logging.getLogger(__name__)
@@ -79,6 +81,22 @@ def check_engine(sweep: Sweep) -> Iterator[Caveat]:
         yield from ineffective_settings.check_engine_sections(config.experiment)
 
 
+def check_threads(sweep: Sweep) -> Iterator[Caveat]:
+    """Find runs that ignore `torch.threads`, or whose measured steps it distorts."""
+    for run in sweep.runs:
+        if resolve_torch(run) != run.torch:
+            if run.algorithm.programs:
+                subject = "for programs"
+            elif run.torch.device != "cpu":
+                subject = "on a GPU"
+            else:
+                subject = f"for {run.workload.model}, which is trained with NumPy"
+            yield Caveat("unused", "warning", f"torch.threads is ignored {subject}", action="remove it")
+        elif run.torch.threads > 1 and run.compute.measured and not ENGINES[run.engine].real_network:
+            text = "Measured steps are the CPU time of one thread, which omits the work of the other torch.threads"
+            yield Caveat("unsupported", "warning", text, action="remove that key, or give compute.step a duration")
+
+
 def check_plan_cost(sweep: Sweep) -> Iterator[Caveat]:
     """Find large plans whose network needs the packet model, which costs CPU time for each byte."""
     for run in sweep.runs:
@@ -109,6 +127,7 @@ SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (
     check_lr_override,
     check_training,
     check_engine,
+    check_threads,
     check_networks,
     check_plan_cost,
     check_outages,

@@ -51,6 +51,7 @@ class TorchSection(Section):
     device: Annotated[Literal["cpu", "cuda"], Field(examples=["cuda"])] = "cpu"
     processes: Annotated[int | None, Field(ge=1, le=256, examples=["2"])] = None
     arithmetic: Annotated[Literal["native", "portable"], Field(examples=["portable"])] = "native"
+    threads: Annotated[int, Field(ge=1, le=256, examples=["4"])] = 1
 
 
 class SimSection(Section):

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any, Protocol
 
 from testbed.api import Vector
-from testbed.spec.run import IGNORE_INDEX, RunSpec, Workload
+from testbed.spec.run import IGNORE_INDEX, RunSpec, TorchConfig, Workload
 from testbed.spec.user_code import is_user_code
 from testbed.workload.backends.numpy_lenet import LeNet
 from testbed.workload.backends.numpy_lenet import supports_dataset as lenet_supports
@@ -53,6 +54,20 @@ def needs_torch(run: RunSpec) -> bool:
     """Return whether PyTorch trains or evaluates a run's workload."""
     workload = run.workload
     return bool(workload.output_metrics) or not uses_numpy(workload, get_dataset_info(workload.data), run.torch.device)
+
+
+def resolve_torch(run: RunSpec) -> TorchConfig:
+    """Return a run's `torch` settings, with one thread unless PyTorch trains its model on the CPU."""
+    if run.torch.threads == 1:
+        return run.torch
+    workload = run.workload
+    if (
+        run.algorithm.programs
+        or run.torch.device != "cpu"
+        or uses_numpy(workload, get_dataset_info(workload.data), "cpu")
+    ):
+        return replace(run.torch, threads=1)
+    return run.torch
 
 
 def is_customised(workload: Workload, data: DatasetInfo) -> bool:
