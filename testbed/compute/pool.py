@@ -19,6 +19,7 @@ import struct
 import sys
 import tempfile
 import time
+import warnings
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -42,8 +43,12 @@ START_AFTER = 0.5
 SLOTS_PER_PROCESS, MAX_SLOTS = 4, 256
 """Number of jobs that other processes can see at a time. Each needs a file descriptor."""
 _MESSAGE = struct.Struct("i")
-_READY, _EXITED = -1, -2
+_READY, _EXITED, _UNREPEATABLE = -1, -2, -3
 """Responses other than the index of a slot whose job has finished."""
+_ENDED = "a compute process failed, so the run continues with only one; if memory ran out, lower torch.processes"
+_KEEPS_STATE = (
+    "the workload keeps state between steps, so the run uses one compute process regardless of torch.processes"
+)
 
 
 @dataclass(eq=False)
@@ -62,7 +67,7 @@ class ComputePool:
 
     def __init__(
         self, build: Callable[[int], Objective], acquire: Callable[[int], Sequence[int]], max_processes: int,
-        private_fds: Sequence[int] = (),
+        private_fds: Sequence[int] = (), warn: Callable[[str], object] = warnings.warn,
     ) -> None:  # fmt: skip
         """Fork the launcher. The caller must not have started a thread or used PyTorch.
 
@@ -71,8 +76,10 @@ class ComputePool:
             acquire: Function that returns the indices of processes to start now, given how many are still starting.
             max_processes: Maximum number of processes, including this one.
             private_fds: Descriptors that the other processes must close.
+            warn: Function that is called once if the run has to continue without the other processes.
         """
         self._acquire = acquire
+        self._warn = warn
         (self._requests, self._request_writer), (self._responses, response_writer) = os.pipe(), os.pipe()
         launch_reader, self._launch_writer = os.pipe()
         for fd in (self._requests, self._responses):
@@ -160,14 +167,16 @@ class ComputePool:
                 _store(self._slots[index], (job.function, job.args, job.origin))
             except OSError:  # out of memory or space
                 self.close()
+                self._warn(_ENDED)
                 return
             self._queued[index] = job
             os.write(self._request_writer, _MESSAGE.pack(index))
 
     def _receive(self) -> None:
         while not self._is_closed and (index := _read_message(self._responses)) is not None:
-            if index == _EXITED:
+            if index in (_EXITED, _UNREPEATABLE):
                 self.close()
+                self._warn(_ENDED if index == _EXITED else _KEEPS_STATE)
             elif index == _READY:
                 self._num_starting, self._num_ready = self._num_starting - 1, self._num_ready + 1
             else:
@@ -287,6 +296,7 @@ def _serve(
     """Run jobs until the queue is closed, unless user code keeps state that would make results depend on the order."""
     objective = build(process_index)
     if not objective.is_repeatable():
+        os.write(responses, _MESSAGE.pack(_UNREPEATABLE))
         return
     os.write(responses, _MESSAGE.pack(_READY))
     while (index := _read_message(requests)) != _EXITED:

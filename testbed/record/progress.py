@@ -43,3 +43,5 @@ class Progress:
     """Factor by which `workload.scale` shrinks the messages that `sent_bytes` counts."""
     fraction: float | None = None
     """Fraction of the run that is complete, if rounds or samples can end it."""
+    warning: str = ""
+    """A problem that slows the run without changing its results."""

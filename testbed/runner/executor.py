@@ -174,11 +174,15 @@ def execute_batch(
         if run.failures and not is_trial:  # the check for stalls can take as long as a trial
             may_stall[run.title, run.seed] = (run, run_dir)
     started = set()
+    warned = set()
 
     def update(progress: Progress) -> None:
         key = progress.label, progress.seed
         if progress.state == "done" and key in may_stall:
             progress = replace(progress, stall=_describe_stall(*may_stall[key]))
+        if progress.warning and key not in warned:
+            warned.add(key)
+            log.warning("%s seed %d: %s", *key, progress.warning)
         reporter.update(progress)
         if progress.state in ("done", "failed"):
             reruns.swap(key)

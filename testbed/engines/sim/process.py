@@ -122,11 +122,14 @@ def _open_pool(run: RunSpec, allocation: Allocation, pipe: Connection) -> Comput
         select_gpu(allocation.gpus, index)
         return Objective.from_run(run)
 
+    def warn(text: str) -> None:
+        pipe.send({"warning": text})
+
     if allocation.num_processes > 1 and not run.compute.measured:
         for module in list_slow_imports([run]):  # the fork server may have started for other runs
             importlib.import_module(module)
         with suppress(OSError):  # a limit on processes or descriptors
-            return ComputePool(build, allocation.acquire, allocation.num_processes, [pipe.fileno()])
+            return ComputePool(build, allocation.acquire, allocation.num_processes, [pipe.fileno()], warn)
     return None
 
 
