@@ -11,7 +11,7 @@ import json
 import math
 import sys
 from contextlib import redirect_stderr, redirect_stdout, suppress
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -36,6 +36,7 @@ from testbed.workload.batch_reader import SAMPLE_SIZE, SECOND_SAMPLE_SIZE, Batch
 from testbed.workload.datasets.base import Dataset, DatasetError
 from testbed.workload.datasets.cache import ensure_writable
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, list_workload_code, load_dataset
+from testbed.workload.footprint import Footprint, measure_footprint
 from testbed.workload.layout import BUILD_TIMEOUT, get_layout_path, store_layout
 from testbed.workload.per_worker_eval import describe_no_labels
 from testbed.workload.rescorings import SCORING_REVISION
@@ -85,6 +86,7 @@ class DryRunReport:
     notes: tuple[str, ...] = ()
     changed_part: str = ""
     """See `Dataset.find_changed_part`."""
+    footprint: Footprint = field(default_factory=Footprint)
 
 
 def run_dry(workload: Workload, device: str = "") -> DryRunReport:
@@ -196,7 +198,8 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
             stats = backend.buffers.get_statistics()
             with run_eagerly():
                 warnings = backend.notes + check_step(backend.step, sample, backend.buffers)
-            backend.compute_gradient(backend.initial, *reader.read_sample())
+            compute_gradient = partial(backend.compute_gradient, backend.initial, *reader.read_sample())
+            compute_gradient()
         except (ModelCallError, LossError) as error:
             error.args = (f"{error}{_suggest_step(workload, data)}",)
             raise
@@ -211,6 +214,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         with run_eagerly():
             findings = check_scores(backend, reader)
             warnings += [*findings.warnings, *iter_state_warnings(step, sample)]
+            footprint = measure_footprint(backend.module, compute_gradient, SAMPLE_SIZE)
         changed_part = data.find_changed_part() if data else ""
         is_unscored = step.task is None and not step.is_explicit and device == "cpu"
         suggestion = _suggest_step(workload, data, backend.module) if is_unscored else ""
@@ -233,6 +237,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         ignored_labels=tuple(findings.ignored_labels),
         notes=tuple(findings.notes),
         changed_part=changed_part,
+        footprint=footprint,
     )
 
 

@@ -28,16 +28,13 @@ from testbed.workload.backends.observation import copy_batch, preserve_parameter
 from testbed.workload.backends.step import Batch, Step, StepResult
 from testbed.workload.backends.user_step import UserStep
 from testbed.workload.batch_reader import SECOND_SAMPLE_SIZE, BatchReader
-from testbed.workload.datasets.base import Array, DatasetInfo, Modality
+from testbed.workload.datasets.base import Array, DatasetInfo
+from testbed.workload.footprint import choose_eval_batch_size
 from testbed.workload.models.checkpoint import load_checkpoint
 from testbed.workload.models.custom import check_parameters, prepare_precision
 from testbed.workload.models.registry import build_model
 from testbed.workload.seeding import seed_global_rngs, start_gpu
 
-TEXT_EVAL_BATCH_SIZE = 64
-"""Evaluation batch size for text, chosen to fit in the CPU cache."""
-MAX_EVAL_ELEMENTS = 2**22
-"""Maximum number of input values in an evaluation batch of arrays."""
 MIN_HANDOVER_SIZE = 2**21
 """Number of values from which new views of a gradient buffer cost less than a copy of it."""
 USED_MARK = 1e-30
@@ -271,9 +268,7 @@ class TorchBackend:
 
     def get_eval_batch_size(self, num_samples: int) -> int:
         """Return the number of samples to evaluate at a time, for a dataset of arrays."""
-        if self._info.kind in (Modality.TEXT, Modality.TOKENS):
-            return TEXT_EVAL_BATCH_SIZE
-        return max(1, min(num_samples, MAX_EVAL_ELEMENTS // int(np.prod(self._info.shape))))
+        return choose_eval_batch_size(self._info, num_samples)
 
     def evaluate(
         self, model: Vector, inputs: Array, labels: Array, stats: Sequence[torch.Tensor] = ()
