@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 _CGROUP, _MEMBERSHIP = Path("/sys/fs/cgroup"), Path("/proc/self/cgroup")
+_MEMINFO = Path("/proc/meminfo")
 _LIMITS = {"memory.max": "memory.current", "memory.limit_in_bytes": "memory.usage_in_bytes"}
 """Memory limit files and the matching usage files, for cgroup v2 and v1."""
 _INIT_PID_NS_INODE = 0xEFFFFFFC
@@ -41,16 +42,29 @@ def count_cpus() -> int:
 
 def get_free_memory() -> int | None:
     """Return the available memory in bytes, respecting cgroup limits, or None if it is unknown."""
+    return min(list_free_memory().values(), default=None)
+
+
+def estimate_free_memory() -> int:
+    """Return the available memory in bytes, or half of the physical memory if that is unknown, as on macOS."""
+    free = get_free_memory()
+    if free is None:
+        return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2
+    return free
+
+
+def list_free_memory() -> dict[Path, int]:
+    """Return the bytes that are available on the machine and in each limited cgroup, by the file that says so."""
     try:
-        fields = dict(line.split(":", 1) for line in Path("/proc/meminfo").read_text().splitlines())
+        fields = dict(line.split(":", 1) for line in _MEMINFO.read_text().splitlines())
     except OSError:
-        return None
-    free = 1024 * int(fields["MemAvailable"].split()[0])
+        return {}
+    free = {_MEMINFO: 1024 * int(fields["MemAvailable"].split()[0])}
     for directory in _list_cgroups("memory"):
         for names in _LIMITS.items():
             with suppress(OSError, ValueError):  # no limit is "max"
                 limit, usage = (int((directory / name).read_text()) for name in names)
-                free = min(free, max(0, limit - usage + _read_cache_size(directory / "memory.stat")))
+                free[directory / names[0]] = max(0, limit - usage + _read_cache_size(directory / "memory.stat"))
     return free
 
 

@@ -15,14 +15,14 @@ from types import ModuleType
 from typing import Any
 
 from testbed.compute.device import list_gpus
-from testbed.engines.host.resources import get_free_memory
+from testbed.engines.host.resources import estimate_free_memory
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.host.suspension import pause_for_user
 from testbed.engines.inputs import describe_inputs
+from testbed.engines.memory import estimate_sim_process, estimate_sim_run, select_sizes
 from testbed.engines.scheduler import (
     MAX_UPDATE_INTERVAL,
     POLL_INTERVAL,
-    PROCESS_BYTES,
     SAVE_TIMEOUT,
     ProgressCallback,
     RunHandle,
@@ -41,14 +41,12 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.sim_limits import UNSUPPORTED_KEY, list_unsupported
 from testbed.usercode.open_log import OpenRecorder
-from testbed.workload.layout import get_model_bytes
+from testbed.workload.backends.base import resolve_torch
 
 _UNKNOWN_EXIT_CODE = 255
 """What multiprocessing reports for the children of a fork server that has died."""
 GRACE_PERIOD = 30.0
 """Seconds that a terminated run has to write its partial results."""
-MODEL_COPIES = 4
-"""Typical number of copies of the model per node: its state, a gradient and messages in flight."""
 
 
 class SimEngine:
@@ -70,12 +68,19 @@ class SimEngine:
         start_server(run for run, _ in work)
         if not work:
             return 0
-        runs = [run for run, _ in work]
-        torch = runs[0].torch
+        runs = select_sizes(run for run, _ in work)
+        torch = resolve_torch(work[0][0])
         num_processes, gpus = get_num_compute_processes(torch), list_gpus(torch.device)
-        jobs = self._jobs or min(num_processes, _count_fitting_runs(runs))
+        run_bytes = max(map(estimate_sim_run, runs))
+        process_bytes = max(map(estimate_sim_process, runs))
+        free = estimate_free_memory()
+        jobs = self._jobs or max(1, min(num_processes, free // run_bytes))
         if torch.processes or gpus:  # every run computes in its own process
             jobs = min(jobs, num_processes)
+        if (needed := min(jobs, len(work)) * run_bytes) > free:
+            cause = f"simulating may need about {needed / 1e9:,.1f} GB of memory, but {free / 1e9:,.1f} GB is available"
+            action = "lower --jobs" if needed > run_bytes else "use fewer workers or a smaller model"
+            logging.getLogger(__name__).warning("%s; if a run fails, %s", cause, action)
 
         def list_idle(running: Sequence[_SimRun]) -> list[int]:
             taken = {index for handle in running for index in handle.process_indices}
@@ -86,21 +91,14 @@ class SimEngine:
 
         def wait(running: Sequence[_SimRun]) -> Sequence[object]:
             """Give the processes that no queued run can use to the runs that have the fewest."""
+            spare = free - len(running) * run_bytes  # the runs may not have reached their peaks yet
+            limit = torch.processes or min(num_processes, len(running) + spare // process_bytes)
             for index in list_idle(running):
-                if running and sum(len(handle.process_indices) for handle in running) < num_processes:
+                if running and sum(len(handle.process_indices) for handle in running) < limit:
                     min(running, key=lambda handle: len(handle.process_indices)).grant(index)
             return wait_for_runs(running)
 
         return schedule_runs(work, create, self._on_progress, jobs, self._timeout, wait)
-
-
-def _count_fitting_runs(runs: Sequence[RunSpec]) -> int:
-    """Return how many copies of the largest run fit in memory."""
-    if len(runs) == 1 or (free := get_free_memory()) is None:
-        return len(runs)
-    kinds = {(run.workload.model, run.workload.data, len(run.network.workers) + 1) for run in runs}
-    largest = max(get_model_bytes(model, data) * num_nodes for model, data, num_nodes in kinds)
-    return max(1, free // (PROCESS_BYTES + MODEL_COPIES * largest))
 
 
 class _SimRun(RunHandle):

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.host.resources import count_cpus, get_free_memory
 from testbed.engines.host.workdirs import find_temp_root
+from testbed.engines.memory import estimate_activations, get_footprint, select_sizes
 from testbed.engines.scheduler import PROCESS_BYTES, get_num_compute_processes
 from testbed.engines.virtual.guest import compute_node_memory
 from testbed.engines.virtual.sizing import (
@@ -22,6 +23,8 @@ from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
+from testbed.workload.backends.base import needs_torch, resolve_torch
+from testbed.workload.layout import get_model_bytes
 
 log = logging.getLogger(__name__)
 
@@ -65,14 +68,50 @@ def limit_jobs(runs: Sequence[RunSpec], jobs: int) -> int:
 
 def count_compute_processes(runs: Sequence[RunSpec], jobs: int) -> int:
     """Return the number of compute processes. By default, their evaluations must fit beside `jobs` guests."""
-    count = get_num_compute_processes(runs[0].torch)
-    free = get_free_memory()
-    if runs[0].torch.processes or free is None:
-        return count
+    torch = resolve_torch(runs[0])
+    if torch.processes:
+        return torch.processes
     num_guests = min(jobs, len(runs))
-    spare = free - num_guests * max(map(estimate_memory, runs))
-    process_bytes = PROCESS_BYTES + num_guests * max(map(estimate_evaluation_memory, runs))
-    return max(1, min(count, spare // process_bytes))
+    return max(1, min(get_num_compute_processes(torch), _count_fitting_processes(runs, num_guests)[num_guests]))
+
+
+def count_fitting_guests(runs: Sequence[RunSpec]) -> int:
+    """Return how many guests fit in memory with one compute process, based on the largest run."""
+    sizes = [get_model_bytes(run.workload.model, run.workload.data) * (len(run.network.workers) + 1) for run in runs]
+    return min(get_max_guests(get_memory_budget(), max(sizes)), get_max_jobs(runs), len(runs))
+
+
+def choose_num_jobs(runs: Sequence[RunSpec]) -> int:
+    """Return the default number of parallel guests: the largest that keeps the most compute processes busy."""
+    max_guests = count_fitting_guests(runs)
+    if all(map(_is_small, select_sizes(runs))):  # the guests do most of the work
+        return max_guests
+    wanted = get_num_compute_processes(resolve_torch(runs[0]))
+    fitting = _count_fitting_processes(runs, max_guests)
+    parallel_steps = max(1, max(len(run.network.workers) for run in runs) // 2)  # the other workers wait or send
+    return max(range(max_guests, 0, -1), key=lambda guests: min(wanted, fitting[guests], guests * parallel_steps))
+
+
+def _is_small(run: RunSpec) -> bool:
+    return not needs_torch(run) or estimate_activations(run) + estimate_served_memory(run) < PROCESS_BYTES // 4
+
+
+def estimate_served_memory(run: RunSpec) -> int:
+    """Return the bytes that each compute process holds for a guest between its jobs."""
+    return estimate_evaluation_memory(run) + get_footprint(run).frozen
+
+
+def _count_fitting_processes(runs: Sequence[RunSpec], max_guests: int) -> dict[int, int]:
+    """Return how many compute processes fit in memory beside each number of guests."""
+    free = get_free_memory() or 0
+    sizes = select_sizes(runs)
+    guest_bytes = max(map(estimate_memory, runs))
+    process_bytes = PROCESS_BYTES + max(map(estimate_activations, sizes))
+    served_bytes = max(map(estimate_served_memory, sizes))
+    return {
+        guests: (free - guests * guest_bytes) // (process_bytes + guests * served_bytes)
+        for guests in range(1, max_guests + 1)
+    }
 
 
 def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:

@@ -12,10 +12,8 @@ from testbed.engines.emulated.run_process import RunProcess
 from testbed.engines.host.workdirs import validate_guest_paths
 from testbed.engines.scheduler import ProgressCallback, WorkItem
 from testbed.engines.virtual.capacity import (
+    choose_num_jobs,
     count_compute_processes,
-    get_max_guests,
-    get_max_jobs,
-    get_memory_budget,
     limit_jobs,
 )
 from testbed.engines.virtual.cpu_affinity import CoreLease
@@ -23,13 +21,6 @@ from testbed.engines.virtual.guest import Guest, compile_project
 from testbed.engines.virtual.kernel_choice import choose_kernel
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import list_slow_imports
-from testbed.workload.layout import get_model_bytes
-
-
-def choose_num_jobs(runs: Sequence[RunSpec]) -> int:
-    """Return the default number of parallel guests, based on the memory required by the largest run."""
-    sizes = [get_model_bytes(run.workload.model, run.workload.data) * (len(run.network.workers) + 1) for run in runs]
-    return min(get_max_guests(get_memory_budget(), max(sizes)), get_max_jobs(runs), len(runs))
 
 
 class PinnedGuest(Guest):

@@ -1,0 +1,104 @@
+"""Numbers of parallel runs and compute processes on machines of different sizes."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+import torch
+
+from testbed.engines import scheduler
+from testbed.engines.host import resources
+from testbed.engines.memory import estimate_sim_run
+from testbed.engines.sim import engine
+from testbed.engines.virtual import capacity
+from testbed.network.model import Channel
+from testbed.spec.run import TorchConfig, Workload
+from testbed.workload.backends.pytorch import TorchBackend
+from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.footprint import Footprint, get_built_in_footprint, measure_footprint
+from tests.support.small_runs import make_small_run, star
+
+SMALL = make_small_run(network=star(*[Channel(1e9, 0.01)] * 8))
+RESNET = replace(SMALL, workload=Workload("digits", "resnet18", 2, 0.1, momentum=0.9))
+
+
+@pytest.fixture
+def set_machine(monkeypatch):
+    def apply(cores, gigabytes):
+        monkeypatch.setattr(scheduler, "count_cpus", lambda: cores)
+        monkeypatch.setattr(capacity, "count_cpus", lambda: cores)
+        monkeypatch.setattr(resources, "list_free_memory", lambda: {"machine": gigabytes * 10**9})
+        monkeypatch.setattr(capacity, "get_memory_budget", lambda: gigabytes * 10**9)
+
+    return apply
+
+
+@pytest.fixture
+def allocate(monkeypatch):
+    """Function that returns the number of processes of each simulated run that starts at once."""
+
+    def schedule(work, create, on_progress, jobs, timeout, wait):
+        indices = [[index] for index in range(min(jobs, len(work)))]
+        wait([SimpleNamespace(process_indices=own, grant=own.append) for own in indices])
+        return list(map(len, indices))
+
+    monkeypatch.setattr(engine, "start_server", list)
+    monkeypatch.setattr(engine, "wait_for_runs", list)
+    monkeypatch.setattr(engine, "schedule_runs", schedule)
+    return lambda run, count, jobs=None: engine.SimEngine(print, jobs=jobs).run([(run, None)] * count)
+
+
+def test_estimate_covers_the_measured_peak_of_netmax():
+    assert 4.4e9 < estimate_sim_run(RESNET) < 1.3 * 4.4e9  # docs/resnet18.md
+
+
+def test_laptop_simulates_large_models_in_turn(set_machine, allocate, caplog):
+    set_machine(cores=8, gigabytes=6)
+    assert allocate(SMALL, 20) == [1] * 8
+    assert allocate(RESNET, 5) == [2]  # 5.1 GB for one run, and 0.8 GB for its second process
+    assert allocate(replace(RESNET, torch=TorchConfig(processes=3)), 5) == [3]
+    assert not caplog.records
+    assert allocate(RESNET, 5, jobs=2) == [1, 1]
+    assert "--jobs" in caplog.text
+    set_machine(cores=8, gigabytes=1)
+    assert allocate(RESNET, 5) == [1]
+
+
+def test_threads_divide_the_cores_only_where_they_apply(set_machine, allocate):
+    set_machine(cores=64, gigabytes=120)
+    assert allocate(RESNET, 4) == [16] * 4
+    assert allocate(replace(RESNET, torch=TorchConfig(threads=4)), 4) == [4] * 4
+    assert allocate(replace(SMALL, torch=TorchConfig(threads=4)), 100) == [1] * 64
+
+
+def test_guests_leave_memory_for_compute_processes(set_machine):
+    set_machine(cores=64, gigabytes=120)
+    assert capacity.choose_num_jobs([SMALL] * 100) == 64
+    runs = [RESNET] * 15
+    # Four guests take 22 GB, and a process holds 1.4 GB for each of them.
+    assert capacity.choose_num_jobs(runs) == 4
+    assert capacity.count_compute_processes(runs, 4) == 16
+
+
+def test_half_of_the_memory_counts_as_free_without_proc(monkeypatch):
+    monkeypatch.setattr(resources, "list_free_memory", dict)
+    monkeypatch.setattr("os.sysconf", {"SC_PHYS_PAGES": 2**20, "SC_PAGE_SIZE": 2**14}.get)
+    assert resources.estimate_free_memory() == 2**33
+
+
+def test_footprint_has_frozen_weights_and_the_inputs_of_trained_layers():
+    net = torch.nn.Sequential(
+        torch.nn.Linear(5, 30).requires_grad_(False), torch.nn.Linear(30, 7), torch.nn.Linear(7, 1)
+    )
+    footprint = measure_footprint(net, lambda: net(torch.ones(2, 5)).sum().backward(), 2)
+    assert footprint == Footprint(activations=4 * (30 + 7), largest_activation=4 * 30, frozen=4 * (5 + 1) * 30)
+
+
+@pytest.mark.parametrize("model", ["cnn", "resnet20-bn", "mobilenet"])
+def test_built_in_footprint_matches_the_model(model):
+    data = get_dataset_info("cifar10")
+    backend = TorchBackend(model, data, 0)
+    batch = np.zeros((2, *data.shape), np.float32), np.zeros(2, np.int64)
+    measured = measure_footprint(backend.module, lambda: backend.compute_gradient(backend.initial, *batch), 2)
+    assert get_built_in_footprint(model, data).activations == pytest.approx(measured.activations, rel=0.05)
