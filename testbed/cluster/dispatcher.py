@@ -12,12 +12,14 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
+from itertools import islice
 from queue import Empty, SimpleQueue
 from typing import Any
 
 from distributed import CancelledError, Client, Future, KilledWorker
 
 from testbed.cluster.code_bundle import pack
+from testbed.cluster.placement import ClusterLoad, RunDemand, WorkerShare, estimate_demand
 from testbed.cluster.result_transfer import store_results
 from testbed.cluster.worker_pool import JOIN_TIMEOUT, WorkerPool, format_exclusion, get_topic, submit_request
 from testbed.engines.host.signals import defer_signals
@@ -46,11 +48,15 @@ class _RemoteRun:
 
     run: RunSpec
     run_dir: RunDir
-    address: str
+    share: WorkerShare
     future: Future[Any]
     start_time: float
     """Time from which the timeout counts."""
     progress: Progress
+
+    @property
+    def address(self) -> str:
+        return self.share.address
 
 
 class ClusterEngine:
@@ -70,6 +76,8 @@ class ClusterEngine:
         self._pending: deque[WorkItem] = deque()
         self._running: dict[tuple[str, int], _RemoteRun] = {}
         self._attempts: Counter[tuple[str, int]] = Counter()
+        self._demands: dict[tuple[str, int], RunDemand] = {}
+        self._lacks_cores = False
 
     def run(self, work: Sequence[WorkItem]) -> int:
         """Execute all runs and return the number of failures.
@@ -103,29 +111,45 @@ class ClusterEngine:
         return sum(not run_dir.done for _, run_dir in work)
 
     def _submit(self) -> None:
-        """Start as many runs as there are free slots, each on the least busy Dask worker."""
-        slots, busy = self._pool.slots, Counter(remote.address for remote in self._running.values())
-        while self._pending and (self._jobs is None or len(self._running) < self._jobs):
-            free = [address for address in slots if busy[address] < slots[address]]
-            if not free:
-                return
-            address = min(free, key=lambda address: busy[address] / slots[address])
-            busy[address] += 1
-            self._start(*self._pending.popleft(), address)
+        """Start as many runs as fit, and divide the remaining cores among them."""
+        load = ClusterLoad(self._pool.workers, (remote.share for remote in self._running.values()))
+        shares = []
+        for run, _ in islice(self._pending, self._jobs and self._jobs - len(self._running)):
+            key = run.title, run.seed
+            if key not in self._demands:
+                self._demands[key] = estimate_demand(run)
+            share = load.place(self._demands[key], overcommit=self._jobs is not None)
+            if share is None:
+                break
+            shares.append(share)
+        load.share_spare_cores(shares, has_queue=len(shares) < len(self._pending))
+        for share in shares:
+            self._check_cores(share)
+            self._start(*self._pending.popleft(), share)
 
-    def _start(self, run: RunSpec, run_dir: RunDir, address: str) -> None:
+    def _check_cores(self, share: WorkerShare) -> None:
+        worker = self._pool.workers[share.address]
+        cores = min(worker.cores, worker.cpus)
+        if share.demand.threads > cores and not self._lacks_cores:
+            self._lacks_cores = True
+            cause = f"torch.threads ({share.demand.threads}) exceeds the cores of a Dask worker ({cores})"
+            self._warn(f"{cause}, which slows every step; raise its --nthreads, or the job's --cpus-per-task")
+
+    def _start(self, run: RunSpec, run_dir: RunDir, share: WorkerShare) -> None:
+        address = share.address
         request = {
             "handler": "run", "topic": self._topic, "run": serialise(run), "timeout": self._timeout,
             "bundles": [asdict(bundle) for bundle in pack(run)], "keep_going": self._keep_going,
             "preloads": self._preloads, "restarts_on_progress": restarts_on_progress(self._timeout, run),
+            "processes": share.processes,
         }  # fmt: skip
         progress = Progress(run.title, run.seed, "starting")
-        log.debug("dispatching %s seed %d to %s", run.title, run.seed, address)
+        log.debug("dispatching %s seed %d to %s, with %d processes", run.title, run.seed, address, share.processes)
         with defer_signals():  # a started run must end up DONE or FAILED
             run_dir.begin(run, {})
             future = submit_request(self._client, request, address)
             future.add_done_callback(lambda _: self._events.put(""))
-            self._running[run.title, run.seed] = _RemoteRun(run, run_dir, address, future, time.monotonic(), progress)
+            self._running[run.title, run.seed] = _RemoteRun(run, run_dir, share, future, time.monotonic(), progress)
         self._on_progress(progress)
 
     def _receive_progress(self) -> None:
@@ -147,7 +171,7 @@ class ClusterEngine:
     def _poll(self, key: tuple[str, int], remote: _RemoteRun) -> None:
         """Store a run's results if they have arrived, or handle a lost worker or a timeout."""
         if not remote.future.done():
-            if remote.address not in self._pool.slots:
+            if remote.address not in self._pool.workers:
                 self._retry(key, remote)
             elif time.monotonic() - remote.start_time > self._timeout + GRACE_PERIOD:
                 self._fail(key, f"no results from {remote.address} within {GRACE_PERIOD:g} s of the run's timeout")

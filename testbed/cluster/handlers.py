@@ -13,6 +13,7 @@ from typing import Any
 from testbed.cluster.code_bundle import CodeBundle, unpack
 from testbed.cluster.fingerprint import Scope, compute_fingerprint
 from testbed.cluster.mirror import restore_client_paths
+from testbed.cluster.placement import describe_memory_limits
 from testbed.cluster.preloads import start_preloaded_server
 from testbed.compute.determinism import NATIVE, describe_arithmetic
 from testbed.engines.host.cleanup import clean_up_orphans
@@ -21,8 +22,7 @@ from testbed.engines.host.workdirs import WorkDir
 from testbed.engines.preflight import require_kernel, require_workload
 from testbed.engines.registry import create_engine
 from testbed.engines.timeout import ProgressTimeout
-from testbed.engines.virtual.capacity import require_memory
-from testbed.engines.virtual.engine import choose_num_jobs
+from testbed.engines.virtual.capacity import count_fitting_guests, require_memory
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.errors import UserError
 from testbed.record.progress import Progress
@@ -61,10 +61,14 @@ def handle_probe(request: dict[str, Any], send_event: EventCallback) -> dict[str
             if ENGINES[run.engine].needs_kernel:
                 require_kernel([run])
                 require_memory([run])
-                response["jobs"] = min(response["jobs"], choose_num_jobs([run] * count_cpus()))
+                response["jobs"] = min(response["jobs"], count_fitting_guests([run] * count_cpus()))
     except Exception as error:  # any failure makes this worker unusable
         response["error"] = restore_client_paths(str(error)) or type(error).__name__
     stop_child()  # it may hold a dataset and a model, whose memory the runs need
+    response["cpus"] = count_cpus()
+    response["memory"] = describe_memory_limits()
+    if limit := request.get("memory_limit"):
+        response["memory"][request["worker"]] = limit
     return response
 
 
@@ -87,7 +91,7 @@ def handle_run(request: dict[str, Any], send_event: EventCallback) -> dict[str, 
     _store_layout(run)
     kernel = require_kernel([run]) if ENGINES[run.engine].needs_kernel else None
     if not run.torch.processes and run.torch.device == "cpu":  # leave the remaining cores to other tasks
-        run = replace(run, torch=replace(run.torch, processes=1))
+        run = replace(run, torch=replace(run.torch, processes=request.get("processes", 1)))
     if ENGINES[run.engine].simulated and request.get("preloads"):
         start_preloaded_server(run, request["preloads"])
     with clean_up_orphans():

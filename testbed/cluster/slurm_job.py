@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -23,17 +24,19 @@ from distributed.comm.addressing import get_address_host_port
 from testbed.cluster.fingerprint import Fingerprint
 from testbed.cluster.private_dask import TemporaryKey, open_private_scheduler
 from testbed.cluster.validation import require_job
-from testbed.cluster.worker_pool import WorkerPool
+from testbed.cluster.worker_pool import POLL_INTERVAL, WorkerPool
 from testbed.errors import UserError
 from testbed.locks import supports_locks
 from testbed.paths import get_cache_dir
-from testbed.slurm import list_node_cpus
+from testbed.slurm import count_tasks, list_node_cpus
 
 log = logging.getLogger(__name__)
 EXIT_TIMEOUT = 20.0
 """Seconds for `srun` to end after the scheduler has closed, and again after SIGTERM."""
 PREPARATION_TIMEOUT = 3600.0
 """Seconds for the first worker to check its machine, which includes loading any custom dataset."""
+STRAGGLER_TIMEOUT = 60.0
+"""Seconds for the other tasks to join once a worker is usable. Later ones receive only the remaining runs."""
 MAX_QUOTED_LINES = 4
 LOOPBACK = "127.0.0.1"
 SRUN_OPTIONS = (
@@ -149,6 +152,8 @@ class JobPool(WorkerPool):
             errors = self.wait_until_ready(PREPARATION_TIMEOUT)
             while not self.slots and self._client.nthreads().keys() - self._threads.keys():
                 errors += self.wait_until_ready(PREPARATION_TIMEOUT)
+            if any(worker.cores > 1 for worker in self.workers.values()):
+                errors += self._wait_for_other_tasks()
         except ChildProcessError as error:
             cause = str(error)
         except TimeoutError:
@@ -157,6 +162,13 @@ class JobPool(WorkerPool):
             return errors
         action = f"check that this works in the job: srun {sys.executable} -m testbed --version"
         raise UserError(f"--cluster slurm cannot start its workers: {cause}; {action}")
+
+    def _wait_for_other_tasks(self) -> list[str]:
+        """Let the slower tasks join, since a few long runs would otherwise all start in the first."""
+        deadline = time.monotonic() + STRAGGLER_TIMEOUT
+        while len(self._client.nthreads()) < count_tasks() and time.monotonic() < deadline:
+            time.sleep(POLL_INTERVAL)
+        return self.wait_until_ready()
 
 
 def _build_environment() -> dict[str, str]:

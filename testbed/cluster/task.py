@@ -75,7 +75,7 @@ def run_task(request: dict[str, Any]) -> Any:
     child = _take_process(request["topic"])
     is_reusable = False
     try:
-        child.pipe.send(request)
+        child.pipe.send(request | {"worker": worker.address, "memory_limit": worker.memory_manager.memory_limit})
         while _is_active(worker, task):
             if child.pipe.poll(POLL_INTERVAL):
                 kind, payload = child.pipe.recv()

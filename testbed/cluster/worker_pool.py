@@ -10,6 +10,7 @@ from typing import Any
 from distributed import Client, Future
 
 from testbed.cluster.fingerprint import Fingerprint, find_mismatch
+from testbed.cluster.placement import WorkerCapacity
 from testbed.cluster.task import run_task
 from testbed.record.provenance.cpu_types import log_cpu_types
 
@@ -30,16 +31,21 @@ class WorkerPool:
         fingerprint: Local fingerprint that workers must match.
 
     Attributes:
-        slots: Maximum number of concurrent runs for each usable worker, by address.
+        workers: The usable workers, by address.
     """
 
     def __init__(self, client: Client, request: Mapping[str, Any], fingerprint: Fingerprint) -> None:
-        self.slots: dict[str, int] = {}
+        self.workers: dict[str, WorkerCapacity] = {}
         self._client, self._request, self._fingerprint = client, request, fingerprint
         self._probes: dict[str, Future[Any]] = {}
         self._threads: dict[str, int] = {}
         self._last_join = 0.0
         self._cpu_types: set[str] = set()
+
+    @property
+    def slots(self) -> dict[str, int]:
+        """Maximum number of concurrent runs for each usable worker, by address."""
+        return {address: worker.slots for address, worker in self.workers.items()}
 
     def _list_workers(self) -> dict[str, int]:
         """Return the number of threads of each worker that may be probed."""
@@ -53,7 +59,7 @@ class WorkerPool:
             self._last_join = time.monotonic()
         for address in self._threads.keys() - threads.keys():
             self._probes.pop(address, None)
-            self.slots.pop(address, None)
+            self.workers.pop(address, None)
         self._threads = threads
         completed = [address for address, future in self._probes.items() if future.done()]
         return [problem for address in completed if (problem := self._admit(address, self._probes.pop(address)))]
@@ -95,7 +101,9 @@ class WorkerPool:
             return ""  # the worker is shutting down
         if problem := find_mismatch(self._fingerprint, response["fingerprint"]) or response["error"]:
             return f"{response['machine']} ({address}): {problem}"
-        self.slots[address] = min(self._threads[address], response["jobs"])
+        cores = self._threads[address]
+        slots = min(cores, response["jobs"])
+        self.workers[address] = WorkerCapacity(slots, cores, response.get("cpus", cores), response.get("memory", {}))
         self._cpu_types.add(response.get("cpu_type", ""))
         log_cpu_types(frozenset(self._cpu_types))
         return ""
