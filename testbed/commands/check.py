@@ -136,7 +136,7 @@ def _show_duration(plan: ExperimentPlan) -> None:
     seconds = build_forecast(plan.sweep.runs, plan.results).predict_makespan(runs, jobs)
     if seconds < LONG_DURATION:
         return
-    text = f"rough duration: {format_duration(seconds)} with {jobs} in parallel"
+    text = f"rough duration: {format_duration(seconds)} with {jobs} in parallel, on one CPU core each"
     if plan.sweep.has_auto_seeds or (plan.trials and plan.untuned.first.searches):
         text += ", before any further seeds or trials"
     simulated = sum(estimate_runtime(replace(run, engine="sim")) for run in runs)

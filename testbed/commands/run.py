@@ -182,6 +182,9 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     for run in runs:
         echo_unwrapped(f"{format_duration(forecast.predict(run)):>8}  {run.title} seed {run.seed}")
 
+    if runs:
+        calibration = ", scaled by the times of finished runs" if forecast.calibrated else ""
+        echo(f"the estimate is for one CPU core per run{calibration}")
     jobs = LocalExecutor(None, options.jobs, options.timeout).count_slots(sweep.first.engine)
     uses_job = options.cluster == SLURM and bool(list_node_cpus())
     if uses_job:
