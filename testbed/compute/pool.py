@@ -295,7 +295,9 @@ def _serve(
 ) -> None:
     """Run jobs until the queue is closed, unless user code keeps state that would make results depend on the order."""
     objective = build(process_index)
-    if not objective.is_repeatable():
+    with use_threads(objective.threads):
+        is_repeatable = objective.is_repeatable()
+    if not is_repeatable:
         os.write(responses, _MESSAGE.pack(_UNREPEATABLE))
         return
     os.write(responses, _MESSAGE.pack(_READY))

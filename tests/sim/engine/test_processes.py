@@ -13,10 +13,11 @@ from testbed.engines.host import resources
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import get_num_compute_processes
 from testbed.engines.sim import process
-from testbed.engines.sim.engine import SimEngine
 from testbed.engines.sim.forkserver import MP_CONTEXT
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
+from testbed.runner.events import Listener
+from testbed.runner.executor import LocalExecutor, execute_batch
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, TorchConfig, Workload
 from tests.support.small_runs import make_small_run
@@ -79,7 +80,7 @@ def execute(folder: Path, model: str, algorithm: AlgorithmConfig, processes: int
     (folder / "expected").write_text(str(processes))
     describe_inputs(run)  # inspects the model in another process, whose calls must not count
     (folder / "calls").write_text("")
-    assert SimEngine(lambda _: None).run([(run, run_dir)]) == 0, run_dir.failure
+    assert execute_batch([(run, run_dir)], LocalExecutor(None, None, 900), Listener()) == 0, run_dir.failure
     calls = [line.split() for line in (folder / "calls").read_text().splitlines()]
     tables = {name: run_dir.table_path(name).read_bytes() for name in TABLES}
     return tables, *(Counter(pid for pid, training in calls if training == mode) for mode in ("True", "False"))
@@ -105,11 +106,13 @@ def test_model_with_hidden_state_stays_in_one_process(tmp_path: Path) -> None:
     assert execute(tmp_path, "Stateful", ADPSGD, 2)[0] == execute(tmp_path, "Stateful", ADPSGD, 1)[0]
 
 
-def test_run_survives_the_loss_of_a_process(tmp_path: Path) -> None:
+def test_run_survives_the_loss_of_a_process(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     alone, *_ = execute(tmp_path, "Dying", ADPSGD, 1)
     (tmp_path / "net.py.kill").touch()
     assert execute(tmp_path, "Dying", ADPSGD, 2)[0] == alone
     assert not (tmp_path / "net.py.kill").exists()
+    (warning,) = caplog.messages
+    assert "lower torch.processes" in warning
 
 
 def test_processes_start_only_if_they_fit_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
