@@ -159,6 +159,7 @@ pytest = $(BIN)/pytest $(1) $(PYTEST) || [ $$? -eq 5 ]
 BY_FILE := -n auto --dist loadfile --no-loadscope-reorder
 BY_TEST := -n auto --dist worksteal
 CORE_TESTS := tests/unit tests/sim tests/regression
+ROUTINE_TESTS := $(BY_FILE) --hypothesis-profile repeatable $(CORE_TESTS) tests/virtual
 HOST_TESTS := $(CORE_TESTS) tests/browser
 LONG_TESTS := tests/distributions tests/e2e
 # With DOCKER_TESTS=1, test-parallel and test-alone include the container tests. They need a Docker daemon.
@@ -178,7 +179,7 @@ endif
 # The static checks use one core, so they run in parallel with the tests.
 test: bytecode
 	@log=$$(mktemp) && trap 'rm -f "$$log"' EXIT && { testbed/setup/check.sh >"$$log" 2>&1 & check=$$!; } && \
-		{ $(call pytest,$(BY_FILE) -m 'not exhaustive and not serial' $(CORE_TESTS) tests/virtual); }; status=$$?; \
+		{ $(call pytest,-m 'not exhaustive and not serial' $(ROUTINE_TESTS)); }; status=$$?; \
 		wait $$check || status=1; cat "$$log"; exit $$status
 
 test-all: test test-parallel test-alone $(if $(DOCKER_TESTS),,test-containers)

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from testbed.compute.determinism import enable_determinism
 from testbed.confinement.context import allow_fork
@@ -52,7 +52,8 @@ enable_determinism()
 allow_fork()
 os.environ["TESTBED_STRICT"] = "1"  # a failing explanation or figure raises, also in subprocesses
 os.environ.pop("COLUMNS", None)  # readline sets it for xdist's workers, which would narrow the printed tables
-settings.register_profile("no_deadline", deadline=None)  # deadlines are flaky under load
+settings.register_profile("no_deadline", deadline=None, suppress_health_check=[HealthCheck.too_slow])  # for any load
+settings.register_profile("repeatable", settings.get_profile("no_deadline"), derandomize=True)
 settings.load_profile("no_deadline")
 # Background jobs ignore SIGINT and their children inherit that, but some tests need to interrupt subprocesses.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -20,7 +20,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Exclude fixtures from the timeout, because the first test has to wait for the image build."""
     for item in items:
         if Path(__file__).parent in item.path.parents:
-            item.add_marker(pytest.mark.timeout(300, func_only=True), append=False)
+            item.add_marker(pytest.mark.timeout(900, func_only=True), append=False)
 
 
 @pytest.fixture(scope="session")

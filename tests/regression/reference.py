@@ -18,6 +18,7 @@ from testbed.record.tables import MEAN, read_rows
 from testbed.runner.executor import LocalExecutor
 from testbed.spec.run import RunSpec
 from tests.regression.cases import TRACE_CASES, build_run
+from tests.support.timeout import TIMEOUT
 
 FILE = Path(__file__).with_name("reference.json")
 UPDATE_COMMAND = "python -m tests.regression.update"
@@ -52,7 +53,9 @@ def run_case(name: str, results: Path) -> Output:
     """Run a case on its engine and summarise the tables that it writes."""
     run = build_run(name)
     run_dir = RunDir.for_run(results, run)
-    LocalExecutor(require_engines([run]), jobs=1, timeout=200).run([(run, run_dir)], lambda _: None, keep_going=False)
+    LocalExecutor(require_engines([run]), jobs=1, timeout=TIMEOUT).run(
+        [(run, run_dir)], lambda _: None, keep_going=False
+    )
     assert run_dir.done, f"{name}: {run_dir.failure}"
     return summarise(run, run_dir)
 

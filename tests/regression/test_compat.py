@@ -12,6 +12,7 @@ from testbed.compat import load_renames
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import NETWORKS
 from testbed.spec.network.topology import load_topology
+from tests.support.timeout import TIMEOUT
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
@@ -26,7 +27,7 @@ def test_every_old_name_resolves_to_its_replacement():
 @pytest.mark.exhaustive
 def test_warnings_point_to_the_caller():
     code = "from testbed.whole_file import write_whole\nimport testbed.browse.digest as module; print(module.__name__)"
-    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=120, check=True)
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=TIMEOUT, check=True)
     assert result.stdout == "testbed.tools.dashboard.summary\n"
     assert result.stderr.splitlines()[:2] == [
         "<string>:1: DeprecationWarning: testbed.whole_file is deprecated; use testbed.atomic_write",

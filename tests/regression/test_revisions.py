@@ -21,6 +21,7 @@ from testbed.spec.run import AlgorithmConfig
 from tests.regression.cases import build_run
 from tests.regression.reference import run_case
 from tests.support.orphans import ROOT
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -73,7 +74,7 @@ def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
     def run_python(*arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [sys.executable, *arguments], cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(tmp_path)},
-            capture_output=True, text=True, timeout=200, check=False,
+            capture_output=True, text=True, timeout=TIMEOUT, check=False,
         )  # fmt: skip
 
     def append(file: str, line: str) -> None:

@@ -30,6 +30,7 @@ from testbed.runner.reporting.stored_runs import compare_directory
 from testbed.spec.loader.network_checks import check_networks
 from testbed.spec.parsing.yaml_loader import Document
 from tests.support.cli import call_without_report
+from tests.support.timeout import TIMEOUT
 
 HORIZON = 4.0
 PAYLOAD = 60_000
@@ -85,7 +86,7 @@ def generate_experiment(seed: int) -> dict:
 
 def run(experiment: dict, directory: Path):
     sweep = read_document(Document("x", experiment), directory / "x.yaml")
-    executor = LocalExecutor(require_engines(sweep.runs), jobs=1, timeout=200)
+    executor = LocalExecutor(require_engines(sweep.runs), jobs=1, timeout=TIMEOUT)
     executor.run([(run, RunDir.for_run(directory, run)) for run in sweep.runs], lambda _: None, keep_going=False)
     return sweep, Comparison(load_results(directory, "x"))
 

@@ -5,9 +5,11 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.support.timeout import TIMEOUT
+
 
 def run_openssl(directory: Path, arguments: str) -> None:
-    subprocess.run(["openssl", *arguments.split()], cwd=directory, check=True, capture_output=True, timeout=60)
+    subprocess.run(["openssl", *arguments.split()], cwd=directory, check=True, capture_output=True, timeout=TIMEOUT)
 
 
 def create_pair(directory: Path, rank: int) -> None:

@@ -24,11 +24,10 @@ from typing import Any
 from unittest.mock import patch
 
 from tests.support.orphans import ROOT
+from tests.support.timeout import TIMEOUT
 
 VENV_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 """PATH with the current virtual environment activated."""
-TIMEOUT = 240
-"""Timeout per command, in seconds."""
 SKIP_REPORT = "TESTS_SKIP_REPORT"
 UNTUNED = "Hyperparameters are untuned; add tune: {trials: 12} before quoting speedups\n"
 """What `check` and `run` print to stderr before they compare untuned algorithms."""

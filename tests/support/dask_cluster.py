@@ -16,6 +16,7 @@ from pathlib import Path
 from distributed import Client
 
 from tests.support.orphans import ROOT, read_cmdline, wait_until
+from tests.support.timeout import TIMEOUT
 
 QUIET_ENV = {
     "DASK_DISTRIBUTED__DASHBOARD__LINK": "",
@@ -41,7 +42,7 @@ class DaskCluster:
         self._temp_dir = Path(tempfile.mkdtemp(prefix="dask-"))  # Unix socket paths must be short
         self.workers: list[subprocess.Popen[bytes]] = []
         self._scheduler = self._start("scheduler", "--host", "127.0.0.1", "--port", "0")
-        assert wait_until(lambda: bool(self._file.exists() and self._file.read_text()), 120)
+        assert wait_until(lambda: bool(self._file.exists() and self._file.read_text()), TIMEOUT)
         self.address: str = json.loads(self._file.read_text())["address"]
         self._client = Client(self.address, set_as_default=False)
 
@@ -101,7 +102,7 @@ def dask_cluster(root: Path, workers: int) -> Iterator[DaskCluster]:
     try:
         for _ in range(workers):
             cluster.add_worker()
-        assert wait_until(lambda: cluster.count_workers() == workers, 120)
+        assert wait_until(lambda: cluster.count_workers() == workers, TIMEOUT)
         yield cluster
     finally:
         cluster.close()
@@ -128,5 +129,5 @@ class ClusterCommand:
 
     def wait(self) -> tuple[int, str, str]:
         """Wait for the process and return its exit code and its remaining stdout and stderr."""
-        stdout, stderr = self._process.communicate(timeout=240)
+        stdout, stderr = self._process.communicate(timeout=TIMEOUT)
         return self._process.returncode, stdout, stderr

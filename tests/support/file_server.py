@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from tests.support.timeout import TIMEOUT
+
 
 class FileServer(ThreadingHTTPServer):
     """Server of `files`. The first part of a path selects the behaviour, and the last selects the file.
@@ -39,7 +41,7 @@ class _Handler(BaseHTTPRequestHandler):
         elif behaviour == "garbage":
             self.wfile.write(b"not HTTP\r\n")
         elif behaviour == "silent":
-            self.server.resume.wait(60)
+            self.server.resume.wait(TIMEOUT)
         elif behaviour == "modified":
             self._send_body(bytes([body[0] ^ 1]) + body[1:], behaviour)
         elif behaviour == "html":
@@ -54,7 +56,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(body[: len(body) // 2])
         if behaviour == "stalled":
             self.server.stalled.release()
-            self.server.resume.wait(60)
+            self.server.resume.wait(TIMEOUT)
         if behaviour != "truncated":
             self.wfile.write(body[len(body) // 2 :])
 

@@ -19,13 +19,14 @@ from testbed.network.planner import plan_network
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from testbed.spec.serialisation import serialise
+from tests.support.timeout import TIMEOUT
 
 SCRIPTS = Path(__file__).parents[1] / "virtual" / "guest_scripts"
 RunInGuest = Callable[..., Any]
 
 
 def boot(
-    kernel: Path, directory: Path, script: Path, *arguments: str, timeout: float = 120, allow_polling: bool = False
+    kernel: Path, directory: Path, script: Path, *arguments: str, timeout: float = TIMEOUT, allow_polling: bool = False
 ) -> Any:
     """Run a script in a guest and return its last line of JSON output; `timeout` is in wall-clock seconds.
 

@@ -22,6 +22,7 @@ from testbed.tools.calibrate.differential_runs import run_in_temp_dir
 from testbed.tools.measure.records import load_measurements
 from tests.support.cli import run_cli
 from tests.support.guest import SCRIPTS, boot
+from tests.support.timeout import TIMEOUT
 
 KINDS = (
     "asymmetric access",
@@ -119,7 +120,9 @@ def try_survey(
     """Measure in a guest, and return the traffic and any error. `iperf3` is a directory for `write_iperf3`."""
     plan = write_true_network(directory, network.keys)
     arguments = [plan, directory / "measured.yaml", duration, network.model_size, max_traffic, iperf3 or ""]
-    return boot(kernel, directory, SCRIPTS / "survey_hosts.py", *map(str, arguments), timeout=900, allow_polling=True)
+    return boot(
+        kernel, directory, SCRIPTS / "survey_hosts.py", *map(str, arguments), timeout=TIMEOUT, allow_polling=True
+    )
 
 
 def survey_network(

@@ -3,6 +3,8 @@
 import subprocess
 from pathlib import Path
 
+from tests.support.timeout import TIMEOUT
+
 _SOURCE = r"""
 #include <errno.h>
 #include <stdio.h>
@@ -25,4 +27,4 @@ int flock(int fd, int operation) {
 def build_library(path: Path, root: str) -> None:
     """Build a library for LD_PRELOAD, with which `flock` fails below `root`."""
     command = ["gcc", "-shared", "-fPIC", f'-DROOT="{root}"', "-x", "c", "-", "-o", str(path)]
-    subprocess.run(command, input=_SOURCE, text=True, check=True, timeout=120)
+    subprocess.run(command, input=_SOURCE, text=True, check=True, timeout=TIMEOUT)

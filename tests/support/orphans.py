@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from tests.support.timeout import TIMEOUT
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -41,7 +43,7 @@ def read_cgroup(pid: int | str) -> str:
     return Path(f"/proc/{pid}/cgroup").read_text()
 
 
-def wait_until(condition: Callable[[], bool], seconds: float = 10.0) -> bool:
+def wait_until(condition: Callable[[], bool], seconds: float = TIMEOUT) -> bool:
     """Poll a condition and return whether it became true before the timeout."""
     deadline = time.monotonic() + seconds
     while not condition():
@@ -57,8 +59,8 @@ def assert_no_leaks(temp_dir: Path) -> Iterator[None]:
     before = _list_kernel_resources(temp_dir)
     yield
     assert list(temp_dir.iterdir()) == []
-    assert wait_until(lambda: not find_processes(temp_dir)), find_processes(temp_dir)
-    assert wait_until(lambda: _list_kernel_resources(temp_dir) <= before), _list_kernel_resources(temp_dir) - before
+    assert wait_until(lambda: not find_processes(temp_dir), 10), find_processes(temp_dir)
+    assert wait_until(lambda: _list_kernel_resources(temp_dir) <= before, 10), _list_kernel_resources(temp_dir) - before
 
 
 class Command:
@@ -96,7 +98,7 @@ class Command:
     def wait(self) -> int:
         """Wait for the process and return its exit code."""
         try:
-            self.output += self._process.communicate(timeout=240)[0]
+            self.output += self._process.communicate(timeout=TIMEOUT)[0]
         except subprocess.TimeoutExpired:
             self.kill()  # it would slow down all later tests
             raise
@@ -130,7 +132,7 @@ def clean(temp_dir: Path, *options: str) -> tuple[int, list[str]]:
     """Run `testbed clean` with `temp_dir` as TMPDIR, and return the exit code and the output lines that mention it."""
     result = subprocess.run(
         [sys.executable, "-m", "testbed", "clean", *options], env=build_env(temp_dir), capture_output=True, text=True,
-        timeout=60, check=False,
+        timeout=TIMEOUT, check=False,
     )  # fmt: skip
     return result.returncode, [line for line in result.stdout.splitlines() if str(temp_dir) in line]
 

@@ -14,6 +14,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, Jitter, RunSpec, Workload
+from tests.support.timeout import TIMEOUT
 
 
 def star(*channels: Channel) -> Network:
@@ -71,6 +72,6 @@ def run_virtual(
     """Execute runs on the virtual engine and return their directories and all progress updates."""
     updates: list[Progress] = []
     run_dirs = [RunDir.for_run(results, run) for run in runs]
-    settings.setdefault("limits", Timeouts(total=240, idle=120))
+    settings.setdefault("limits", Timeouts(total=TIMEOUT, idle=TIMEOUT))
     VirtualEngine(kernel, updates.append, **settings).run(list(zip(runs, run_dirs, strict=True)))
     return run_dirs, updates

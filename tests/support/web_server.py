@@ -13,6 +13,7 @@ from socket import create_server
 from uvicorn import Config, Server
 
 from testbed.tools.dashboard.server import LOOPBACK, create_app
+from tests.support.timeout import TIMEOUT
 
 
 @contextmanager
@@ -31,14 +32,14 @@ def serve_results(results: Path, hosts: Sequence[str] = LOOPBACK) -> Iterator[st
 
 
 def read(address: str) -> str:
-    with urllib.request.urlopen(address, timeout=60) as response:
+    with urllib.request.urlopen(address, timeout=TIMEOUT) as response:
         text: str = response.read().decode()
         return text
 
 
 def read_loaded(address: str) -> str:
     """Poll a page until all its results have loaded."""
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + TIMEOUT
     while "still loading" in (page := read(address)):
         assert time.monotonic() < deadline
     return page

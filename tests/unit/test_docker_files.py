@@ -10,12 +10,15 @@ import pytest
 from ruamel.yaml import YAML
 
 from tests.containers.compose import is_current
+from tests.support.timeout import TIMEOUT
 
 ROOT = Path(__file__).parents[2]
 
 
 def run_git(*arguments: str) -> str:
-    return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, timeout=60, check=True).stdout
+    return subprocess.run(
+        ["git", *arguments], cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT, check=True
+    ).stdout
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists() or not shutil.which("git"), reason="requires a git checkout")

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from testbed.setup.requirements import list_requirements
+from tests.support.timeout import TIMEOUT
 
 ROOT = Path(__file__).parents[2]
 SETUP = ROOT / "testbed" / "setup"
@@ -32,7 +33,7 @@ def run(command: list[str], **options: Any) -> subprocess.CompletedProcess[str]:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=TIMEOUT,
         **options,
     )
 

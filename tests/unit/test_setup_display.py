@@ -15,6 +15,7 @@ import pytest
 
 from testbed.engines.virtual.kernel.progress import StateProgress
 from testbed.setup.display import Step, estimate_seconds_left, format_line
+from tests.support.timeout import TIMEOUT
 from tests.unit.test_setup import ALL_INSTALLED, WITHOUT_FLEX_AND_BC
 from tests.unit.test_setup_python import Host, wait_until
 
@@ -98,7 +99,7 @@ def host(tmp_path: Path) -> Iterator[Host]:
     (host.project / "hold").unlink(missing_ok=True)
     for process in host.processes:
         process.kill()
-        process.wait(10)
+        process.wait(TIMEOUT)
 
 
 def test_one_line_covers_parallel_steps_and_yields_to_a_password_prompt(host: Host) -> None:

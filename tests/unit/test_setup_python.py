@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.timeout import TIMEOUT
 from tests.unit.test_setup import ALL_INSTALLED, ROOT, SETUP, WITHOUT_FLEX_AND_BC, FakeMachine
 
 pytestmark = pytest.mark.exhaustive
@@ -36,7 +37,7 @@ esac
 
 
 def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + TIMEOUT
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.01)
@@ -100,7 +101,7 @@ def host(tmp_path: Path) -> Iterator[Host]:
         if process.poll() is None:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
-            process.wait(10)
+            process.wait(TIMEOUT)
 
 
 @pytest.mark.parametrize(
@@ -128,7 +129,7 @@ def test_probe_reports_a_real_interpreter_and_its_release_level(host: Host) -> N
     pretend = "import sys; sys.version_info = (3, 11, 0, 'candidate', 1); exec(sys.argv[2])"
     host.stub("candidate", f'exec {sys.executable} -c "{pretend}" "$@"')
     real, candidate = (
-        subprocess.check_output(["sh", "-c", script, python], cwd=host.setup, text=True, timeout=30)
+        subprocess.check_output(["sh", "-c", script, python], cwd=host.setup, text=True, timeout=TIMEOUT)
         for python in (sys.executable, host.bin / "candidate")
     )
     assert real.split() == [sys.version.split()[0], os.path.realpath(sys.executable)]
@@ -257,7 +258,7 @@ def test_second_set_up_waits_and_extends_the_first(host: Host, holder: subproces
     wait_until(lambda: "waiting up to 3600 s for another set-up" in output.read_text())
     assert len(host.read("installed")) == 1
     (host.project / "hold").unlink()
-    assert (holder.wait(30), second.wait(30)) == (0, 0)
+    assert (holder.wait(TIMEOUT), second.wait(TIMEOUT)) == (0, 0)
     assert host.read("created") == [".venv 3.13.1"]
     assert host.read("installed")[1::2] == [".[notebook]", ".[test,notebook]"]
 
@@ -289,5 +290,5 @@ def test_concurrent_set_ups_run_apt_once(host: Host) -> None:
     second, output = host.start("packages.sh", "kernel")
     wait_until(lambda: "waiting" in output.read_text())
     release.touch()
-    assert (first.wait(30), second.wait(30)) == (0, 0)
+    assert (first.wait(TIMEOUT), second.wait(TIMEOUT)) == (0, 0)
     assert log.read_text() == "install\n" and "up to date" in output.read_text()

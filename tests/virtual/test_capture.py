@@ -14,6 +14,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.network.topology import parse_topology
 from tests.support.cli import run_without_report
 from tests.support.guest import SCRIPTS, RunInGuest, write_plan
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -59,7 +60,7 @@ def test_tshark_sees_the_times_of_the_tables(directory: Path) -> None:
     for field in ("frame.time_epoch", "ip.src", "tcp.len", "tcp.analysis.initial_rtt"):
         command += ["-e", field]
     with (directory / "packets.tsv").open("w") as file:
-        subprocess.run(command, stdout=file, check=True, timeout=120)
+        subprocess.run(command, stdout=file, check=True, timeout=TIMEOUT)
     packets = pd.read_csv(directory / "packets.tsv", sep="\t")
     times = packets["frame.time_epoch"] - MIDNIGHT
     assert times.is_monotonic_increasing

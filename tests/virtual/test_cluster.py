@@ -13,6 +13,7 @@ from tests.support.cli import run_cli
 from tests.support.dask_cluster import ClusterCommand, DaskCluster, dask_cluster
 from tests.support.guest import assert_equal_records
 from tests.support.orphans import list_children, read_cmdline, wait_until
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.serial
 
@@ -43,7 +44,7 @@ def test_parallel_guests(kernel: Path, tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     with dask_cluster(tmp_path / "dask", workers=2) as cluster:
         process = ClusterCommand(tmp_path, cluster.address)
-        assert wait_until(lambda: len(find_guests(cluster)) == 2, 60)
+        assert wait_until(lambda: len(find_guests(cluster)) == 2, TIMEOUT)
         cores = [os.sched_getaffinity(guest) for guest in find_guests(cluster)]
         warning = "The untrained model meets the target (test accuracy 17.5%); use a harder target or another metric\n"
         assert process.wait()[0::2] == (0, warning)

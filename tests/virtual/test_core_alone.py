@@ -11,6 +11,7 @@ from testbed.paths import PROJECT
 from testbed.record.tables import TABLES
 from tests.support.cli import run_without_report
 from tests.support.core_size import OPTIONAL_PARTS
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -38,7 +39,9 @@ def test_core_gives_the_same_tables_and_a_report(engine, core, kernel, tmp_path)
     def run_python(*arguments):
         env = os.environ | {"PYTHONPATH": str(core)}
         command = [sys.executable, *arguments]
-        return subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=280, check=False)
+        return subprocess.run(
+            command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False
+        )
 
     assert "No module named 'testbed.tools'" in run_python("-c", "import testbed.tools").stderr
     (tmp_path / "five.yaml").write_text(f"{EXPERIMENT}engine: {engine}\n")

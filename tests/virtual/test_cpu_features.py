@@ -10,6 +10,7 @@ import pytest
 
 from testbed.compute.determinism import DETERMINISTIC_ENV, get_instruction_set
 from tests.support.cli import run_without_report
+from tests.support.timeout import TIMEOUT
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.skipif(get_instruction_set() != "avx2", reason="requires AVX2")]
 
@@ -44,7 +45,7 @@ OLDER_KERNELS = HASWELL | {"OPENBLAS_CORETYPE": "Nehalem", "GLIBC_TUNABLES": "gl
 
 def compute_plain_digest(features: dict[str, str]) -> str:
     command = [sys.executable, "-c", DIGEST + "print(compute_digest())"]
-    return subprocess.check_output(command, env=os.environ | features, text=True, timeout=60).strip()
+    return subprocess.check_output(command, env=os.environ | features, text=True, timeout=TIMEOUT).strip()
 
 
 @pytest.fixture(scope="module")

@@ -10,13 +10,14 @@ from pathlib import Path
 import pytest
 
 from testbed.engines.virtual import benchmark
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.serial
 
 
 def test_reports_working_engine_and_throughput(kernel: Path) -> None:
     command = [sys.executable, "-m", "testbed", "doctor", "virtual", "--json"]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
     report = json.loads(result.stdout)
     assert report["engines"]["virtual"]["works"]

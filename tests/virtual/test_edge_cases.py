@@ -18,6 +18,7 @@ from testbed.spec.run import Compute, Failure, RunSpec
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from tests.support.small_runs import LOSSLESS_STAR, make_scenario_run, make_small_run, star
+from tests.support.timeout import TIMEOUT
 from tests.virtual.scenarios.exchanges import CASES
 from tests.virtual.scenarios.link_outage import OUTAGE_END, OUTAGE_START
 from tests.virtual.scenarios.messaging import CASES as MESSAGE_CASES
@@ -75,7 +76,7 @@ def finished_runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
         SimEngine(lambda progress: None).run(work)
     else:
         kernel = request.getfixturevalue("kernel")
-        VirtualEngine(kernel, lambda progress: None, limits=Timeouts(total=240, idle=120)).run(work)
+        VirtualEngine(kernel, lambda progress: None, limits=Timeouts(total=TIMEOUT, idle=TIMEOUT)).run(work)
     return {name: run_dir for name, (_, run_dir) in zip(build_runs(), work, strict=True)}
 
 

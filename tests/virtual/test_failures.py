@@ -28,6 +28,7 @@ from testbed.spec.horizon import Horizon
 from tests.support.guest import SCRIPTS
 from tests.support.orphans import Command, clean, find_processes, read_cmdline, wait_until
 from tests.support.small_runs import make_small_run, run_virtual, write_failing_algorithm
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.usefixtures("private_services")
 
@@ -257,12 +258,12 @@ def test_guest_processes_exit_with_kernel(kernel: Path, tmp_path: Path) -> None:
     guest = Guest("test", kernel)
     try:
         guest.boot("script", {"results": str(tmp_path), "script": str(script), "arguments": []}, seed=1)
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + TIMEOUT
         while not guest.read_status() and time.monotonic() < deadline:
             time.sleep(0.1)
         os.kill(guest.pid, signal.SIGKILL)  # the kernel alone, not its group
         assert guest._process is not None
-        guest._process.wait(10)
+        guest._process.wait(TIMEOUT)
         assert wait_until(lambda: not find_processes(guest.workdir))
     finally:
         guest.close()

@@ -12,6 +12,7 @@ from testbed.compute.service import ServiceHandles
 from testbed.compute.shared_memory import SlotLayout
 from testbed.engines.virtual.guest import Guest
 from testbed.engines.virtual.kernel.lookup import find_large_kernel
+from tests.support.timeout import TIMEOUT
 
 SCRIPT = """
 import os
@@ -47,6 +48,6 @@ def test_guest_and_host_share_every_slot(kernel, tmp_path, num_nodes, gibibytes)
         config = {"results": str(tmp_path), "script": str(script), "arguments": []}
         guest.boot("script", config, 1, ServiceHandles(path, doorbell.fileno(), doorbell.fileno()))
         with open(guest.open_pidfd(), "rb") as exit_fd:
-            assert select.select([exit_fd], [], [], 120)[0], guest.tail()
+            assert select.select([exit_fd], [], [], TIMEOUT)[0], guest.tail()
         assert slots[-1].text == "last page", guest.tail()
     assert [slot.output[-1] for slot in slots[:-1:2]] == list(range(2, 2 * num_nodes + 1, 2))

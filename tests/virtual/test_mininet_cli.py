@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cli import run_cli
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -130,7 +131,7 @@ def test_ctrl_c_at_a_terminal(kernel: Path, tmp_path: Path) -> None:
         os.write(master, keys)
         text = b""
         while expected not in text:
-            assert select.select([master], [], [], 120)[0] and len(text) < 10_000, text
+            assert select.select([master], [], [], TIMEOUT)[0] and len(text) < 10_000, text
             text += os.read(master, 4096)
         return text
 
@@ -141,7 +142,7 @@ def test_ctrl_c_at_a_terminal(kernel: Path, tmp_path: Path) -> None:
             send(b"w1 ping w2\n", b"icmp_seq=2")
             assert b"packets transmitted" in send(b"\x03", b"mininet> ")
             os.write(master, b"exit\n")
-            assert process.wait(120) == 0
+            assert process.wait(TIMEOUT) == 0
         finally:
             process.kill()
             os.close(master)

@@ -17,6 +17,7 @@ from testbed.spec.network.topology import load_topology
 from testbed.tools.measure.records import load_measurements
 from tests.support import measured_networks
 from tests.support.guest import SCRIPTS, boot
+from tests.support.timeout import TIMEOUT
 
 pytestmark = [
     pytest.mark.exhaustive,
@@ -60,7 +61,7 @@ PAIR_TRAFFIC = 65e6
 
 @pytest.fixture(autouse=True)
 def require_single_threaded_iperf3() -> None:
-    banner = subprocess.check_output(["iperf3", "--version"], text=True, timeout=60)
+    banner = subprocess.check_output(["iperf3", "--version"], text=True, timeout=TIMEOUT)
     if int(re.findall(r"\d+", banner)[1]) >= 16:
         pytest.skip("from 3.16, iperf3 spins and stops virtual time; see distributions/test_iperf3_versions.py")
 
@@ -105,7 +106,7 @@ def assert_failed(result: dict[str, Any], code: int, message: str, num_lines: in
 def test_limits_and_failures(kernel: Path, tmp_path: Path) -> None:
     plan = measured_networks.write_true_network(tmp_path, yaml.safe_load(NETWORK))
     arguments = plan, str(tmp_path), str(MAX_TRAFFIC)
-    results = boot(kernel, tmp_path, SCRIPTS / "disrupt_survey.py", *arguments, timeout=400, allow_polling=True)
+    results = boot(kernel, tmp_path, SCRIPTS / "disrupt_survey.py", *arguments, timeout=TIMEOUT, allow_polling=True)
 
     # Without the limit, four tests of 10 s at 1 Gbit/s would send 5 GB.
     assert MAX_TRAFFIC / 3 < results["limit"]["sent"] <= results["limit"]["charged"] <= MAX_TRAFFIC

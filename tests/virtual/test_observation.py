@@ -11,6 +11,7 @@ from testbed.record.tables import TABLES
 from testbed.spec.run import AlgorithmConfig, Container
 from tests.support.guest import SCRIPTS, boot
 from tests.support.small_runs import LOSSY_STAR, make_scenario_run, run_virtual
+from tests.support.timeout import TIMEOUT
 
 
 @pytest.mark.parametrize(
@@ -38,7 +39,7 @@ def test_reading_the_clock_locking_printing_and_logging_change_no_table(kernel, 
 
 @pytest.fixture(scope="module")
 def elapsed(kernel, tmp_path_factory):
-    return boot(kernel, tmp_path_factory.mktemp("clocks"), SCRIPTS / "read_clocks.py", timeout=60)
+    return boot(kernel, tmp_path_factory.mktemp("clocks"), SCRIPTS / "read_clocks.py", timeout=TIMEOUT)
 
 
 @pytest.mark.parametrize("wait", ["sleep", "lock"])

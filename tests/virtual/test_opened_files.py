@@ -19,6 +19,7 @@ from tests.support.opened_files import (
     write_algorithm_project,
     write_files,
 )
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -71,7 +72,7 @@ def loss(outputs, labels):
 
 
 def execute(kernel, work):
-    LocalExecutor(kernel, jobs=2, timeout=300).run(work, lambda _: None, keep_going=False)
+    LocalExecutor(kernel, jobs=2, timeout=TIMEOUT).run(work, lambda _: None, keep_going=False)
     assert [run_dir.error_message for _, run_dir in work] == [""] * len(work)
     return work
 

@@ -11,6 +11,7 @@ from testbed.engines.programs.prepare import prepare_programs
 from testbed.engines.programs.supervisor import OutputLine, run_programs
 from testbed.engines.virtual import guest
 from testbed.runner.programs import read_programs
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -30,7 +31,7 @@ def start_program(kernel: Path, directory: Path, seed: int) -> tuple[int, str]:
     run = replace(run, algorithm=entry, seed=seed)
     lines: list[OutputLine] = []
     programs = prepare_programs(entry.programs, run, str(directory))
-    run_programs(kernel, run, programs, str(directory), timeout=300, on_line=lines.append)
+    run_programs(kernel, run, programs, str(directory), timeout=TIMEOUT, on_line=lines.append)
     return int(lines[0].text.split()[2]), lines[1].text
 
 

@@ -20,6 +20,7 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, ProgramSpec, RunSpec, Workload
 from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.small_runs import make_small_run, run_virtual, star
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -92,7 +93,7 @@ def test_oom_kill_fails_a_program_that_ignores_it(kernel: Path, tmp_path: Path) 
     choice = AlgorithmConfig("hog", "hog", programs=(ProgramSpec("sh hog.sh", ("w1",)),), folder=str(tmp_path))
     run = replace(make_small_run(fidelity=FidelityConfig(flows=0, memory=2**28)), algorithm=choice)
     directory = RunDir.for_run(tmp_path, run)
-    assert LocalExecutor(kernel, 1, 120).run([(run, directory)], lambda _: None, keep_going=False) == 1
+    assert LocalExecutor(kernel, 1, TIMEOUT).run([(run, directory)], lambda _: None, keep_going=False) == 1
     assert "processes killed for lack of memory: 1" in str(directory.failure)
     assert read_resources(directory)["counters"]["oom_kills"] == 1
 
@@ -104,7 +105,7 @@ def test_guest_kills_a_process_instead_of_evicting_its_code_forever(kernel: Path
     choice = AlgorithmConfig("hog", "hog", programs=(ProgramSpec("sh hog.sh", ("w1",)),), folder=str(tmp_path))
     run = replace(make_small_run(fidelity=FidelityConfig(flows=0, memory=192 * 2**20)), algorithm=choice)
     directory = RunDir.for_run(tmp_path, run)
-    LocalExecutor(kernel, 1, 300).run([(run, directory)], lambda _: None, keep_going=False)
+    LocalExecutor(kernel, 1, TIMEOUT).run([(run, directory)], lambda _: None, keep_going=False)
     assert "processes killed for lack of memory" in str(directory.failure)
 
 

@@ -16,6 +16,7 @@ import pandas as pd
 import pytest
 
 from tests.support.cli import run_cli, run_without_report
+from tests.support.timeout import TIMEOUT
 from tests.support.web_server import serve_results
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
@@ -96,7 +97,7 @@ def search_dashboard(results: Path) -> list[str]:
     found = []
     with serve_results(results) as address:
         for page in ("", *pages):
-            with urlopen(f"{address.rstrip('/')}/{page}", timeout=60) as response:
+            with urlopen(f"{address.rstrip('/')}/{page}", timeout=TIMEOUT) as response:
                 if b"PLANTED" in response.read():
                     found.append(page)
     return found
@@ -182,7 +183,7 @@ def test_older_directory_with_a_credential_resumes(project: Path) -> None:
 def test_globals_of_a_script(project: Path) -> None:
     (project / "script.py").write_text(NOTEBOOK)
     environment = os.environ | {"SITE": "PLANTED-global", "PYTHONPATH": str(Path(__file__).parents[2])}
-    subprocess.run([sys.executable, "script.py"], cwd=project, env=environment, check=True, timeout=300)
+    subprocess.run([sys.executable, "script.py"], cwd=project, env=environment, check=True, timeout=TIMEOUT)
     for index in range(3):
         run_dir = project / f"results/notebook{index}/idea/seed=1"
         notes = pd.read_parquet(run_dir / "notes.parquet")

@@ -14,6 +14,7 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import TorchConfig, Workload
 from testbed.spec.serialisation import deserialise, serialise
 from tests.support.small_runs import make_small_run
+from tests.support.timeout import TIMEOUT
 
 MODEL = """
 import torch
@@ -67,7 +68,7 @@ def test_engines_and_processes_give_the_same_losses(kernel, tmp_path):
     for engine, processes in (("sim", 1), ("sim", 2), ("virtual", 2)):
         run = replace(base, engine=engine, torch=TorchConfig(processes=processes, threads=2))
         run_dir = RunDir.for_run(tmp_path / f"{engine}-{processes}", run)
-        assert LocalExecutor(kernel, 1, 900).run([(run, run_dir)], lambda _: None, False) == 0, run_dir.failure
+        assert LocalExecutor(kernel, 1, TIMEOUT).run([(run, run_dir)], lambda _: None, False) == 0, run_dir.failure
         assert {line[-1] for line in (run_dir.path / "output.log").read_text().splitlines()} == {"2"}
         losses.append(pd.read_parquet(run_dir.table_path("metrics")).sort_values("time")["loss"].tolist())
     assert losses[0] == losses[1] == losses[2]

@@ -21,6 +21,7 @@ from testbed.record.run_dir import RunDir
 from testbed.spec.network.topology import parse_topology
 from tests.support.cli import print_comparison, run_without_report
 from tests.support.guest import SCRIPTS, assert_equal_records, boot, write_plan
+from tests.support.timeout import TIMEOUT
 
 pytestmark = [
     pytest.mark.exhaustive,
@@ -95,7 +96,7 @@ def run_cases(kernel: Path, root: Path, *names: str) -> Any:
             (directory / file).write_text(text)
         topology = parse_topology({"use": "./topo.py", "controller": ["./app.py", *others]}, [], directory)
         plans.append(write_plan(directory, topology.network))
-    return boot(kernel, root, SCRIPTS / "run_controllers.py", *plans, timeout=240)
+    return boot(kernel, root, SCRIPTS / "run_controllers.py", *plans, timeout=TIMEOUT)
 
 
 def test_application_sees_the_scripts_network(kernel: Path, tmp_path: Path) -> None:

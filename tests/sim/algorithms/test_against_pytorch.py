@@ -16,6 +16,7 @@ from testbed.spec.run import AlgorithmConfig, Workload
 from testbed.workload.objective import Objective
 from testbed.workload.partition.iid_sampling import BatchSampler
 from tests.support.pytorch_reference import PERIOD, RANK, SETTINGS, STEPS, WARM_UP, WORKERS
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -33,7 +34,7 @@ def pytorch(tmp_path_factory: pytest.TempPathFactory) -> Trajectories:
     labels = data.train_labels[samples].astype(np.int64)
     np.savez(directory / "inputs.npz", initial=objective.initial, inputs=inputs, labels=labels)
     command = [sys.executable, "-m", "tests.support.pytorch_reference", str(directory)]
-    subprocess.run(command, cwd=Path(__file__).parents[3], check=True, timeout=360)
+    subprocess.run(command, cwd=Path(__file__).parents[3], check=True, timeout=TIMEOUT)
     return dict(np.load(directory / "models.npz"))
 
 

@@ -20,6 +20,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import TABLES
 from testbed.spec.run import RunSpec
 from tests.support.small_runs import make_scenario_run, make_small_run, write_failing_algorithm
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -57,7 +58,7 @@ def repeated_runs(tmp_path_factory: pytest.TempPathFactory) -> list[list[RunDir]
         (directory / "script.py").write_text(SCRIPT)
         environment = {**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": str(Path(__file__).resolve().parents[3])}
         subprocess.run(
-            [sys.executable, str(directory / "script.py"), str(directory)], env=environment, check=True, timeout=120
+            [sys.executable, str(directory / "script.py"), str(directory)], env=environment, check=True, timeout=TIMEOUT
         )
         run_dirs.append([RunDir.for_run(directory, run) for run in build_runs()])
     assert all(directory.done for directories in run_dirs for directory in directories)
@@ -73,7 +74,7 @@ def test_child_starts_with_sigint_blocked() -> None:
     reader, writer = MP_CONTEXT.Pipe(duplex=False)
     process = MP_CONTEXT.Process(target=report_sigint_blocked, args=(writer,))
     process.start()
-    assert reader.poll(60) and reader.recv() is True
+    assert reader.poll(TIMEOUT) and reader.recv() is True
     process.join()
 
 

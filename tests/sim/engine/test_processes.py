@@ -21,6 +21,7 @@ from testbed.runner.executor import LocalExecutor, execute_batch
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, TorchConfig, Workload
 from tests.support.small_runs import make_small_run
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -80,7 +81,7 @@ def execute(folder: Path, model: str, algorithm: AlgorithmConfig, processes: int
     (folder / "expected").write_text(str(processes))
     describe_inputs(run)  # inspects the model in another process, whose calls must not count
     (folder / "calls").write_text("")
-    assert execute_batch([(run, run_dir)], LocalExecutor(None, None, 900), Listener()) == 0, run_dir.failure
+    assert execute_batch([(run, run_dir)], LocalExecutor(None, None, TIMEOUT), Listener()) == 0, run_dir.failure
     calls = [line.split() for line in (folder / "calls").read_text().splitlines()]
     tables = {name: run_dir.table_path(name).read_bytes() for name in TABLES}
     return tables, *(Counter(pid for pid, training in calls if training == mode) for mode in ("True", "False"))

@@ -11,6 +11,7 @@ from testbed.engines.sim.libraries import list_libraries
 from testbed.runner.loading import read_experiment
 from testbed.runner.shared_imports import can_share_numpy
 from tests.support.orphans import ROOT
+from tests.support.timeout import TIMEOUT
 
 EXPERIMENT = """\
 network:
@@ -95,7 +96,7 @@ def run_command(project, *arguments, preamble=""):
     """Run `testbed run` in a new interpreter, without its report."""
     env = os.environ | {"PYTHONPATH": os.pathsep.join([str(ROOT), str(project / "site-packages")])}
     command = [sys.executable, "-c", COMMAND.format(preamble=preamble), "run", "x.yaml", "--engine", "sim", *arguments]
-    return subprocess.run(command, cwd=project, env=env, capture_output=True, text=True, timeout=240, check=False)
+    return subprocess.run(command, cwd=project, env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False)
 
 
 def read_tables(directory):

@@ -18,6 +18,7 @@ from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.terminal.answer import build_answer_table
 from testbed.terminal.console import render_plain
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -44,7 +45,7 @@ def compare(directory: Path, algorithms, workload=None, **horizon) -> Comparison
         "algorithms": algorithms, "horizon": HORIZON | horizon,
     }  # fmt: skip
     runs = read_document(Document("x", experiment), directory / "x.yaml").runs
-    executor = LocalExecutor(require_engines(runs), jobs=1, timeout=200)
+    executor = LocalExecutor(require_engines(runs), jobs=1, timeout=TIMEOUT)
     executor.run([(run, RunDir.for_run(directory, run)) for run in runs], lambda _: None, keep_going=False)
     return Comparison(load_results(directory, "x"))
 

@@ -12,6 +12,7 @@ from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_document
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.tools.dashboard.summary import load_summary
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -63,7 +64,7 @@ def find_caveats(directory: Path, **sections):
         "horizon": {"time": "3 s", "evaluate_every": "1 s", "target": "99%"}, **sections,
     }  # fmt: skip
     runs = read_document(Document("x", experiment), directory / "x.yaml").runs
-    executor = LocalExecutor(require_engines(runs), jobs=1, timeout=200)
+    executor = LocalExecutor(require_engines(runs), jobs=1, timeout=TIMEOUT)
     executor.run([(run, RunDir.for_run(directory, run)) for run in runs], lambda _: None, keep_going=False)
     results = load_results(directory, "x")
     assert results.lost.empty

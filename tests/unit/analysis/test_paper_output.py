@@ -32,6 +32,7 @@ from testbed.spec.run import AlgorithmConfig
 from tests.support.cli import run_cli, run_without_report
 from tests.support.generated_experiments import list_cases
 from tests.support.result_factory import FakeRun, build_star, write_demo_results
+from tests.support.timeout import TIMEOUT
 from tests.unit.analysis.test_verdict import generate_times
 from tests.unit.analysis.text.test_latex import compile_article, needs_latex
 
@@ -177,7 +178,7 @@ def test_main_only_writes_the_latex_file_and_its_figures(tmp_path: Path) -> None
 def test_latex_file_compiles_on_one_page_and_within_a_paper(number: int, tmp_path: Path) -> None:
     out_dir, _ = generate_comparison(number, tmp_path).write_paper(main_only=True)
     command = ["pdflatex", "-halt-on-error", "-interaction=batchmode", "-no-shell-escape", "results"]
-    subprocess.run(command, cwd=out_dir, capture_output=True, timeout=120, check=True)
+    subprocess.run(command, cwd=out_dir, capture_output=True, timeout=TIMEOUT, check=True)
     log = (out_dir / "results.log").read_text(errors="replace")
     assert "results.pdf (1 page," in log and "Overfull" not in log
     preamble = r"\usepackage{graphicx}\graphicspath{{paper/}}\setlength{\textwidth}{7in}"

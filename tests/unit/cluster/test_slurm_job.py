@@ -18,6 +18,7 @@ from testbed.record.run_dir import lock_experiment
 from testbed.slurm import format_submission
 from tests.support.cli import run_without_report
 from tests.support.private_slurm import read_tables
+from tests.support.timeout import TIMEOUT
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}
@@ -106,7 +107,7 @@ def is_greeted(address, context):
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     try:
-        with context.wrap_socket(socket.create_connection(address, timeout=60)) as connection:
+        with context.wrap_socket(socket.create_connection(address, timeout=TIMEOUT)) as connection:
             return bool(connection.recv(1))
     except (ssl.SSLError, ConnectionError):
         return False

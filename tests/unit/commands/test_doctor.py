@@ -13,6 +13,7 @@ import pytest
 
 from testbed.engines.host import dependencies, resources
 from testbed.engines.virtual.capacity import get_max_workers
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -27,7 +28,7 @@ def run_doctor(
     """Run `testbed doctor` without a terminal, and without a guest kernel unless `environment` sets one."""
     return subprocess.run(
         [*(wrapper or []), sys.executable, "-m", "testbed", "doctor", *arguments],
-        cwd=ROOT, text=True, capture_output=True, timeout=60, check=False,
+        cwd=ROOT, text=True, capture_output=True, timeout=TIMEOUT, check=False,
         env={**os.environ, "XDG_CACHE_HOME": "/nowhere", "TESTBED_KERNEL": "", **environment},
     )  # fmt: skip
 

@@ -24,6 +24,7 @@ from testbed.record.run_dir import RunDir
 from testbed.runner.executor import LocalExecutor
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, ProgramSpec, RunSpec, TorchConfig, Workload
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -37,7 +38,7 @@ def test_convolutions_use_only_avx2() -> None:
     log = subprocess.run(
         [sys.executable, "-m", "testbed.compute.numerics_fingerprint"],
         env={**os.environ, **DETERMINISTIC_ENV, "ONEDNN_VERBOSE": "1"},
-        capture_output=True, text=True, timeout=120, check=True,
+        capture_output=True, text=True, timeout=TIMEOUT, check=True,
     ).stdout  # fmt: skip
     assert re.findall(r"info,cpu,isa:(.*)", log) == ["Intel AVX2"]
     kernels = re.findall(r"exec,cpu,convolution,([^,]+)", log)
@@ -58,7 +59,7 @@ def test_avx2_is_forced_only_if_the_cpu_has_it() -> None:
     """The tunable hides AVX2 from glibc but not from /proc, as an emulator does."""
     script = "from testbed.compute.determinism import DETERMINISTIC_ENV; print(*DETERMINISTIC_ENV)"
     env = {**os.environ, "GLIBC_TUNABLES": "glibc.cpu.hwcaps=-AVX2"}
-    names = subprocess.check_output([sys.executable, "-c", script], env=env, text=True, timeout=60).split()
+    names = subprocess.check_output([sys.executable, "-c", script], env=env, text=True, timeout=TIMEOUT).split()
     forcing = {"ATEN_CPU_CAPABILITY", "OPENBLAS_CORETYPE", "ONEDNN_MAX_CPU_ISA"}
     assert forcing <= DETERMINISTIC_ENV.keys() and forcing.isdisjoint(names) and "OMP_NUM_THREADS" in names
 
@@ -88,7 +89,7 @@ def test_arithmetic_is_applied_recorded_and_not_pooled(tmp_path: Path) -> None:
         workload = Workload("digits", f"{tmp_path}/net.py:Net", 8, 0.1)
         run = replace(make_run("fedavg"), seed=seed, workload=workload, torch=TorchConfig(arithmetic=arithmetic))
         work.append((run, RunDir.for_run(tmp_path, run)))
-    assert LocalExecutor(None, 1, 120).run(work, lambda _: None, keep_going=False) == 0
+    assert LocalExecutor(None, 1, TIMEOUT).run(work, lambda _: None, keep_going=False) == 0
     assert (tmp_path / "COMPATIBLE").exists() and (tmp_path / "AUTO").exists()
     portable, native = (FinishedRun(run, folder.read_provenance(run), 0) for run, folder in work)
     assert "arithmetic avx2 -> native avx" in find_pooling_conflict(portable, native)

@@ -22,6 +22,7 @@ from testbed.engines.live.timing_fidelity import TimingMonitor
 from testbed.node.process.loop import RealTimeLoop
 from testbed.workload.objective import Objective
 from tests.support.live_run import make_run
+from tests.support.timeout import TIMEOUT
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +78,7 @@ def test_reply_survives_cancellation(objective: Objective, slots: list[Slot]) ->
         time.sleep(0.3)
         await asyncio.wait({step, canceller})
 
-    signal.alarm(20)  # a lost reply would block forever
+    signal.alarm(TIMEOUT)  # a lost reply would block forever
     with asyncio.Runner(loop_factory=RealTimeLoop) as runner:
         runner.run(main())
     signal.alarm(0)

@@ -23,6 +23,7 @@ from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, RunSpec, Workload
 from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
+from tests.support.timeout import TIMEOUT
 
 WORKLOAD = Workload("digits", "softmax", batch=8, lr=0.1)
 RUN = RunSpec(
@@ -71,7 +72,7 @@ def kernel(service: ComputeService, tmp_path: Path) -> FakeKernel:
     return FakeKernel(service.add_guest("g", RUN, tmp_path / "slots", SLOTS))
 
 
-def collect_messages(service: ComputeService, timeout: float = 20, num_finished: int = 2) -> list[dict[str, Any]]:
+def collect_messages(service: ComputeService, timeout: float = TIMEOUT, num_finished: int = 2) -> list[dict[str, Any]]:
     """Collect messages until `num_finished` completion messages have arrived or the timeout expires."""
     messages: list[dict[str, Any]] = []
     with selectors.DefaultSelector() as selector:

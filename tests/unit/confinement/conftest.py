@@ -14,6 +14,7 @@ from textwrap import dedent
 import pytest
 
 from tests.support.orphans import ROOT
+from tests.support.timeout import TIMEOUT
 
 ORDINARY_ID = 54321
 
@@ -54,7 +55,7 @@ class Account:
         """Run a command, and return its output."""
         process = self.start(*command, **variables)
         try:
-            output, _ = process.communicate(timeout=240)
+            output, _ = process.communicate(timeout=TIMEOUT)
         finally:
             process.kill()
         assert process.returncode == code, output

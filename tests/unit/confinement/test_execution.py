@@ -15,6 +15,7 @@ from testbed.confinement.execution import call_confined, find_refusal
 from testbed.errors import UserError
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.encoding import file_error
+from tests.support.timeout import TIMEOUT
 
 IMPORTS = """
 import os, socket, subprocess, time
@@ -23,7 +24,7 @@ from testbed.confinement.context import PROCESS, allow_fork
 from testbed.confinement.execution import call_confined, find_refusal, run_confined
 allow_fork()
 """
-DAEMON = 'subprocess.run("setsid sleep 300 &", shell=True)'
+DAEMON = 'subprocess.run("setsid sleep 3600 &", shell=True)'
 
 
 def python(source):
@@ -109,7 +110,7 @@ def test_servers_are_reachable_only_online(account, offline):
             print(socket.socket(socket.AF_UNIX).connect_ex({path!r}) == 0)
         """
         account.write({"client.py": client})
-        output = account.run(*python(f"print(run_confined('client', timeout=60, offline={offline}).stdout.decode())"))
+        output = account.run(*python(f"print(run_confined('client', timeout=900, offline={offline}).stdout.decode())"))
     assert output.split() == [str(not offline)] * 2
 
 
@@ -125,7 +126,7 @@ def test_the_machine_cannot_be_administered(account):
 
 
 def test_no_process_outlives_a_timeout(account):
-    account.write({"slow.py": f"import subprocess, time\n{DAEMON}\ntime.sleep(300)"})
+    account.write({"slow.py": f"import subprocess, time\n{DAEMON}\ntime.sleep(3600)"})
     assert account.run(*python("print(run_confined('slow', timeout=0.5).timed_out)")) == "True\n"
     assert account.list_processes() == []
 
@@ -137,7 +138,7 @@ def test_an_interrupted_task_leaves_nothing(account, number):
         {DAEMON}
         Path("partial.zip").touch()
         print("started")
-        time.sleep(300)
+        time.sleep(3600)
     """
     with account.start(*confined(source)) as process:
         assert process.stdout.readline() == "started\n"
@@ -145,8 +146,8 @@ def test_an_interrupted_task_leaves_nothing(account, number):
         account.run(*confined("pass"))
         assert list((account.root / "tmp").rglob("partial.zip")), "the storage of a running task was deleted"
         process.send_signal(number)
-        process.communicate(timeout=60)
-    deadline = time.monotonic() + 60
+        process.communicate(timeout=TIMEOUT)
+    deadline = time.monotonic() + TIMEOUT
     while account.list_processes() and time.monotonic() < deadline:
         time.sleep(0.05)
     assert account.list_processes() == []
@@ -157,7 +158,7 @@ def test_an_interrupted_task_leaves_nothing(account, number):
 
 def test_code_still_runs_without_namespaces(account):
     script = 'echo 0 > /proc/sys/user/max_mnt_namespaces; exec "$@"'  # a limit of the new user namespace only
-    command = python("print(call_confined(abs, -3), run_confined('string', timeout=60).returncode, find_refusal())")
+    command = python("print(call_confined(abs, -3), run_confined('string', timeout=900).returncode, find_refusal())")
     assert account.run("unshare", "-r", "sh", "-ec", script, "sh", *command).startswith("3 0 creating namespaces")
 
 

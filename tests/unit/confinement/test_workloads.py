@@ -14,6 +14,7 @@ from testbed.confinement.execution import find_refusal
 from testbed.workload.datasets.registry import get_dataset_info
 from tests.support.cli import run_cli, run_without_report
 from tests.support.orphans import ROOT
+from tests.support.timeout import TIMEOUT
 
 EXPERIMENT = """
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
@@ -167,5 +168,5 @@ def test_an_algorithm_warns_if_its_opens_are_not_reported():
     assert warning not in run_without_report(Path.cwd(), *arguments[1:]).stderr
     without_seccomp = [sys.executable, ROOT / "tests/support/block_syscall.py", "317", sys.executable]
     command = [*without_seccomp, "-m", "testbed", *arguments, "--name=other"]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=240, check=True)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=True)
     assert result.stderr.count(warning) == 1

@@ -18,6 +18,7 @@ from testbed.downloads.files import DownloadError, download_file
 from testbed.workload.datasets import fashion_mnist
 from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.idx import IDX_NAMES
+from tests.support.timeout import TIMEOUT
 
 SHA256_OF_ABC = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"  # FIPS 180-2, appendix B.1
 
@@ -64,7 +65,9 @@ def test_extracts_files_from_debian_package(tmp_path, compression):
     for name, text in (("DEBIAN/control", control), ("usr/src/wanted", "abc"), ("usr/src/other", "")):
         (tmp_path / "tree" / name).parent.mkdir(0o755, parents=True, exist_ok=True)
         (tmp_path / "tree" / name).write_text(text)
-    subprocess.run(["dpkg-deb", f"-Z{compression}", "--build", "tree", "x.deb"], cwd=tmp_path, timeout=60, check=True)
+    subprocess.run(
+        ["dpkg-deb", f"-Z{compression}", "--build", "tree", "x.deb"], cwd=tmp_path, timeout=TIMEOUT, check=True
+    )
     (extracted,) = debian.extract_files(tmp_path / "x.deb", lambda path: path.name == "wanted", tmp_path)
     assert (extracted, extracted.read_text()) == (tmp_path / "wanted", "abc")
     (tmp_path / "x.deb").write_bytes((tmp_path / "x.deb").read_bytes()[:100])

@@ -22,6 +22,7 @@ from testbed.workload.datasets.idx import IDX_NAMES
 from testbed.workload.datasets.registry import get_installed_digest
 from tests.support.file_server import serve_files
 from tests.support.orphans import ROOT
+from tests.support.timeout import TIMEOUT
 from tests.unit.downloads.test_downloads import SHA256_OF_ABC
 from tests.unit.workload.datasets.test_cifar import BATCH_NAMES, encode_binary, write_archive
 
@@ -89,7 +90,7 @@ def test_killed_download_leaves_nothing(server, tmp_path):
     code = "import pathlib, sys, testbed.downloads.files as f; f.download_file(sys.argv[1], pathlib.Path(sys.argv[2]))"
     command = [sys.executable, "-c", code, f"{server.url}/stalled/file", tmp_path / "file"]
     with subprocess.Popen(command, cwd=ROOT) as process:
-        assert server.stalled.acquire(timeout=30)
+        assert server.stalled.acquire(timeout=TIMEOUT)
         process.kill()
     assert list(tmp_path.iterdir()) == []
 
@@ -98,9 +99,9 @@ def test_concurrent_downloads_of_one_file(server, tmp_path):
     arguments = (f"{server.url}/stalled/file", tmp_path / "file", SHA256_OF_ABC)
     with ThreadPoolExecutor() as pool:
         downloads = [pool.submit(download_file, *arguments) for _ in range(2)]
-        assert all(server.stalled.acquire(timeout=30) for _ in downloads)
+        assert all(server.stalled.acquire(timeout=TIMEOUT) for _ in downloads)
         server.resume.set()
-        assert [download.result(30).read_text() for download in downloads] == ["abc", "abc"]
+        assert [download.result(TIMEOUT).read_text() for download in downloads] == ["abc", "abc"]
     assert os.listdir(tmp_path) == ["file"]
 
 

@@ -12,23 +12,26 @@ import pytest
 
 from testbed import pidfd
 from testbed.engines.host.signals import KILL_WITH_PARENT
+from tests.support.timeout import TIMEOUT
 
 
 def test_sets_affinity_and_default_signal_dispositions():
     core = max(os.sched_getaffinity(0))
     command = [*KILL_WITH_PARENT, "--cpu", str(core), "cat", "/proc/self/status"]
-    status = dict(line.split(":\t") for line in subprocess.check_output(command, text=True, timeout=60).splitlines())
+    status = dict(
+        line.split(":\t") for line in subprocess.check_output(command, text=True, timeout=TIMEOUT).splitlines()
+    )
     assert status["Cpus_allowed_list"] == str(core)
     assert not int(status["SigIgn"], 16) & 1 << 12  # SIGPIPE is signal 13
 
 
 def test_command_dies_with_its_parent():
-    command = [*KILL_WITH_PARENT, "sh", "-c", "echo started; exec sleep 600"]
+    command = [*KILL_WITH_PARENT, "sh", "-c", "echo started; exec sleep 3600"]
     script = f"import subprocess; subprocess.Popen({command!r}, stdin=subprocess.DEVNULL); input()"
     with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
         assert parent.stdout.readline() == b"started\n"
         parent.kill()
-        assert parent.communicate(timeout=60)[0] == b""  # the pipe is closed only when the command has exited
+        assert parent.communicate(timeout=TIMEOUT)[0] == b""  # the pipe is closed only when the command has exited
 
 
 @pytest.mark.parametrize("has_pidfd", [True, False])
@@ -43,6 +46,6 @@ def test_exit_fd_becomes_readable_without_reaping(monkeypatch, has_pidfd):
         fd = pidfd.open_exit_fd(child.pid)
         assert select.select([fd], [], [], 0.05)[0] == []
         child.stdin.close()
-        assert select.select([fd], [], [], 60)[0] == [fd]
+        assert select.select([fd], [], [], TIMEOUT)[0] == [fd]
         os.close(fd)
-        assert child.wait(60) == 3
+        assert child.wait(TIMEOUT) == 3

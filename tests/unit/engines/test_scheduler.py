@@ -14,6 +14,7 @@ from testbed.record.progress import Progress
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from tests.support.result_factory import make_run_spec
+from tests.support.timeout import TIMEOUT
 
 ERRORS = {"bad_poll": ValueError("poll"), "dead_service": ComputeServiceError("killed"), "ctrl_c": KeyboardInterrupt()}
 
@@ -50,7 +51,7 @@ class FakeRun(RunHandle):
         (self.run_dir.path / "closed").touch(exist_ok=False)
 
 
-def schedule(root: Path, *names: str, timeout: float = 60, on_progress: ProgressCallback = lambda _: None) -> int:
+def schedule(root: Path, *names: str, timeout: float = TIMEOUT, on_progress: ProgressCallback = lambda _: None) -> int:
     work = [(make_run_spec("ssgd", 1), RunDir(root / name)) for name in names]
     return schedule_runs(work, FakeRun, on_progress, 2, timeout)
 

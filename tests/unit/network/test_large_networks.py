@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.timeout import TIMEOUT
+
 SITES = 10_000
 READER = """
 import resource, sys
@@ -27,6 +29,6 @@ def test_parses_long_chain_in_linear_time(tmp_path: Path) -> None:
     (tmp_path / "chain.yaml").write_text(f"sites:\n{sites}links:\n{links}")
     result = subprocess.run(
         [sys.executable, "-c", READER, "./chain.yaml", tmp_path],
-        check=False, capture_output=True, text=True, timeout=600,
+        check=False, capture_output=True, text=True, timeout=TIMEOUT,
     )  # fmt: skip
     assert (result.stdout, result.stderr) == (f"{SITES} s{SITES - 1}\n", "")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from testbed.paths import ALGORITHMS, PACKAGE
+from tests.support.timeout import TIMEOUT
 
 IDEA = "from algorithms.fedavg import FedAvg\nclass Idea(FedAvg): pass\n"
 OWN_FEDAVG = "from algorithms.ssgd import SSGD\nclass FedAvg(SSGD): reference = 'mine'\n"
@@ -42,7 +43,9 @@ def run_python(site_packages, tmp_path):
         libraries = [path for path in sys.path if Path(path).name.endswith("-packages")]
         env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(root), *libraries])}
         command = [sys.executable, "-S", "-c", script, *args]
-        result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=60, check=False)
+        result = subprocess.run(
+            command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False
+        )
         assert result.returncode == 0, result.stderr
         return result.stdout.split()
 

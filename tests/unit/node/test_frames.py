@@ -16,6 +16,7 @@ from testbed.network.model import Tcp
 from testbed.node.wire.striping import ReorderBuffer, StripeAssembler, join_stripes, split_frame
 from testbed.node.wire.tcp_transport import BASE_PORT, TcpTransport
 from testbed.node.wire.wire_format import HEADER, Frame, FrameError, FrameHeader, pack, unpack
+from tests.support.timeout import TIMEOUT
 
 TEXT = st.text(max_size=40)
 META = st.dictionaries(TEXT, st.integers() | TEXT, max_size=3)
@@ -99,7 +100,7 @@ def test_messages_arrive_intact_and_in_order(addresses: dict[str, tuple[str, int
         assert [head.meta["k"] for head, _ in control] == list(range(5))
         assert a.transport.get_stats()["b"].bytes > 4 * sum(sizes) + sum(paddings)
 
-    asyncio.run(asyncio.wait_for(main(), 20))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 @pytest.mark.parametrize(("vector", "streams"), [(np.ones(9, np.float32), 1), (np.ones(9, np.float32), 4), (None, 1)])
@@ -116,7 +117,7 @@ def test_preserves_order_while_connecting(addresses: dict[str, tuple[str, int]],
         assert [(await b.received.get())[1].version for _ in sends] == list(range(len(sends)))
         await asyncio.gather(*sends)
 
-    asyncio.run(asyncio.wait_for(main(), 20))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 @pytest.mark.parametrize(
@@ -151,7 +152,7 @@ def test_size_changes_do_not_stall_receiver(
             assert head.version == index and actual.tobytes() == np.full(size, index, np.float32).tobytes()
         await asyncio.gather(*sends)
 
-    asyncio.run(asyncio.wait_for(main(), 20))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 def test_unreachable_peer_raises(addresses: dict[str, tuple[str, int]]) -> None:
@@ -159,7 +160,7 @@ def test_unreachable_peer_raises(addresses: dict[str, tuple[str, int]]) -> None:
         await Endpoint("a", addresses).transport.send("b", pack("x", 0, 0.0, None))
 
     with pytest.raises(PeerLostError, match="b is lost") as excinfo:
-        asyncio.run(asyncio.wait_for(main(), 20))
+        asyncio.run(asyncio.wait_for(main(), TIMEOUT))
     assert excinfo.value.peer == "b"
 
 
@@ -175,7 +176,7 @@ def test_invalid_data_closes_only_its_connection(addresses: dict[str, tuple[str,
         await a.transport.send("b", pack("x", 3, 0.0, None))
         assert (await b.received.get())[1].version == 3
 
-    asyncio.run(asyncio.wait_for(main(), 20))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 def test_reports_disconnected_peer(addresses: dict[str, tuple[str, int]]) -> None:
@@ -187,7 +188,7 @@ def test_reports_disconnected_peer(addresses: dict[str, tuple[str, int]]) -> Non
             future.result()._socket.close()
         assert (await b.lost.get())[0] == "a"
 
-    asyncio.run(asyncio.wait_for(main(), 20))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 def decode_header(frame: Frame) -> FrameHeader:
@@ -246,7 +247,7 @@ def test_cancelled_send_does_not_block_later_sends(addresses: dict[str, tuple[st
         await a.transport.send("b", pack("x", 3, 0.0, None, np.full(9, 3, np.float32)))
         assert [(await b.received.get())[1].version for _ in range(2)] == [1, 3]
 
-    asyncio.run(asyncio.wait_for(main(), 20))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 def test_preserves_order_across_reconnects() -> None:

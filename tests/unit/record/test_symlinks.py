@@ -8,6 +8,7 @@ import pytest
 import testbed as tb
 from testbed.record.symlinks import ExternalLinkError, check_symlinks
 from tests.support.cli import print_comparison, run_cli, run_without_report
+from tests.support.timeout import TIMEOUT
 from tests.support.web_server import serve_results
 
 pytestmark = pytest.mark.exhaustive
@@ -95,7 +96,7 @@ def test_dashboard_names_the_link_until_it_is_removed(project, config, name, mon
     with serve_results(project / "results") as address:
 
         def read(page):
-            with urlopen(address + page, timeout=60) as response:
+            with urlopen(address + page, timeout=TIMEOUT) as response:
                 return response.read().decode()
 
         for page in pages:

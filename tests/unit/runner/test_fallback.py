@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cli import run_cli
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -46,7 +47,7 @@ assert not owner.is_alive
 def run_on_macos(cwd, *arguments):
     command = [sys.executable, *arguments]
     env = {**os.environ, **MACOS}
-    return subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, timeout=240, check=False)
+    return subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False)
 
 
 @pytest.fixture(scope="module")
@@ -81,7 +82,7 @@ def test_notebook_finds_simulated_results(macos_run):
     from nbclient import NotebookClient
 
     notebook = nbformat.read(ROOT / "results/analysis.ipynb", as_version=4)
-    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(macos_run[0] / "results")}}).execute()
+    NotebookClient(notebook, timeout=TIMEOUT, resources={"metadata": {"path": str(macos_run[0] / "results")}}).execute()
     stdout = "".join(output.get("text", "") for output in notebook.cells[1]["outputs"])
     assert stdout.startswith("These results are simulated, not emulated: results/default-sim\n")
 

@@ -11,6 +11,7 @@ import time
 import pytest
 
 from tests.support.cli import run_without_report
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -45,7 +46,7 @@ def test_says_that_the_disk_is_full_and_resumes(tmp_path):
         "--jobs",
         "1",
     ]
-    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=200, check=False)
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     if "exit " not in result.stdout:
         pytest.skip(f"cannot mount a small file system: {result.stderr}")
     first, second = result.stdout.split("exit 1\n")
@@ -59,7 +60,7 @@ def test_removes_the_socket_directory_of_a_killed_command(tmp_path_factory):
     (root / "short.yaml").write_text(EXPERIMENT % "1 s")
     command = [sys.executable, "-m", "testbed", "run", "long.yaml"]
     with subprocess.Popen(command, cwd=root, env={**os.environ, "TMPDIR": str(root)}, process_group=0) as process:
-        deadline = time.monotonic() + 100
+        deadline = time.monotonic() + TIMEOUT
         while not list(root.glob("pymp-*/owner")) and time.monotonic() < deadline:
             time.sleep(0.05)
         os.killpg(process.pid, signal.SIGKILL)

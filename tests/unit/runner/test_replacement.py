@@ -19,6 +19,7 @@ from testbed.runner.loading import read_experiment
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.replacement import ReplacementPlan, build_plan, replace_results
 from tests.support.cli import call_without_report, run_without_report
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -175,7 +176,7 @@ def checkout(folder: Path, monkeypatch) -> Path:
 def commit() -> None:
     git = ["git", "-c", "user.name=x", "-c", "user.email=x@example.org", "-c", "commit.gpgsign=false"]
     for arguments in (["init"], ["add", "experiments"], ["commit", "-m", "Release"]):
-        subprocess.run([*git, *arguments], check=True, capture_output=True, timeout=60)
+        subprocess.run([*git, *arguments], check=True, capture_output=True, timeout=TIMEOUT)
 
 
 def age_results() -> None:

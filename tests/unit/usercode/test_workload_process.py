@@ -19,6 +19,7 @@ from testbed.workload.datasets.base import DatasetError
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, install_dataset, load_dataset
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import SITES, make_run, make_sections
+from tests.support.timeout import TIMEOUT
 
 SOURCE = """
 import getpass, io, multiprocessing, os, random, signal, sys, time
@@ -65,7 +66,7 @@ def load_value(body):
 
 def run_python(*arguments, hash_seed="1"):
     environment = os.environ | {"PYTHONHASHSEED": hash_seed}
-    return subprocess.check_output([sys.executable, *arguments], env=environment, text=True, timeout=240)
+    return subprocess.check_output([sys.executable, *arguments], env=environment, text=True, timeout=TIMEOUT)
 
 
 def test_hash_seed_is_zero():
@@ -130,11 +131,11 @@ def test_signal_is_named_and_the_next_call_works():
 
 
 def test_interrupted_loader_cleans_up_and_caches_nothing():
-    name = write("try:\n    print('reading')\n    time.sleep(60)\nexcept:\n    open('cleaned', 'w').close()")
+    name = write("try:\n    print('reading')\n    time.sleep(3600)\nexcept:\n    open('cleaned', 'w').close()")
     with subprocess.Popen([sys.executable, "-m", "testbed", "data", "get", name], stdout=subprocess.PIPE) as process:
         assert b"reading\n" in process.stdout
         process.send_signal(signal.SIGTERM)
-        assert process.wait(60) == 130
+        assert process.wait(TIMEOUT) == 130
     assert Path("cleaned").exists()
     assert not get_dataset_digest(name)
 

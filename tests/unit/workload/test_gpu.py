@@ -26,6 +26,7 @@ from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
 from tests.support.small_runs import make_small_run
 from tests.support.stand_in_gpu import use_stand_in_gpu
+from tests.support.timeout import TIMEOUT
 
 CODE = """
 import os, time, torch
@@ -189,7 +190,7 @@ def test_command_uses_every_gpu(code: Path, engine: str, is_real: bool) -> None:
     env = {"PYTHONPATH": os.pathsep.join(path), "CUDA_VISIBLE_DEVICES": ",".join(gpus), "GPU_LOG": f"{folder}/log"}
     command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--engine", engine]
     result = subprocess.run(
-        command, cwd=folder, env=os.environ | env, capture_output=True, text=True, timeout=280, check=False
+        command, cwd=folder, env=os.environ | env, capture_output=True, text=True, timeout=TIMEOUT, check=False
     )
     assert result.returncode == 0, result.stderr
     assert {line for line in (folder / "log").read_text().split() if "," not in line} == set(gpus)

@@ -21,6 +21,7 @@ from testbed.record.annotations.display_names import write_display_names
 from testbed.record.caveat import Caveat
 from testbed.spec.run import AlgorithmConfig
 from tests.support.result_factory import FakeRun
+from tests.support.timeout import TIMEOUT
 
 DAMPED = "Damped, \N{GREEK SMALL LETTER GAMMA} = 0.75 (ours)"
 NAMES = ("W" * 40, "[1] 東京 Москва 🚀", r"*\input{x} 5% & #1_^~$", DAMPED)
@@ -47,7 +48,7 @@ def compile_article(folder: Path, body: str, preamble: str = "") -> None:
     (folder / "article.tex").write_text(source, "utf-8")
     command = ["pdflatex", "-draftmode", "-halt-on-error", "-interaction=batchmode", "-no-shell-escape", "article"]
     environment = {**os.environ, "TEXMFVAR": str(folder)}
-    result = subprocess.run(command, cwd=folder, env=environment, capture_output=True, timeout=120, check=False)
+    result = subprocess.run(command, cwd=folder, env=environment, capture_output=True, timeout=TIMEOUT, check=False)
     log = (folder / "article.log").read_text(errors="replace")
     assert result.returncode == 0, log[-2000:]
     assert [line for line in log.splitlines() if line.startswith((r"Overfull \hbox", "Missing character"))] == []

@@ -14,6 +14,7 @@ from testbed.commands.clean import clean as clean_command
 from testbed.engines.host.cleanup import COMPUTE_MODULE, SESSION_MODULES, find_orphans
 from testbed.engines.host.workdirs import WorkDir, find_orphaned_workdirs
 from tests.support.orphans import clean
+from tests.support.timeout import TIMEOUT
 
 WAIT = "import sys; print(flush=True); sys.stdin.read()"
 MAP = "import mmap, sys; file = open(sys.argv[2], 'r+b'); shared = mmap.mmap(file.fileno(), 0); file.close(); " + WAIT
@@ -110,7 +111,7 @@ def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.P
     assert {item.description for item in orphans} == {*processes, f"directory {dead}"}
     for item in orphans:
         item.remove()
-    assert [session.wait(1), compute.wait(1)] == [-9, -9]
+    assert [session.wait(TIMEOUT), compute.wait(TIMEOUT)] == [-9, -9]
     assert [process.poll() for process in (other_session, other_compute, reader)] == [None, None, None]
     active.remove()
 

@@ -17,6 +17,7 @@ from testbed.engines.hosts.probes import probe_hosts
 from testbed.engines.hosts.uploads import FILES, RECORDS, Uploads, append_chunk
 from testbed.network.model import Tcp
 from testbed.node.wire.wire_format import HEADER, HELLO, MAGIC, pack
+from tests.support.timeout import TIMEOUT
 
 KEY = bytes(range(32))
 GREETING = pack(HELLO, 0, 0.0, {"name": "a", "bulk": 0}).header
@@ -94,7 +95,7 @@ def test_files_arrive_whole_although_they_grow_and_the_receiver_is_slow(pair, tm
         uploads.add_file(source, RECORDS, "copy")
         for _ in range(100):  # the peer is not reading yet, and send must not block
             uploads.send_chunk()
-    sender_done, deadline = False, time.monotonic() + 60
+    sender_done, deadline = False, time.monotonic() + TIMEOUT
     while not any(message["kind"] == "end" for message in receiver.messages):
         assert time.monotonic() < deadline
         uploads.send_chunk()
@@ -146,7 +147,7 @@ def send_after_a_stranger(data):
         b.abort()
         return seen
 
-    return asyncio.run(asyncio.wait_for(main(), 60))
+    return asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 @pytest.mark.parametrize("data", [GREETING, HUGE_HEADER, KEY[:-1] + b"?" + GREETING, b"GET / HTTP/1.1\r\n", b""])

@@ -21,6 +21,7 @@ from testbed.network.model import Tcp
 from testbed.node.wire.wire_format import pack
 from tests.support.certificates import create_certificates, create_pair, expire, run_openssl
 from tests.support.host_lab import wait_until
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
 
@@ -145,7 +146,7 @@ def run_nodes(directories, scenario, ranks=(0, 1), streams=1):
             a.abort()
             b.abort()
 
-    asyncio.run(asyncio.wait_for(main(), 60))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 
 
 @pytest.mark.parametrize("streams", [1, 3])

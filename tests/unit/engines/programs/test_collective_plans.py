@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from testbed.network.nccl import Plan, Planner
+from tests.support.timeout import TIMEOUT
 
 ON_SOCKETS = """
 from concurrent.futures import ThreadPoolExecutor
@@ -72,7 +73,7 @@ def test_collectives_finish_once_all_hosts_have_joined(seed: int) -> None:
 
 def test_collectives_finish_on_sockets(tmp_path) -> None:
     """A process of its own closes the sockets and ends the threads."""
-    finished = subprocess.check_output([sys.executable, "-c", ON_SOCKETS], cwd=tmp_path, text=True, timeout=300)
+    finished = subprocess.check_output([sys.executable, "-c", ON_SOCKETS], cwd=tmp_path, text=True, timeout=TIMEOUT)
     assert finished.split() == ["ab", "abc", "aabbb", "abacd"]
 
 

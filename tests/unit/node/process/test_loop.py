@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from testbed.node.process.loop import HighResLoop, NodeLoop, RealTimeLoop
+from tests.support.timeout import TIMEOUT
 
 ROOT = Path(__file__).parents[4]
 BOTH_LOOPS = pytest.mark.parametrize("loop_class", [HighResLoop, RealTimeLoop])
@@ -23,7 +24,7 @@ BOTH_LOOPS = pytest.mark.parametrize("loop_class", [HighResLoop, RealTimeLoop])
 def run(main: Coroutine[Any, Any, None], loop_class: type[NodeLoop] = HighResLoop) -> None:
     loop = loop_class()
     try:
-        loop.run_until_complete(asyncio.wait_for(main, 20))
+        loop.run_until_complete(asyncio.wait_for(main, TIMEOUT))
     finally:
         loop.close()
 
@@ -104,5 +105,5 @@ threading.Timer(0.05, os.write, (write_fd, b"x")).start()
 loop.run_forever()
 """
     command = [sys.executable, ROOT / "tests/support/block_syscall.py", "441", sys.executable, "-c", script]
-    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert (result.returncode == 0) == works, result.stderr

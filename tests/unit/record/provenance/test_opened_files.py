@@ -19,6 +19,7 @@ from testbed.runner.staleness import find_pending_runs
 from testbed.spec.run import AlgorithmConfig, ProgramSpec
 from tests.support.opened_files import READERS, edit, find_readers, plan, write_algorithm_project, write_files
 from tests.support.result_factory import make_run_spec
+from tests.support.timeout import TIMEOUT
 
 RESULTS = Path("results")
 
@@ -44,7 +45,7 @@ def execute(script, seed=1):
     recorder = run_dir.start_recorder()
     try:
         command = recorder.wrap(["/bin/sh", "job.sh", str(seed)])
-        subprocess.run(command, pass_fds=[recorder.socket.fileno()], check=True, timeout=60)
+        subprocess.run(command, pass_fds=[recorder.socket.fileno()], check=True, timeout=TIMEOUT)
     finally:
         recorder.close()
     return run, run_dir
@@ -125,7 +126,7 @@ def test_python_reports_its_opens_where_the_kernel_cannot(tmp_path):
     fd = recorder.socket.fileno()
     code = "import sys; from testbed.usercode.open_monitor import attach; sys.platform = 'darwin'; "
     code += f"attach({fd}); open('computed.txt')"
-    subprocess.run([sys.executable, "-c", code], pass_fds=[fd], check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", code], pass_fds=[fd], check=True, timeout=TIMEOUT)
     recorder.close()
     run_dir.finish()
     assert not is_stale(run)

@@ -14,6 +14,7 @@ from testbed.runner.reporting.comparison import retarget_comparison, with_baseli
 from testbed.runner.reporting.stored_runs import compare_directory, compare_sweep
 from tests.support.cli import run_without_report
 from tests.support.result_factory import FakeRun, write_demo_results
+from tests.support.timeout import TIMEOUT
 
 
 @pytest.mark.parametrize("name", ["fedavg", "FedAvg", "FEDAVG"])
@@ -53,7 +54,7 @@ def test_read_only_results_are_compared_with_the_current_target(tmp_path: Path) 
     mount = 'mount --bind results results && mount -o remount,ro,bind results && exec "$@"'
     read_only = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, "sh"]
     (tmp_path / "results").mkdir()
-    if subprocess.run([*read_only, "true"], cwd=tmp_path, capture_output=True, timeout=60, check=False).returncode:
+    if subprocess.run([*read_only, "true"], cwd=tmp_path, capture_output=True, timeout=TIMEOUT, check=False).returncode:
         pytest.skip("mount namespaces are not available")
     text = """
         network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
@@ -67,6 +68,6 @@ def test_read_only_results_are_compared_with_the_current_target(tmp_path: Path) 
     assert run_without_report(tmp_path, "x.yaml").returncode == 0
     (tmp_path / "x.yaml").write_text(text.replace("99%", "98%"))
     command = [*read_only, sys.executable, "-m", "testbed", "run", "x.yaml"]
-    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=240, check=False)
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert result.returncode == 0 and "does not reach 98%" in result.stdout
     assert "results/x/report.html cannot be written: Read-only file system; " in result.stderr

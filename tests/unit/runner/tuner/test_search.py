@@ -20,6 +20,7 @@ from testbed.runner.tuner.tuning_trials import build_trial, run_trials
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.partition.iid_sampling import make_node_rng
 from tests.support.cli import run_without_report
+from tests.support.timeout import TIMEOUT
 
 ALGORITHM = """
 from dataclasses import dataclass
@@ -93,7 +94,7 @@ def test_second_seed_overrules_a_lucky_trial_after_an_interruption(tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 3"))
     results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
     for _ in range(2):  # all batches but the repeats
-        run_trials(ExperimentPlan(sweep, results).trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+        run_trials(ExperimentPlan(sweep, results).trials, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
     assert [run.seed for run, _ in ExperimentPlan(sweep, results).trials] == [1_001_001] * 3 and count_trials(
         sweep
     ) == 3 + 3
@@ -111,7 +112,7 @@ def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
     results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
     while trials := ExperimentPlan(sweep, results).trials:
-        run_trials(trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+        run_trials(trials, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
         for path in results.rglob("env.json"):  # as earlier versions wrote it
             path.write_text(path.read_text().replace(' "selection": 2,\n', ""))
     for options in ((), ("--rerun-stale",)):
@@ -147,7 +148,7 @@ def test_search_of_revision_1_resumes_until_it_is_rerun(tmp_path):
         point = {"lr": 0.2, "delay": delay, "sgd_momentum": 0.5}
         (spec,) = build_trial(experiment, f"x/trials/trial={digest}", experiment.algorithms[0], point, 40.0).runs
         work.append((spec, RunDir.for_run(results, spec)))
-    run_trials(work, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+    run_trials(work, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
     stored = {path: path.stat().st_mtime_ns for path in results.rglob("DONE")}
     assert run(2) == ([9, 5], 5, True) and len(list(results.glob("x/trials/*"))) == 2
     assert run(4) == ([9, 5, 13, 7], 5, True)
@@ -245,7 +246,7 @@ def test_a_search_keeps_or_repeats_all_trials_of_an_earlier_version(tmp_path):
     sweep = read_experiment(tmp_path / "x.yaml")
 
     def execute(trials):
-        run_trials(trials, LocalExecutor(None, 1, 60), Listener(), keep_going=False)
+        run_trials(trials, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
 
     def read_environments():
         return {path: json.loads(path.read_text()) for path in results.glob("x/trials/*/*/seed=*/env.json")}

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import parse_yaml, read_yaml
+from tests.support.timeout import TIMEOUT
 
 
 def test_resolves_scalars_as_yaml_1_2() -> None:
@@ -171,7 +172,11 @@ document = read_yaml(Path(sys.argv[1]))
 print(len(document.value["sites"]), document.line(("sites", "s39999", "hosts", 0)))
 """
     process = subprocess.run(
-        [sys.executable, "-c", script, tmp_path / "x.yaml"], check=False, capture_output=True, text=True, timeout=600
+        [sys.executable, "-c", script, tmp_path / "x.yaml"],
+        check=False,
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
     )
     assert (process.stdout, process.stderr) == ("40000 40001\n", "")
 

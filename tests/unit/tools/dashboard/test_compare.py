@@ -18,6 +18,7 @@ from testbed.tools.dashboard.compare import describe_workload
 from testbed.tools.dashboard.link_diff import diff_links
 from testbed.tools.trackers.tracked_run import flatten_spec
 from tests.support.result_factory import FakeRun, build_star, make_run_spec
+from tests.support.timeout import TIMEOUT
 from tests.support.web_server import serve_results
 
 
@@ -39,7 +40,7 @@ def test_listening_on_all_addresses_keeps_the_host_check(tmp_path: Path, monkeyp
     accepted = ["localhost:8000", "192.0.2.7:8000", "[2001:db8::1]:8000", "machine.example", "lab.example:80"]
     with serve_results(tmp_path, allowed) as address:
         for host in [*accepted, "other.example", "192.0.2.7.other.example", "localhost.other.example", "["]:
-            connection = HTTPConnection(address.split("/")[2], timeout=60)
+            connection = HTTPConnection(address.split("/")[2], timeout=TIMEOUT)
             connection.request("GET", "/", headers={"Host": host})
             assert connection.getresponse().status == (200 if host in accepted else 400), host
             connection.close()
@@ -50,7 +51,7 @@ def test_compare_keeps_the_colours_of_the_first_experiment(tmp_path: Path) -> No
         FakeRun(label, 1, [(10.0, 0.9)], experiment=experiment).write(tmp_path)
 
     def read_colours(url: str) -> dict[str, str]:
-        with urlopen(url, timeout=60) as page:
+        with urlopen(url, timeout=TIMEOUT) as page:
             legend = re.findall(r'<li><svg.*?stroke="(.*?)".*?</svg>(.*?)</li>', page.read().decode())
         return {name: colour for colour, name in legend}
 

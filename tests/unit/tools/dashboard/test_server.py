@@ -29,6 +29,7 @@ from testbed.spec.sections.power import Power
 from testbed.tools.dashboard import summary
 from tests.support.cli import run_cli
 from tests.support.result_factory import FakeRun, make_run_spec, write_demo_results
+from tests.support.timeout import TIMEOUT
 from tests.support.web_server import read, read_loaded, serve_results
 
 
@@ -66,7 +67,7 @@ def read_text(address: str) -> str:
 
 def get_status(address: str, path: str, **headers: str) -> int:
     """Return the status code for a raw path, which `urllib` would normalise."""
-    connection = HTTPConnection(address.split("/")[2], timeout=60)
+    connection = HTTPConnection(address.split("/")[2], timeout=TIMEOUT)
     connection.request("GET", path, headers=headers)
     code = connection.getresponse().status
     connection.close()

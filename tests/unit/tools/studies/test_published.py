@@ -26,6 +26,7 @@ from testbed.tools.studies.performance_profile import compute_profiles
 from testbed.tools.studies.published import Publication, list_changes, publish, read_publication, write_publication
 from tests.support.cli import run_cli
 from tests.support.manual import PAGES
+from tests.support.timeout import TIMEOUT
 
 INF = float("inf")
 EXPERIMENT = """
@@ -183,7 +184,7 @@ def test_both_scores_are_matched_by_configuration():
 def test_pages_match_their_summaries():
     """A summary may be out of date, as long as its tables say so."""
     command = [sys.executable, PROJECT / "docs" / "generate_results.py", "check"]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert (result.stderr, "regenerate" in result.stdout) == ("", False), result.stdout
     assert not [page for page in PAGES if "**Not measured:**" in page.read_text()]
 

@@ -9,6 +9,7 @@ import sys
 import torch
 
 from testbed.workload.backends.malloc_tuning import tune_malloc
+from tests.support.timeout import TIMEOUT
 
 NUM_BLOCKS, PAGES_PER_BLOCK = 10, 2048
 """Number of live 8 MiB blocks, and of 4 KiB pages per block."""
@@ -36,5 +37,5 @@ print(Path("/proc/self/statm").read_text().split()[1])
 copies.clear()
 print(Path("/proc/self/statm").read_text().split()[1])
 """
-    before, after = map(int, subprocess.check_output([sys.executable, "-c", code], timeout=120).split())
+    before, after = map(int, subprocess.check_output([sys.executable, "-c", code], timeout=TIMEOUT).split())
     assert (before - after) * resource.getpagesize() < 20e6

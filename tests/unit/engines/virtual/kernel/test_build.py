@@ -28,6 +28,7 @@ from testbed.record.provenance.collect import compute_provenance, diff_provenanc
 from testbed.record.provenance.environment import collect_environment
 from testbed.spec.run import RunSpec, Workload
 from tests.support.small_runs import make_small_run, star
+from tests.support.timeout import TIMEOUT
 
 FRAGMENT_TEXT = '# netem and a console\nCONFIG_NET_SCH_NETEM=y\nCONFIG_CON_CHAN="null"\n'
 
@@ -229,7 +230,7 @@ def test_precompiled_header_is_omitted_if_a_file_configures_or_contradicts_it(tm
     code = '#ifndef MODE\n#define MODE "plain"\n#endif\nchar name[] = KBUILD_MODNAME MODE;\n'
     (tmp_path / "fs/a.c").write_text(prologue + code)
     arguments = ["-I.", "-D__KERNEL__", '-DKBUILD_MODNAME="a:"', "-c", "-o", "fs/a.o", "fs/a.c"]
-    subprocess.run(["sh", build.COMPILER_SCRIPT, *arguments], cwd=tmp_path, check=True, timeout=60)
+    subprocess.run(["sh", build.COMPILER_SCRIPT, *arguments], cwd=tmp_path, check=True, timeout=TIMEOUT)
     assert b"a:" + expected in (tmp_path / "fs/a.o").read_bytes()
 
 
@@ -239,7 +240,7 @@ def old_kernel(installed: Path, tmp_path: Path) -> Path:
     tarball = create_tarball(tmp_path / "old.tar.gz", "cp /bin/true linux; test ! -e wide || cp /bin/false linux")
     kernel = tmp_path / "cache" / "wan-testbed" / "kernel-old" / "linux"
     kernel.parent.mkdir(parents=True)
-    subprocess.run(["strip", shutil.copy("/bin/true", kernel)], check=True, timeout=60)
+    subprocess.run(["strip", shutil.copy("/bin/true", kernel)], check=True, timeout=TIMEOUT)
     metadata = {"guest": compute_guest_digest(), "installed_at": 1, "tarball": str(tarball)}
     kernel.with_name("build.json").write_text(json.dumps(metadata))
     return kernel
@@ -262,7 +263,7 @@ def test_old_kernel_stays_in_use_below_2_gib(old_kernel: Path) -> None:
 
 def test_runs_of_an_old_kernel_are_current_on_a_copy_of_the_new_one(old_kernel: Path, tmp_path: Path) -> None:
     new_kernel = Path(shutil.copy(build.ensure_large_kernel(lambda *_: None, old_kernel), tmp_path / "copy"))
-    assert subprocess.call([new_kernel], timeout=60) == 1  # /bin/false
+    assert subprocess.call([new_kernel], timeout=TIMEOUT) == 1  # /bin/false
     run = make_small_run()
     kernels = old_kernel, new_kernel, Path("/bin/sh")
     old, new, other = (compute_provenance(run, collect_environment(kernel, run.algorithm)) for kernel in kernels)
