@@ -3,17 +3,21 @@
 import json
 import re
 from itertools import islice, pairwise
+from types import SimpleNamespace
 
 import pytest
 
 import testbed as tb
+from testbed.analysis.measures.run_times import get_lead_resolution
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
 from testbed.spec.horizon import GROWING, OPEN_TIME, Horizon
+from testbed.spec.sections.horizon import HorizonSection
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import format_result
 from tests.support.edited_project import ALGORITHM, MINE, Project
 from tests.support.recipes import NETWORK, Recipe
+from tests.support.small_runs import make_small_run
 
 ENGINES = ["sim", pytest.param("virtual", marks=pytest.mark.exhaustive)]
 NUM_DIGITS = 1438
@@ -32,6 +36,21 @@ def test_interval_stays_a_small_fraction_of_the_elapsed_time(first):
         assert 0.025 < (following - time) / time < 0.0501
         assert horizon.get_interval(time) == pytest.approx(following - time)
         assert horizon.count_intervals(time) == pytest.approx(index)
+
+
+@pytest.mark.parametrize(("epochs", "samples"), [(2.5, 2500), (0.1, 100), (3, 3000)])
+def test_fraction_of_an_epoch_counts(epochs, samples):
+    section = HorizonSection.model_validate({"epochs": epochs, "target": "80%"})
+    assert section.resolve(epoch_size=1000, step_size=10, step_time=0.1).samples == samples
+
+
+@pytest.mark.parametrize(("times", "interval"), [((10, 30, 500), 1), ((30, 50, 500), 2), ((90, 100, 500), 4)])
+def test_lead_must_exceed_the_interval_at_the_time_of_the_runner_up(times, interval):
+    """An interval of 1 s doubles at 40 s and at 80 s."""
+    run = make_small_run(horizon=Horizon(OPEN_TIME, 1.0, 0.9, open_end=GROWING))
+    results = SimpleNamespace(specs={("ssgd", 1): run}, lacks_dataset=False)
+    ranked = [SimpleNamespace(time=SimpleNamespace(value=time)) for time in times]
+    assert get_lead_resolution(results, ranked) == interval
 
 
 @pytest.mark.parametrize("engine", ENGINES)

@@ -46,6 +46,10 @@ def test_each_change_has_its_own_sentence(results, fields, sentences):
     assert f" ms. {sentences}. Times are measured" in format_setup(change(results, **fields))
 
 
+def test_step_time_is_in_milliseconds(results):
+    assert " 40 ms per step" in format_setup(results)  # FakeRun's step is 0.04 s
+
+
 def test_sweep_gives_the_range_of_an_outage_that_some_configurations_have(results):
     configs = [results, change(results, failures=(PAUSE,)), change(results, failures=(replace(PAUSE, time=8.0),))]
     sweep = summarise_sweep("x", [({"case": str(index)}, item) for index, item in enumerate(configs)])
