@@ -6,6 +6,7 @@ import errno
 import resource
 import signal
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,18 +18,21 @@ from testbed.errors import UserError, convert_write_errors
 from testbed.record.run_dir import RunDir
 
 
-@pytest.fixture
+@contextmanager
 def full_disk() -> Iterator[None]:
     """Simulate a full disk by limiting files to 100 bytes."""
     old_limit = resource.getrlimit(resource.RLIMIT_FSIZE)
     handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100, old_limit[1]))
-    yield
-    resource.setrlimit(resource.RLIMIT_FSIZE, old_limit)
-    signal.signal(signal.SIGXFSZ, handler)
+    try:
+        yield
+    finally:  # before pytest reports the outcome, possibly to a file
+        resource.setrlimit(resource.RLIMIT_FSIZE, old_limit)
+        signal.signal(signal.SIGXFSZ, handler)
 
 
-def test_failed_write_keeps_previous_content(tmp_path: Path, full_disk: None) -> None:
+@full_disk()
+def test_failed_write_keeps_previous_content(tmp_path: Path) -> None:
     page = tmp_path / "new" / "report.html"
     assert write_atomically(page, "first") == page
     with pytest.raises(OSError, match=str(page)) as excinfo:
@@ -38,7 +42,8 @@ def test_failed_write_keeps_previous_content(tmp_path: Path, full_disk: None) ->
     assert list(page.parent.iterdir()) == [page]
 
 
-def test_figure_write_error_includes_path_and_cause(tmp_path: Path, full_disk: None) -> None:
+@full_disk()
+def test_figure_write_error_includes_path_and_cause(tmp_path: Path) -> None:
     pattern = rf"^{tmp_path}/a\.png cannot be written: File too large; copy the results$"
     with pytest.raises(UserError, match=pattern), convert_write_errors("copy the results"):
         save_figure(Figure(), tmp_path, "a")
@@ -52,7 +57,8 @@ def test_follows_symlink(tmp_path: Path) -> None:
     assert (tmp_path / "target.csv").read_bytes() == b"a"
 
 
-def test_reports_failure_when_marker_is_unwritable(tmp_path: Path, full_disk: None) -> None:
+@full_disk()
+def test_reports_failure_when_marker_is_unwritable(tmp_path: Path) -> None:
     run_dir = RunDir(tmp_path / "run")
     run_dir.fail("a long reason " * 10)
     assert run_dir.failure is None
