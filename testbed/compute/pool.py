@@ -40,6 +40,8 @@ MIN_JOB_TIME, MIN_TIME_PER_BYTE = 1e-3, 1e-9
 """Seconds that a job must take to be worth a transfer: a fixed part, and a part per byte of the model."""
 START_AFTER = 0.5
 """Seconds spent on such jobs after which processes start."""
+LONG_JOB_TIME = 2.0
+"""Seconds above which a single job starts the processes, and the next job waits for the first of them."""
 SLOTS_PER_PROCESS, MAX_SLOTS = 4, 256
 """Number of jobs that other processes can see at a time. Each needs a file descriptor."""
 _MESSAGE = struct.Struct("i")
@@ -112,7 +114,8 @@ class ComputePool:
         Arrays among the arguments may be modified afterwards.
         """
         job = _Job(function, args)
-        duration = min(self._durations[function])
+        durations = self._durations[function]
+        duration = durations[-1] if durations[-1] > LONG_JOB_TIME else min(durations)
         if is_expensive := duration > MIN_JOB_TIME + MIN_TIME_PER_BYTE * objective.initial.nbytes:
             self._grow(duration)
             self._receive()
@@ -142,10 +145,13 @@ class ComputePool:
         self._time_to_start -= duration
         if self._time_to_start <= 0 and not self._is_closed:
             self._time_to_start = START_AFTER
-            for index in self._acquire(self._num_starting):
+            indices = self._acquire(self._num_starting)
+            for index in indices:
                 self._num_starting += 1
                 with suppress(BrokenPipeError):
                     os.write(self._launch_writer, _MESSAGE.pack(index))
+            if indices and duration > LONG_JOB_TIME and not self._num_ready:
+                select.select([self._responses], [], [], duration)
 
     def _run(self, objective: Objective, job: _Job) -> None:
         start = time.perf_counter()
@@ -194,9 +200,11 @@ class ComputePool:
                 break
             if job in self._backlog:
                 self._backlog.remove(job)
+            # Taking another node's job delays the simulation, which is useless if every job has a process.
+            should_help = len(self._queued) == 1 or len(self._queued) > self._num_ready
             if job not in self._queued.values():
                 self._run(objective, job)
-            elif (index := _read_message(self._requests)) is not None:
+            elif should_help and (index := _read_message(self._requests)) is not None:
                 other = self._queued.pop(index)
                 self._free.append(index)
                 self._fill_slots()
