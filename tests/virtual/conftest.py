@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -19,6 +20,8 @@ from tests.support.shared_service import ServiceCache
 @pytest.fixture(scope="session")
 def kernel() -> Path:
     """Path of the guest kernel. Skips the test if it is missing, unless TESTBED_REQUIRE_KERNEL is set."""
+    if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+        pytest.skip("the guest kernel needs Linux on x86-64")
     path = find_kernel()
     if path is None and os.environ.get("TESTBED_REQUIRE_KERNEL"):
         pytest.fail("the guest kernel is not built, and make test should have built it")
