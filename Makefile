@@ -22,14 +22,15 @@ endif
 .PHONY: help setup packages environment constraints kernel data run-experiment programs claims atlas notebook docs check
 .PHONY: studies check-published update-notebook
 .PHONY: bytecode clean dist test test-all test-exhaustive test-fast test-guests test-alone test-long test-containers
-.PHONY: test-parallel test-overlapped long-test-tools test-image
+.PHONY: test-slow test-parallel test-overlapped long-test-tools test-image
 # The setup steps must run in order, and their progress output must not interleave.
 .NOTPARALLEL:
 
 help:
 	@echo 'make run-experiment [EXPERIMENT=FILE]  set up, then run an experiment ($(EXPERIMENT))'
 	@echo 'make programs [EXPERIMENT=FILE]        run the torchrun, MPI and Flower examples (experiments/programs/)'
-	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and tests (about twelve minutes)'
+	@echo 'make test [PYTEST=ARGUMENTS]           set up, then run the static checks and the quick tests'
+	@echo 'make test-slow [PYTEST=ARGUMENTS]      run the slower tests, and those of optional parts'
 	@echo 'make test-all [PYTEST=ARGUMENTS]       run every test, including those of real time, installation and Docker'
 	@echo 'make claims [QUICK=1]                  check published claims (hours; minutes with QUICK=1)'
 	@echo 'make atlas                             compare all algorithms on three networks, for docs/atlas.md (an hour)'
@@ -165,7 +166,7 @@ LONG_TESTS := tests/distributions tests/e2e
 # With DOCKER_TESTS=1, test-parallel and test-alone include the container tests. They need a Docker daemon.
 CONTAINER_TESTS := $(if $(DOCKER_TESTS),tests/containers)
 REAL_TIME_TESTS := tests/e2e tests/virtual tests/live $(CONTAINER_TESTS)
-test test-exhaustive test-parallel test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
+test test-slow test-exhaustive test-parallel test-guests test-alone: export TESTBED_REQUIRE_KERNEL := 1
 
 # With PYTHONDONTWRITEBYTECODE set, each of the hundreds of test subprocesses would compile the project.
 bytecode: setup
@@ -181,6 +182,10 @@ test: bytecode
 	@log=$$(mktemp) && trap 'rm -f "$$log"' EXIT && { testbed/setup/check.sh >"$$log" 2>&1 & check=$$!; } && \
 		{ $(call pytest,-m 'not exhaustive and not serial' $(ROUTINE_TESTS)); }; status=$$?; \
 		wait $$check || status=1; cat "$$log"; exit $$status
+
+# test-parallel and test-exhaustive include these.
+test-slow: bytecode
+	@$(call pytest,-m premerge $(ROUTINE_TESTS))
 
 test-all: test test-parallel test-alone $(if $(DOCKER_TESTS),,test-containers)
 

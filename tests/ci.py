@@ -1,4 +1,4 @@
-"""The tests of `.ci/run`: `make test`, each way to use the testbed, and each optional part with its real tools.
+"""The tests of `.ci/run`: `make test`, `make test-slow`, each way to use the testbed, and each optional part.
 
 Arguments select parts by name, as in `.ci/run compose notebook`. This module runs before the environment exists, and
 needs only the standard library.
@@ -131,6 +131,7 @@ def main(names: Sequence[str]) -> int:
     job.run_command("make setup", TESTBED_EXTRAS="test-core")
     if not names:
         job.run_command("make test")
+        job.run_command("make test-slow", TESTBED_EXTRAS="test-core")  # these may skip, as without a GPU
     with ExitStack() as docker:
         with ExitStack() as image_build:
             if any(test.startswith("containers/") for test in tests):

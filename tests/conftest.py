@@ -18,9 +18,28 @@ from tests.support.marks import CORE
 TESTS = Path(__file__).parent
 RELATED_ALGORITHMS = [f"tests/sim/algorithms/test_{name}.py" for name in BUILTIN_ALGORITHMS if name not in CORE]
 """Files about one algorithm outside the core. `make test` covers each of these with its reference run instead."""
+OPTIONAL_TESTS = (
+    "tests/regression/test_deprecated.py",
+    "tests/unit/analysis/test_paper_output.py",
+    "tests/unit/cluster/",
+    "tests/unit/commands/test_calibrate.py",
+    "tests/unit/commands/test_resnet18_template.py",
+    "tests/unit/commands/test_studies.py",
+    "tests/unit/emulation/test_ryu_tasks.py",
+    "tests/unit/engines/hosts/",
+    "tests/unit/engines/live/",
+    "tests/unit/engines/programs/",
+    "tests/unit/spec/importers/",
+    "tests/unit/tools/",
+    "tests/unit/workload/datasets/user/",
+    "tests/virtual/test_programs.py",
+    "tests/virtual/test_sdn.py",
+)
+"""Tests of the optional parts."""
 PATH_MARKERS = {
     "exhaustive": ("tests/browser/", "tests/containers/", "tests/distributions/", "tests/e2e/", *RELATED_ALGORITHMS),
     "serial": ("tests/live/",),
+    "slow": OPTIONAL_TESTS,
 }
 LONGEST_FILES = (
     "e2e/test_published_default.py",
@@ -81,6 +100,10 @@ def pytest_collection_modifyitems(items):
         for marker, paths in PATH_MARKERS.items():
             if item.nodeid.startswith(paths):
                 item.add_marker(marker)
+        markers = {marker.name for marker in item.iter_markers()}
+        if markers & {"slow", "exhaustive", "serial"} == {"slow"}:
+            item.add_marker("premerge")
+            item.add_marker("exhaustive")
     ranks = {TESTS / name: rank for rank, name in enumerate(LONGEST_FILES)}
     items.sort(key=lambda item: ranks.get(item.path, len(ranks)))
 

@@ -125,6 +125,7 @@ def check_sequence(directory: Path, seed: int, num_edits: int, draws: bool = Fal
 
 
 @pytest.mark.parametrize("seed", [7, 8, 16])  # these remove a seed, a sweep and an algorithm
+@pytest.mark.slow
 def test_short_sequences(seed: int, tmp_path: Path) -> None:
     check_sequence(tmp_path, seed, num_edits=2)
 

@@ -67,6 +67,7 @@ def measure_delays(comparison: Comparison) -> dict:
     return {run.key[0]: measure_download_delay(run, run.end) for run in runs}
 
 
+@pytest.mark.slow
 def test_warning_gives_the_time_that_an_equal_start_saves(tmp_path: Path) -> None:
     comparison = train(tmp_path, ["fedavg", "./no_download.py", "local"])
     (warning,) = list_warnings(comparison)
@@ -75,6 +76,7 @@ def test_warning_gives_the_time_that_an_equal_start_saves(tmp_path: Path) -> Non
     assert float(re.search(r"([\d.]+) s ", warning.text)[1]) == pytest.approx(saved, rel=0.05)
 
 
+@pytest.mark.slow
 def test_lead_of_the_readme_survives_an_equal_start(tmp_path: Path) -> None:
     target = yaml.safe_load(README_FILES["first.yaml"])["horizon"]["target"]
     comparison = train(tmp_path, ["fedavg", "./my_idea.py", "./no_download.py"], target, seeds="1..3")
@@ -94,6 +96,7 @@ def test_only_the_first_download_counts(tmp_path: Path) -> None:
     assert list(delays.values()) == pytest.approx([1.5 * 0.21] * 2, rel=0.05)
 
 
+@pytest.mark.slow
 def test_all_reduce_waits_for_the_last_download(tmp_path: Path) -> None:
     comparison = train(tmp_path, ["./from_rank0.py", "./my_idea.py"], "70%")
     last_download = comparison.results.messages.query("tag == 'start'")["arrived"].max()

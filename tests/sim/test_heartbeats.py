@@ -4,6 +4,8 @@ import json
 from functools import partial
 from pathlib import Path
 
+import pytest
+
 from testbed.analysis.comparison import Comparison
 from testbed.engines.sim.simulate import simulate
 from testbed.node.algorithm_loader import make_algorithm
@@ -52,6 +54,7 @@ def test_default_is_not_stored():
     assert serialise(read(heartbeats=True))["heartbeats"] is True
 
 
+@pytest.mark.slow
 def test_healthy_peer_that_counts_as_lost_gives_a_warning(tmp_path):
     """No answer to a ping can arrive within half the timeout."""
     network = {"preset": "star", "workers": 2, "links": {"bandwidth": "10 Mbit/s", "rtt": "1 s"}}

@@ -154,6 +154,7 @@ def check_algorithm(experiment: dict, comparison: Comparison, label: str) -> Non
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(1, NUM_CASES))])
+@pytest.mark.slow
 def test_everything_is_met_or_named(seed: int, tmp_path: Path) -> None:
     experiment = generate_experiment(seed)
     sweep, comparison = run(experiment, tmp_path)

@@ -58,6 +58,7 @@ def follow_first_step(directory, output):
     return execute(directory, list_commands(output)[-1])
 
 
+@pytest.mark.slow
 def test_routine_advice_is_no_warning(tmp_path):
     output = start(tmp_path, {})
     assert list_goals(output) == ["Tune the algorithms", "Add seeds", "Emulate the network"]
@@ -65,6 +66,7 @@ def test_routine_advice_is_no_warning(tmp_path):
     assert "Warning: Hyperparameters are untuned" in execute(tmp_path, "testbed report x.yaml --verbose")
 
 
+@pytest.mark.slow
 def test_simulation_without_tcp_remains_a_warning(tmp_path):
     output = start(tmp_path, {"sim": {"slow_start": False}})
     assert "Warning: Simulated times. The simulation omits TCP" in output
@@ -75,7 +77,7 @@ def test_simulation_without_tcp_remains_a_warning(tmp_path):
     ("goal", "sections", "options"),
     [
         ("Evaluate more often", {"algorithms": TUNED, "horizon": COARSE}, ""),
-        ("Add seeds", {"algorithms": TUNED}, ""),
+        pytest.param("Add seeds", {"algorithms": TUNED}, "", marks=pytest.mark.slow),
         slow("tune", "Tune the algorithms", {}, ""),
         slow("own rate", "Tune the algorithms", {"algorithms": [{"fedavg": {"lr": 0.2}}, "ssgd"]}, ""),
         slow("no time", "Tune the algorithms", {"horizon": {"epochs": 2, "target": "60%"}}, ""),
@@ -109,6 +111,7 @@ def test_step_disappears_and_leaves_a_valid_file(tmp_path, goal, sections, optio
         slow("sweep", {"target": "99.9%"}, {"matrix": {"compute.step": ["20 ms", "80 ms"]}}),
     ],
 )
+@pytest.mark.slow
 def test_suggested_target_is_reached_and_can_be_kept(tmp_path, horizon, sections):
     output = start(tmp_path, {"horizon": HORIZON | horizon} | sections)
     assert list_commands(output)[0].startswith("testbed report x.yaml --target ")
@@ -120,6 +123,7 @@ def test_suggested_target_is_reached_and_can_be_kept(tmp_path, horizon, sections
 
 
 @pytest.mark.parametrize("target", ["60%", slow("harder", "80%")])
+@pytest.mark.slow
 def test_every_command_of_a_refusal_works(tmp_path, target):
     start(tmp_path, {})
     (tmp_path / "x.yaml").write_text(yaml.safe_dump(BASE | {"horizon": HORIZON | {"target": target}}))
@@ -133,18 +137,21 @@ def test_every_command_of_a_refusal_works(tmp_path, target):
     assert {path.name for path in tmp_path.glob("results/x*")} == {"x", "x-2", "x-replaced-1"}
 
 
+@pytest.mark.slow
 def test_target_that_precedes_every_transfer_is_blamed(tmp_path):
     output = start(tmp_path, {"algorithms": ["adpsgd"], "workload": WORKLOAD | {"payload": "50 MB"}})
     assert "AD-PSGD reached the target before any model was delivered; use a harder target" in output
     assert "within 3 s" not in output
 
 
+@pytest.mark.slow
 def test_easier_target_keeps_the_metric_of_the_option(tmp_path):
     start(tmp_path, {"horizon": HORIZON | {"until_target": False}})
     missed = execute(tmp_path, "testbed report x.yaml --target 'loss 0.001'")
     assert "Time to loss" in follow_first_step(tmp_path, missed)
 
 
+@pytest.mark.slow
 def test_directory_names_its_own_file_and_all_algorithms(tmp_path):
     project = tmp_path / "project"
     project.mkdir()
@@ -155,6 +162,7 @@ def test_directory_names_its_own_file_and_all_algorithms(tmp_path):
     assert list_commands(output) == ["testbed run project/x.yaml --results project/results"]
 
 
+@pytest.mark.slow
 def test_switch_to_a_personal_target_is_refused_by_its_key(tmp_path):
     start(tmp_path, {})
     refusal = execute(tmp_path, "testbed run x.yaml --set 'horizon.target={personal: 90%}'", code=2)

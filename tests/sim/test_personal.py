@@ -85,6 +85,7 @@ def test_only_replica_stands_for_all_workers_only_if_they_share_it(algorithm, sc
     assert log.target_reached == (score > HORIZON.target)
 
 
+@pytest.mark.slow
 def test_listed_metric_changes_no_score_and_can_become_the_target(tmp_path):
     rest = "algorithms: [fedasync, clustered_fl]\nfair: true"
     plain = run_file(write(tmp_path / "plain", "target: 80%", rest=rest))
@@ -104,6 +105,7 @@ def test_listed_metric_changes_no_score_and_can_become_the_target(tmp_path):
     assert "options" not in {caveat.kind for caveat in Comparison(targeted).caveats}
 
 
+@pytest.mark.slow
 def test_worker_that_never_submits_is_named(tmp_path):
     rest = "algorithms: [local, {allreduce: {quorum: 1}}]\nfailures: {w3: 0.01 s}"
     caveats = Comparison(run_file(write(tmp_path, rest=rest))).caveats

@@ -32,6 +32,7 @@ def run(directory: Path, *options: str, **sections: object) -> tuple[str, str]:
     return result.stderr, result.stdout
 
 
+@pytest.mark.slow
 def test_grid_prints_its_selection_and_a_wider_list_that_can_be_pasted(tmp_path: Path) -> None:
     tune = {"lr": [0.0001, 0.001, 0.01]}
     before, after = run(tmp_path, tune=tune)
@@ -43,6 +44,7 @@ def test_grid_prints_its_selection_and_a_wider_list_that_can_be_pasted(tmp_path:
     assert "{lr: 0.01}" not in after and "lr 0.01 (SSGD)" not in after
 
 
+@pytest.mark.slow
 def test_only_warnings_that_call_for_a_restart_precede_training(tmp_path: Path) -> None:
     before, after = run(tmp_path, algorithms=["ssgd", "fedavg"], failure_timeout="9 s")
     assert "failure_timeout is ignored" in before and "untuned" not in before
@@ -74,6 +76,7 @@ def find_sites_note(results: tb.Results):
     return note
 
 
+@pytest.mark.slow
 def test_sites_are_compared_at_the_stated_time(tmp_path: Path) -> None:
     results = simulate_sites(tmp_path)
     metrics = results.metrics.sort_values("time")
@@ -85,6 +88,7 @@ def test_sites_are_compared_at_the_stated_time(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("key", "value"), [("until_target", True), ("rounds", 10)])
+@pytest.mark.slow
 def test_sites_have_no_scores_if_the_control_ended_first(key: str, value: object, tmp_path: Path) -> None:
     """The control takes a step in 0.1 s, and SSGD in 0.5 s."""
     results = simulate_sites(tmp_path, **{key: value})

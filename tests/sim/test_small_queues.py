@@ -34,6 +34,7 @@ def list_warnings(comparison: Comparison) -> list[Caveat]:
     return [caveat for caveat in comparison.caveats if caveat.kind == "queue"]
 
 
+@pytest.mark.slow
 def test_advice_removes_the_warning_and_most_of_the_time(tmp_path: Path) -> None:
     default = train(tmp_path / "default")
     (warning,) = list_warnings(default)

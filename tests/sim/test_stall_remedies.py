@@ -1,5 +1,7 @@
 """Tests that the error of a stalled run names a remedy, and that following it ends the stall."""
 
+import pytest
+
 import testbed as tb
 from testbed.analysis.comparison import Comparison
 from tests.support.cli import call_without_report
@@ -43,6 +45,7 @@ algorithms:
 """
 
 
+@pytest.mark.slow
 def test_remedies_end_the_stalls(tmp_path):
     (tmp_path / "hasty.py").write_text(SELECTOR.format(start=""))
     (tmp_path / "patient.py").write_text(SELECTOR.format(start="await node.sleep(1)"))

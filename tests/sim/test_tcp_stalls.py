@@ -62,6 +62,7 @@ def list_warnings(comparison: Comparison) -> list:
     return [caveat for caveat in comparison.caveats if caveat.kind in ("tcp stall", "analysis")]
 
 
+@pytest.mark.slow
 def test_stall_is_named_and_the_advice_saves_its_time(tmp_path: Path) -> None:
     experiment = yaml.safe_load(STALLING)
     _, stalled = run(experiment, tmp_path / "stalled")
@@ -97,6 +98,7 @@ def test_change_of_another_link_hides_no_stall(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "name", [*DISTURBANCES, *(pytest.param(name, marks=pytest.mark.exhaustive) for name in LIMITS)]
 )
+@pytest.mark.slow
 def test_ordinary_run_has_no_stall(tmp_path: Path, name: str) -> None:
     experiment = yaml.safe_load(ORDINARY)
     experiment["network"] |= (DISTURBANCES | LIMITS)[name]

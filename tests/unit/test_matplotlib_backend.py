@@ -12,6 +12,7 @@ ENTRY_POINTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", ENTRY_POINTS)
 @pytest.mark.parametrize(("backend", "expected"), [("missing", "None"), ("svg", "svg")])
 def test_only_a_rejected_backend_is_dropped(entry, backend, expected):

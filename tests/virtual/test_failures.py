@@ -116,6 +116,7 @@ def test_enforces_wall_clock_timeout(kernel: Path, tmp_path: Path, monkeypatch: 
     assert len(pd.read_parquet(metrics))
 
 
+@pytest.mark.slow
 def test_suspension_does_not_count_towards_timeout(
     kernel: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

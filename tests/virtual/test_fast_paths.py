@@ -19,6 +19,7 @@ from tests.support.guest import SCRIPTS, RunInGuest
 from tests.support.small_runs import make_small_run, run_virtual, star
 
 
+@pytest.mark.slow
 def test_kernel_extensions(run_in_guest: RunInGuest) -> None:
     result = run_in_guest(SCRIPTS / "use_extensions.py")
     assert result["intact"]

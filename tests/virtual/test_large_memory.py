@@ -30,6 +30,7 @@ os.wait()
 
 
 @pytest.mark.parametrize(("num_nodes", "gibibytes"), [(9, 1), (11, 2), (21, 4), (41, 8)])
+@pytest.mark.slow
 def test_guest_and_host_share_every_slot(kernel, tmp_path, num_nodes, gibibytes):
     """With momentum, a node has five vectors of ResNet-18's 44.7 MB."""
     layout = SlotLayout(num_nodes, 11_173_962, stateful=True)

@@ -1,5 +1,7 @@
 """The checks of learning find the initial model on the virtual engine, where its time is not exactly 0."""
 
+import pytest
+
 from tests.support.cli import run_without_report
 
 EXPERIMENT = """
@@ -12,6 +14,7 @@ fidelity: {flows: 0}
 """
 
 
+@pytest.mark.slow
 def test_tiny_learning_rate_is_diagnosed(kernel, tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     output = run_without_report(tmp_path, "x.yaml", "--engine", "virtual").stdout

@@ -27,6 +27,7 @@ class Idle(Algorithm):
 
 
 @on_both_engines
+@pytest.mark.slow
 def test_one_call_of_train_may_exceed_the_default_hour(kernel, tmp_path, monkeypatch, engine):
     """Eight local steps take 700 s each, which also exceeds the 600 s for which a guest may be silent."""
     step = "if Slow.steps <= 8: spend(700); time.sleep(0.5)"
@@ -79,6 +80,7 @@ def test_simulation_that_hangs_in_native_code_keeps_its_results(tmp_path, monkey
 
 
 @on_both_engines
+@pytest.mark.slow
 def test_interrupted_run_keeps_its_results(kernel, tmp_path, monkeypatch, engine):
     run = make_slow_run(tmp_path, monkeypatch, "pass", "adpsgd", engine=engine)
     run_dir = interrupt(tmp_path, run, kernel)

@@ -33,6 +33,7 @@ RTT_MS = {"h1 h2": 4, "h1 h3": 22, "h2 h3": 22, "h1 h4": 43, "h2 h4": 43, "h3 h4
 MBIT_PER_S = {"h1 h2": 50, "h2 h1": 50, "h1 h3": 5, "h3 h1": 5, "h1 h4": 20, "h4 h1": 8}
 
 
+@pytest.mark.slow
 def test_rtt_and_goodput(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     (tmp_path / "topo.py").write_text(TOPOLOGY)
     network = load_topology(tmp_path / "topo.py").network

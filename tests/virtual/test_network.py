@@ -50,6 +50,7 @@ def test_routes_may_be_asymmetric(run_in_guest: RunInGuest, tmp_path: Path) -> N
     assert [result["counters"][port]["bytes"] for port in ("b>a", "c>b", "a>c")] == [0, 0, 0]
 
 
+@pytest.mark.slow
 def test_loss_and_jitter_distributions(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     result = run_in_guest(
         SCRIPTS / "measure_loss_and_jitter.py", write_plan(tmp_path, small_networks.make_lossy_chain())
@@ -129,6 +130,7 @@ def test_guest_modules_avoid_heavy_imports() -> None:
     assert result.stdout == "[]\n"
 
 
+@pytest.mark.slow
 def test_queueing_delay_by_discipline(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     """A bulk transfer fills a FIFO, stays below RED's upper threshold, and adds at most 5 ms under CoDel."""
     result = run_in_guest(SCRIPTS / "measure_queueing.py", write_plan(tmp_path, small_networks.make_qdisc_star()))

@@ -63,6 +63,7 @@ def assert_passes(run_in_guest: RunInGuest, directory: Path, sections: list[dict
     assert sum(bool(flow["expected"] and flow["measured"]) for flow in flows) > len(flows) / 2
 
 
+@pytest.mark.slow
 def test_valid_networks_pass(run_in_guest: RunInGuest, tmp_path: Path) -> None:
     sections = [*DIFFICULT.values(), make_line(LINK | {"queue": "15 kB"}), *map(generate_network, range(6))]
     assert_passes(run_in_guest, tmp_path, sections)
@@ -75,6 +76,7 @@ def test_generated_networks_pass(run_in_guest: RunInGuest, tmp_path: Path, first
 
 
 @pytest.mark.parametrize("factor", [0.95, 1.05])
+@pytest.mark.slow
 def test_link_that_is_five_percent_off_fails(run_in_guest: RunInGuest, tmp_path: Path, factor: float) -> None:
     planned = [make_plan(section) for section in DIFFICULT.values()]
     built = []

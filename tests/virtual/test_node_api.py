@@ -6,6 +6,7 @@ import dataclasses
 from pathlib import Path
 
 import pandas as pd
+import pytest
 
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Tcp
@@ -35,6 +36,7 @@ def list_passed_workers(run_dir: RunDir) -> list[str]:
     return sorted(notes[notes["name"] == "done"]["node"])
 
 
+@pytest.mark.slow
 def test_virtual_engine(kernel: Path, tmp_path: Path) -> None:
     run_dirs, _ = run_virtual(kernel, tmp_path, build_runs("virtual"))
     assert [list_passed_workers(run_dir) for run_dir in run_dirs] == [["w1", "w2", "w3"]] * 3

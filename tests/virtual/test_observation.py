@@ -22,6 +22,7 @@ from tests.support.timeout import TIMEOUT
         pytest.param(Container(""), 3, 60, marks=pytest.mark.exhaustive),
     ],
 )
+@pytest.mark.slow
 def test_reading_the_clock_locking_printing_and_logging_change_no_table(kernel, tmp_path, container, seed, duration):
     observed = make_scenario_run("observed", duration, network=LOSSY_STAR, container=container, seed=seed)
     plain = replace(observed, algorithm=AlgorithmConfig("netmax", "netmax", {}))

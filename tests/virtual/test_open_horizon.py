@@ -54,6 +54,7 @@ def test_lead_must_exceed_the_interval_at_the_time_of_the_runner_up(times, inter
 
 
 @pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.slow
 def test_epochs_give_a_whole_curve_and_the_times_of_a_fine_grid(tmp_path, kernel, engine):
     project = make_project(tmp_path, {"epochs": 8}, algorithms=["ssgd", "adpsgd"], engine=engine)
     comparison = project.run()
@@ -77,6 +78,7 @@ def test_progress_follows_the_limit(tmp_path, kernel, engine, limits):
 
 
 @pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.slow
 def test_run_ends_when_its_workers_have_returned(tmp_path, kernel, engine):
     project = make_project(tmp_path, {"epochs": 50}, algorithms=[MINE], engine=engine)
     (tmp_path / MINE).write_text(ALGORITHM.replace("STEPS", "10").replace("count(1)", "range(1, 4)"))
@@ -97,6 +99,7 @@ def test_tuning_needs_no_time(tmp_path, tune):
     assert make_project(tmp_path, {"epochs": 3}, tune=tune).run().summary.ranked[0].time.value < 5
 
 
+@pytest.mark.slow
 def test_generous_time_gives_a_fix_instead_of_speedups(tmp_path):
     project = make_project(tmp_path, {"time": "24 h", "rounds": 100})
     comparison = project.run()

@@ -149,11 +149,13 @@ def test_ports_are_sampled_every_second(finished_runs: dict[str, RunDir]) -> Non
     assert port["time"].diff().max() <= 1 and 0.05 < port["utilisation"].max() <= 1.01 and port["queue"].max() > 0
 
 
+@pytest.mark.slow
 def test_seed_changes_results(kernel: Path, tmp_path: Path, finished_runs: dict[str, RunDir]) -> None:
     run_dirs, _ = run_virtual(kernel, tmp_path, [make_small_run("ssgd", seed=2)])
     assert not read_table(run_dirs[0], "metrics").equals(read_table(finished_runs["ssgd"], "metrics"))
 
 
+@pytest.mark.slow
 def test_seed_also_changes_the_jitter_of_links(kernel: Path, tmp_path: Path) -> None:
     """The scenario draws no random numbers of its own."""
     runs = [make_scenario_run("ping_pong", 2, network=LOSSY_STAR, seed=seed) for seed in (1, 2)]
@@ -162,6 +164,7 @@ def test_seed_also_changes_the_jitter_of_links(kernel: Path, tmp_path: Path) -> 
     assert (first - second).abs().max() > 0.001
 
 
+@pytest.mark.slow
 def test_run_stops_soon_after_its_target(kernel: Path, tmp_path: Path) -> None:
     """The target is checked every 0.5 s, and the nodes then get one second's notice."""
     run = make_small_run("fedavg", horizon=Horizon(12, 0.5, 0.5, until_target=True))

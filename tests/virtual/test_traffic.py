@@ -18,6 +18,7 @@ CHANNEL = Channel(8e6, 0.010)
 
 
 @pytest.mark.parametrize("engine", ["sim", "virtual"])
+@pytest.mark.slow
 def test_cross_traffic_reduces_available_bandwidth(request: pytest.FixtureRequest, tmp_path: Path, engine: str) -> None:
     """Cross traffic uses 2 of the 8 Mbit/s, leaving 6 for the bulk transfer. The port counts both."""
     run = make_scenario_run(

@@ -40,6 +40,7 @@ def test_averaging_preserves_sum_and_gradients(workers: int, options: dict[str, 
 
 
 @pytest.mark.parametrize("graph", mark_exhaustive(["ring", "exponential", "complete"], keep={"ring"}))
+@pytest.mark.slow
 def test_converges_to_initial_mean_without_gradients(graph: str) -> None:
     problem = ConstantGradient(8, strength=0.0)
     result, _ = solve(with_perturbed_init(ADPSGD, 600), Hyper(graph), workers=8, problem=problem, horizon=200.0)  # type: ignore[arg-type]
@@ -83,6 +84,7 @@ def test_neighbours_of_eight_workers() -> None:
     assert ADPSGD(Hyper("exponential")).neighbours(workers, 1) == ["w1", "w3", "w5", "w7"]
 
 
+@pytest.mark.slow
 def test_only_active_workers_block() -> None:
     """An exchange takes a 2 s RTT plus 11 ms (2,648 bytes at 2 Mbit/s); a step takes 20 ms."""
     slow = Channel(2e6, 0.5)

@@ -131,6 +131,7 @@ def test_reduces_to_ssgd(cls: type[Algorithm[Any]], hyper: object, node: str, ve
 
 @pytest.mark.parametrize(("cls", "hyper", "node"), [(SSGD, None, "server"), (Allreduce, None, "w1"),
                                                     (FedAvg, FedAvgHyper(local_steps=1), "server")])  # fmt: skip
+@pytest.mark.slow
 def test_learning_rate_schedule_counts_global_samples(cls: type[Algorithm[Any]], hyper: object, node: str) -> None:
     """Ten rounds with four workers and a batch size of 16 process 640 samples."""
     problem = Quadratic(4, dataclasses.replace(WORKLOAD, lr_drops=((640, 0.1),)))

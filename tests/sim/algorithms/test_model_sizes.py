@@ -67,6 +67,7 @@ def test_adpsgd_brings_every_model_to_the_mean(graph: str, size: int) -> None:
         np.testing.assert_allclose(models[max(models)], mean, rtol=0, atol=1e-2)
 
 
+@pytest.mark.slow
 def test_netmax_favours_fast_links(size: int) -> None:
     """A model takes ten periods between w1 and w2, and at most one on the other links."""
     slow = Channel(8 * size / (10 * get_period(size)), LINK.delay)

@@ -107,6 +107,7 @@ def test_workers_never_block(delay: float) -> None:
         assert len(spans) >= 20.0 / (0.02 * slowdown) - 1
 
 
+@pytest.mark.slow
 def test_steps_per_round_grow_with_latency() -> None:
     means = [np.mean(get_step_counts(run(delay=delay)[0])[2:-1], axis=0) for delay in (0.0, 0.2, 0.8, 1.6)]
     assert all((x <= y).all() for x, y in pairwise(means))

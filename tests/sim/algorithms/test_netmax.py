@@ -71,6 +71,7 @@ seconds = (
 
 @settings(max_examples=40, deadline=None)
 @given(seconds, st.booleans())
+@pytest.mark.slow
 def test_policy_is_feasible_and_doubly_stochastic(times: Matrix, prune: bool) -> None:
     policy = find_exact_policy(times, Hyper(grid=6, prune=prune))
     if policy is None:
@@ -211,6 +212,7 @@ def build_links() -> list[tuple[Channel, Channel]]:
     return [(fast, fast)] * 3 + [(slow, slow)]
 
 
+@pytest.mark.slow
 def test_workers_adopt_policy() -> None:
     result, _ = solve(NetMax, Hyper(period=20.0, grid=6), network=star(build_links()), horizon=400.0)
     assert (
@@ -234,6 +236,7 @@ def test_workers_adopt_policy() -> None:
     assert all(len(row) == 4 and sum(row) == pytest.approx(1) for row in rows.values())  # rows of P
 
 
+@pytest.mark.slow
 def test_slow_pull_does_not_block_monitor() -> None:
     """Over the link between w2 and w3 a model takes 21 s (2,648 bytes at 1 kbit/s), four times the period."""
     full = mesh(4, UNSHAPED, (Channel(None, 0.005), Channel(None, 0.005)))
@@ -247,6 +250,7 @@ def test_slow_pull_does_not_block_monitor() -> None:
     assert last["w3"] < 0.01  # one such pull costs 200 iterations
 
 
+@pytest.mark.slow
 def test_uniform_peer_selection() -> None:
     result, _ = solve(NetMax, Hyper(period=0), network=star(build_links()), horizon=50.0)
     assert not get_notes(result, "planned") and set(get_notes(result, "weight")) == {0.5}
@@ -273,6 +277,7 @@ def test_idle_links_are_probed() -> None:
     assert max_gap[1] < 3 * 20.0 < 100.0 < max_gap[0]
 
 
+@pytest.mark.slow
 def test_reaches_consensus_without_gradients() -> None:
     """The consensus need not be the initial mean, which is preserved only in expectation."""
     problem = ConstantGradient(4, strength=0.0)
@@ -323,6 +328,7 @@ def test_beta_weights_the_previous_iteration_time() -> None:
         assert algorithm.iter_times == pytest.approx([0.0, average])
 
 
+@pytest.mark.slow
 def test_learning_rate_change_triggers_policy_update() -> None:
     """Four workers with a batch size of 16 and 20 ms steps reach 6,400 samples within seconds."""
     problem = Quadratic(4, dataclasses.replace(WORKLOAD, lr_drops=((6_400, 0.1),)))
@@ -344,6 +350,7 @@ def list_warnings(result) -> list[str]:
 
 
 @pytest.mark.parametrize("unequal_rates", [False, True])
+@pytest.mark.slow
 def test_slow_link_is_selected_less_in_the_papers_setting(unequal_rates: bool) -> None:
     """Uniform selection would give each of the five peers 20% of the iterations."""
     hyper = Hyper(period=5.0, unequal_rates=unequal_rates)
@@ -358,6 +365,7 @@ def test_slow_link_is_selected_less_in_the_papers_setting(unequal_rates: bool) -
     assert not list_warnings(result)
 
 
+@pytest.mark.slow
 def test_slow_worker_causes_a_warning_unless_rates_may_differ() -> None:
     """w4 needs 0.5 s for a step, but w3 cannot spend more than 0.1 s on a pull."""
     options = {"network": build_slow_link(4), "step": 0.05, "speeds": (1.0, 1.0, 1.0, 10.0), "horizon": 20.0}
@@ -382,6 +390,7 @@ def test_unequal_rates_drop_the_slow_diagonals_in_any_order() -> None:
         np.testing.assert_allclose(policy.probs, (np.array([[0, 1, 0, 1], [1, 0, 1, 0]] * 2) / 2)[index])
 
 
+@pytest.mark.slow
 def test_control_pulls_uniformly_in_a_fraction_of_its_steps() -> None:
     hyper = Hyper(period=0, pull_fraction=0.25)
     result, _ = solve(NetMax, hyper, workers=4, horizon=30.0)

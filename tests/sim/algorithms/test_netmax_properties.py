@@ -144,6 +144,7 @@ def test_workers_select_uniformly_on_equal_links(tmp_path, network: str, seed: i
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_workers_plan_early_and_halve_their_pulls_over_slow_links(seed: int) -> None:
     rng = np.random.default_rng(seed)
     size = int(rng.integers(4, 9))
@@ -164,6 +165,7 @@ def test_workers_plan_early_and_halve_their_pulls_over_slow_links(seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_policy_follows_a_slow_link_that_moves(tmp_path, seed: int) -> None:
     rng = np.random.default_rng(seed)
     size = int(rng.integers(4, 7))

@@ -76,6 +76,7 @@ def assert_mixes(peers: list[str], num_neighbours: int) -> None:
 
 
 @pytest.mark.parametrize("case", mark_exhaustive(GRAPHS, keep={"three", "four", "tail"}))
+@pytest.mark.slow
 def test_adpsgd_on_graphs_that_are_not_bipartite(case: str, size: int) -> None:
     graph, degrees, settings = GRAPHS[case]
     result = run("adpsgd", {"graph": graph}, size, periods=200, workers=len(degrees), **settings)

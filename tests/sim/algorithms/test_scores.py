@@ -27,6 +27,7 @@ def run(name, score="average", hyper=None, seconds=3.0, **settings):
 
 
 @pytest.mark.parametrize("name", [*STALE, "hips"])
+@pytest.mark.slow
 def test_score_changes_neither_training_nor_traffic(name):
     hyper = {"asynchronous": True} if name == "hips" else None
     plain, averaged = (run(name, score, hyper)[0] for score in ("consensus", "average"))
@@ -129,6 +130,7 @@ def test_unknown_worker_in_the_average_is_an_error():
         ("fedprox", {"local_steps": 1}), ("overlap_fedavg", {"local_steps": 1}),
     ],
 )  # fmt: skip
+@pytest.mark.slow
 def test_weighting_decides_the_optimum(name, hyper):
     """With unit curvature, the optimum of the weighted loss is the weighted mean of the workers' optima."""
     weighting = "equal" if TRAITS[name].weighting == "samples" else "samples"  # not the published one

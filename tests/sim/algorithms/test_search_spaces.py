@@ -66,6 +66,7 @@ def list_searched(entry, directory=Path(), **tune):
 
 
 @pytest.mark.parametrize("name", CORE)
+@pytest.mark.slow
 def test_every_searched_setting_changes_a_short_run(name):
     (search,) = read(name, tune={"trials": 2}).first.searches.values()
     declared = find_algorithm(AlgorithmConfig(name, name)).search_space

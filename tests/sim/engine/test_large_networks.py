@@ -1,5 +1,7 @@
 """Tests for runs in which most workers take no part."""
 
+import pytest
+
 from testbed.analysis.measures.activity import extract_window
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.model import Channel
@@ -10,6 +12,7 @@ from testbed.spec.run import Compute
 from tests.support.small_runs import make_small_run, star
 
 
+@pytest.mark.slow
 def test_unsampled_clients_have_no_ports_or_timeline_rows(tmp_path):
     settings = {"network": star(*[Channel(20e6, 0.01)] * 1100), "compute": Compute(0.02), "horizon": Horizon(1, 1, 0.8)}
     run = make_small_run("fedavg", hyper={"fraction": 0.003}, engine="sim", **settings)

@@ -147,6 +147,7 @@ def test_code_that_configures_its_imports_does_them_itself(project, statement):
     assert list_libraries(runs) == []
 
 
+@pytest.mark.slow
 def test_runs_inherit_only_harmless_libraries_and_no_state(project):
     (project / "site-packages").mkdir()
     for name, source in LIBRARIES.items():

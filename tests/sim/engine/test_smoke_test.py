@@ -92,6 +92,7 @@ def write_experiment(directory: Path, **algorithms: str) -> None:
     (directory / "x.yaml").write_text(EXPERIMENT % ", ".join(f"./{name}.py" for name in algorithms))
 
 
+@pytest.mark.slow
 def test_error_is_reported_before_writing_results(tmp_path: Path) -> None:
     """Both commands share the smoke test, so only one waits for the timeout of an algorithm that never yields."""
     for arguments, others in ((["check", "x.yaml"], {}), (["run", "x.yaml", "--engine", "sim"], {"busy": BUSY_LOOP})):

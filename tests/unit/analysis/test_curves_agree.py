@@ -40,6 +40,7 @@ def write_run(folder: Path, label: str, seed: int, rng: np.random.Generator, rea
 
 
 @pytest.mark.parametrize("case", range(int(os.environ.get("GENERATED_CURVES", "2"))))
+@pytest.mark.slow
 def test_curves_and_markers_meet_the_target_where_the_table_says(case: int, tmp_path: Path) -> None:
     """With an even number of seeds, both the table and the curve lie between the two middle ones."""
     rng = np.random.default_rng(case)

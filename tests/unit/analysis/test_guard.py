@@ -40,6 +40,7 @@ def directory(tmp_path):
     return tmp_path / "x"
 
 
+@pytest.mark.slow
 def test_every_failing_part_is_named_and_the_answer_remains(directory, monkeypatch, caplog):
     monkeypatch.delenv("TESTBED_STRICT")
     for part in PARTS:
@@ -58,6 +59,7 @@ def test_every_failing_part_is_named_and_the_answer_remains(directory, monkeypat
         assert part in page, part
 
 
+@pytest.mark.slow
 def test_failing_report_leaves_the_figure(directory, monkeypatch, caplog):
     monkeypatch.delenv("TESTBED_STRICT")
     monkeypatch.setattr("testbed.runner.reporting.report_files.write_report", fail_with("planted"))

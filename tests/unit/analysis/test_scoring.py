@@ -62,6 +62,7 @@ def test_replicas_have_two_scores(score, expected):
     assert list(compute_scores(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
 
 
+@pytest.mark.slow
 def test_fastest_control_is_unranked_and_decides_the_verdict(tmp_path):
     results = run(tmp_path)
     summary = results.summary.set_index("algorithm")

@@ -133,6 +133,7 @@ def test_headline_mentions_a_control_that_is_slower_by_less_than_one_evaluation(
     assert "clearly faster" not in render_blocks(rest)
 
 
+@pytest.mark.slow
 def test_sweep_names_ties_and_counts_wins_of_the_control(tmp_path: Path) -> None:
     write_times(tmp_path, {"fedavg": [9.0], "ssgd": [34.0], "nbsync": [10.0], "local": [90.0]}, "case=a")
     write_times(tmp_path, {"fedavg": [9.0], "ssgd": [34.0], "nbsync": [20.0], "local": [5.0]}, "case=b")

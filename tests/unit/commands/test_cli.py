@@ -153,6 +153,7 @@ def test_experiment_lock_is_exclusive(tmp_path: Path) -> None:
         pass  # the lock was released
 
 
+@pytest.mark.slow
 def test_accepts_large_models_that_fit_in_memory(tmp_path: Path) -> None:
     """20 workers and a server with 44.7 MB each."""
     heavy = EXPERIMENT.replace("workers: 2", "workers: 20").replace("softmax", "resnet18")

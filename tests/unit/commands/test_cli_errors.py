@@ -105,6 +105,7 @@ def folder(tmp_path: Path) -> Path:
          '5: algorithms[0]["./idea.py"].bta: "bta" is not a hyperparameter; did you mean "beta"? Choices: beta.'),
     ],
 )  # fmt: skip
+@pytest.mark.slow
 def test_rejects_invalid_experiment_key(folder: Path, old: str, new: str, message: str) -> None:
     assert old in EXPERIMENT
     (folder / "x.yaml").write_text(EXPERIMENT.replace(old, new, 1))

@@ -193,6 +193,7 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
     assert [message["guest"] for message in messages if "accuracy" in message] == ["healthy"]
 
 
+@pytest.mark.slow
 def test_submissions_wait_for_a_slow_evaluator(tmp_path: Path) -> None:
     """An evaluation has ten chunks, and an unlimited queue would take a model after each."""
     run = replace(RUN, workload=replace(WORKLOAD, data="fashion-mnist"))

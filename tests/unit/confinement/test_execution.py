@@ -47,6 +47,7 @@ def test_writes_succeed_and_are_discarded(account):
     assert list((account.root / "tmp").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_changes_to_existing_files_are_noticed(account):
     commands = {
         "cat weights.txt > new.txt; mkdir -p logs/a ~/b; touch logs/a/c; rm new.txt": False,
@@ -125,6 +126,7 @@ def test_the_machine_cannot_be_administered(account):
     assert account.run(*confined(source)).split() == ["0", "[]", "[]", "False"]
 
 
+@pytest.mark.slow
 def test_no_process_outlives_a_timeout(account):
     account.write({"slow.py": f"import subprocess, time\n{DAEMON}\ntime.sleep(3600)"})
     assert account.run(*python("print(run_confined('slow', timeout=0.5).timed_out)")) == "True\n"

@@ -90,6 +90,7 @@ def read_loader_files():
 
 
 @pytest.mark.parametrize("algorithm", ["fedavg", "./idea.py"])
+@pytest.mark.slow
 def test_a_loader_keeps_all_its_changes(algorithm):
     assert "unconfined" not in check('Path("download.txt").touch()', f"algorithms=[{algorithm}]")
     assert read_loader_files() == (["new"], "new")
@@ -104,6 +105,7 @@ def test_a_factory_and_its_trial_step(on_import, is_kept):
     assert Path("forward.txt").exists() == is_kept
 
 
+@pytest.mark.slow
 def test_a_loaders_settings_do_not_change_the_commands_output():
     settings = """
 import logging.config, sys, matplotlib.style
@@ -129,6 +131,7 @@ sys.stdout = None
     assert describe() == before
 
 
+@pytest.mark.slow
 def test_an_import_that_overwrites_is_confined_until_the_run():
     check(OVERWRITE)
     assert read_loader_files() == (["old"], "old")
@@ -137,6 +140,7 @@ def test_an_import_that_overwrites_is_confined_until_the_run():
     assert read_loader_files() == (["new"], "new")
 
 
+@pytest.mark.slow
 def test_a_mapped_array_is_neither_copied_nor_changed():
     np.ones(1000, np.uint8).tofile("x.bin")
     # An overlay's copy of a file has another time of its last status change.
@@ -155,6 +159,7 @@ def test_a_mapped_array_is_neither_copied_nor_changed():
         ("", ["algorithms=[./idea.py]", "network=./topo.py"], ["idea.py and topo.py"]),
     ],
 )
+@pytest.mark.slow
 def test_check_names_what_ran_unconfined(on_import, settings, names):
     lines = check(on_import, *settings, TESTBED_CONFINE="0").splitlines()
     assert [line.partition(" ran ")[0] for line in lines if "unconfined" in line] == names

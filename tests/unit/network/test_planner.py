@@ -108,6 +108,7 @@ def test_names_and_addresses_are_unique_and_valid(network: Network) -> None:
 
 
 @given(networks())
+@pytest.mark.slow
 def test_json_round_trip(network: Network) -> None:
     net_plan = plan_network(network, Tcp())
     assert deserialise(Plan, json.loads(json.dumps(serialise(net_plan)))) == net_plan

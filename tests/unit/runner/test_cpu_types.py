@@ -24,6 +24,7 @@ OTHER = "native avx2 on OtherVendor"
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="only x86-64 has types")
+@pytest.mark.slow
 def test_seed_is_kept_and_pooled_with_one_note_until_rerun_stale(tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     assert run_without_report(tmp_path, "x.yaml").returncode == 0

@@ -28,6 +28,7 @@ def get_command(comparison):
         pytest.param(MATRIX, "rtt=20 ms", "sweep", "1 of 2 configurations", marks=pytest.mark.exhaustive),
     ],
 )
+@pytest.mark.slow
 def test_outputs_are_marked_until_their_command_restores_the_whole(tmp_path, matrix, only, figure, scope):
     project = Project(tmp_path, draws=True, matrix=matrix)
     comparison = project.run(only=[only])
@@ -44,6 +45,7 @@ def test_outputs_are_marked_until_their_command_restores_the_whole(tmp_path, mat
         assert "Full report" in read_loaded(f"{url}x/")
 
 
+@pytest.mark.slow
 def test_only_what_leaves_out_comparable_runs_is_partial(tmp_path):
     project = Project(tmp_path)
     assert not get_note(project.run(only=["fedavg,ssgd"]))

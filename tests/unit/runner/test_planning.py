@@ -87,6 +87,7 @@ def fake_old_numpy(project: Path) -> None:
         file.write_text(json.dumps(metadata))
 
 
+@pytest.mark.slow
 def test_reruns_only_changed_algorithm(project: Path) -> None:
     edit(project / "mine.py", "SSGD with", "As SSGD, with")  # docstring-only edit
     assert run_without_report(project, "x.yaml", "--dry-run").stderr == ""
@@ -147,6 +148,7 @@ def test_new_seed_reruns_stale_runs(project: Path) -> None:
     assert len(results.done) == 4 and results.algorithms == ["mine", "ssgd"] and results.unlike == ()
 
 
+@pytest.mark.slow
 def test_conflict_error_lists_changed_settings(project: Path) -> None:
     edit(project / "x.yaml", "lr: 0.1", "lr: 0.05")
     for name in ("run", "report"):
@@ -180,6 +182,7 @@ def test_changed_target_needs_no_rerun(project: Path) -> None:
         assert "SSGD reaches 50% first" in output.stdout
 
 
+@pytest.mark.slow
 def test_a_new_library_version_alone_replaces_no_finished_run(project: Path) -> None:
     fake_old_numpy(project)
     before = get_mtime(project, "ssgd")

@@ -50,6 +50,7 @@ def run(text=EXPERIMENT, **options):
     return [line for line in output.getvalue().splitlines() if "runs done" not in line]
 
 
+@pytest.mark.slow
 def test_curves_follow_the_first_seed_and_are_drawn_once(texts):
     lines = run()
     assert [line.partition(":")[0] for line in lines[:2]] == ["SSGD seed 7", "FedAvg seed 7"]
@@ -62,17 +63,20 @@ def test_curves_follow_the_first_seed_and_are_drawn_once(texts):
     assert not any("preview" in line for line in run(EXPERIMENT.replace("[7, 3]", "[7, 3, 4]")))
 
 
+@pytest.mark.slow
 def test_curves_have_their_display_names(texts):
     run(EXPERIMENT.replace("[ssgd,", "[{use: ssgd, display_name: Lockstep},"))
     assert "Lockstep" in texts and "SSGD" not in texts
 
 
+@pytest.mark.slow
 def test_short_experiment_draws_nothing(texts, monkeypatch):
     monkeypatch.setattr(preview, "MIN_SECONDS_LEFT", 3600)
     assert len(run()) == 5
     assert not texts and not Path("results/x/preview.png").exists()
 
 
+@pytest.mark.slow
 def test_failure_to_draw_does_not_end_the_experiment(texts, monkeypatch):
     monkeypatch.setattr(png, "render_png", lambda figure, dpi: 1 / 0)
     assert not any("preview" in line for line in run())

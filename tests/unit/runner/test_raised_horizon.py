@@ -22,6 +22,7 @@ def run(directory, time, seeds=(1,), target="60%"):
     return call_without_report(tb.run, experiment, results=directory, jobs=1, progress=False).records
 
 
+@pytest.mark.slow
 def test_run_that_stopped_at_its_target_is_kept_and_pooled(tmp_path):
     run(tmp_path / "a", "5 s")
     marker = tmp_path / "a/x/ssgd/seed=1/DONE"

@@ -48,6 +48,7 @@ def test_second_command_prints_the_same_result_and_keeps_the_report(tmp_path):
     assert second.stdout.partition("\n\n")[2] == first.stdout.partition("\n\n")[2]
 
 
+@pytest.mark.slow
 def test_each_change_draws_the_report_once(monkeypatch):
     file = Path("e.yaml")
     file.write_text(EXPERIMENT.replace(", until_target: true", ""))

@@ -29,6 +29,7 @@ def check_agreement(project, expected):
     assert printed.answer == loaded.answer
 
 
+@pytest.mark.slow
 def test_only_an_edit_deselects_runs_and_python_still_reads_them(tmp_path, caplog):
     caplog.set_level("INFO", logger="testbed")
     project = Project(tmp_path)
@@ -51,6 +52,7 @@ def test_only_an_edit_deselects_runs_and_python_still_reads_them(tmp_path, caplo
     assert count_runs(tb.load(project.root, all_runs=True)) == {"fedavg": 1, "ssgd": 2}
 
 
+@pytest.mark.slow
 def test_files_that_share_a_name_deselect_only_their_own_runs(tmp_path):
     rival = Project(tmp_path, name="x", algorithms=["allreduce"])
     rival.file = rival.file.rename(tmp_path / "rival.yaml")
@@ -121,6 +123,7 @@ def test_directory_of_an_earlier_version_keeps_its_runs_until_an_edit(tmp_path):
     check_agreement(project, {"fedavg": 2})
 
 
+@pytest.mark.slow
 def test_only_keeps_the_tuning_of_the_others_for_the_paper(tmp_path):
     project = Project(tmp_path, algorithms=["netmax", MINE], tune=GRID)
     project.run()

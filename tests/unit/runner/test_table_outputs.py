@@ -29,12 +29,14 @@ def project(tmp_path):
 
 
 @pytest.mark.parametrize(("settings", "subjects"), [([], []), (["workload.weighting=samples"], [("mine",)])])
+@pytest.mark.slow
 def test_plain_mean_ignores_only_weights_by_samples(project, settings, subjects):
     caveats = project.run("seeds=[1]", *settings).summary.caveats
     assert [caveat.subject for caveat in caveats if caveat.kind == "weighting"] == subjects
 
 
 @pytest.mark.parametrize(("partition", "varies"), [("natural", False), ("{dirichlet: 1}", True)])
+@pytest.mark.slow
 def test_figures_name_the_classes_and_mention_only_seeds_that_differ(project, partition, varies):
     results = project.run("algorithms=[fedavg]", f"workload.partition={partition}").results
     chart = plot_class_counts(results)
@@ -44,6 +46,7 @@ def test_figures_name_the_classes_and_mention_only_seeds_that_differ(project, pa
     assert any("varies by seed" in text.get_text() for text in figure.texts) == varies
 
 
+@pytest.mark.slow
 def test_data_is_named_without_its_encoded_options(project):
     results = project.run(only=["fedavg"]).results
     assert describe_workload(results.specs["fedavg", 1]) == "softmax on data/*.csv:crop"
@@ -65,6 +68,7 @@ def test_data_is_named_without_its_encoded_options(project):
         ),
     ],
 )
+@pytest.mark.slow
 def test_changed_data_is_announced_once(project, sections, repeated):
     project.edit(**sections)
     assert run_without_report(project.directory, "x.yaml").returncode == 0

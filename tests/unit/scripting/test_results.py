@@ -29,6 +29,7 @@ engine: sim
 """
 
 
+@pytest.mark.slow
 def test_times_per_seed_and_leads(tmp_path: Path) -> None:
     write_demo_results(tmp_path)  # FedAvg takes 20, 22 and 24 s, and SSGD 50, 55 and 66 s
     FakeRun("never", 1, [(10.0, 0.5)]).write(tmp_path)
@@ -53,6 +54,7 @@ def test_times_per_seed_and_leads(tmp_path: Path) -> None:
         results.plot_traffic(seed=9)
 
 
+@pytest.mark.slow
 def test_sweep_at_another_target(tmp_path: Path) -> None:
     for workers in (2, 4):
         curve = [(1.0, 0.1), (5.0 * workers, 0.75), (50.0, 0.9)]

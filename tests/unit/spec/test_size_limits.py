@@ -51,6 +51,7 @@ def test_trials_count_as_runs(sections, total):
         parse_experiment(EXPERIMENT | sections)
 
 
+@pytest.mark.slow
 def test_workers_of_a_mininet_topology(tmp_path):
     (tmp_path / "topo.py").write_text(
         "from mininet.topo import Topo\n"

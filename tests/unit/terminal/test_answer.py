@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from markdown_it import MarkdownIt
 
 from testbed.analysis.comparison import Comparison
@@ -29,6 +30,7 @@ def write_runs(directory, experiment="demo", times=TIMES):
             FakeRun(label, seed, curve, [(1.0, 10**6)], spans, experiment=experiment).write(directory)
 
 
+@pytest.mark.slow
 def test_six_algorithms_fit_in_20_lines(tmp_path, capsys):
     write_runs(tmp_path)
     rows = [
@@ -54,6 +56,7 @@ def test_six_algorithms_fit_in_20_lines(tmp_path, capsys):
     assert render_blocks(format_result(comparison, verbose=True)).count("Warning: ") == 5
 
 
+@pytest.mark.slow
 def test_causes_get_their_own_table_on_a_narrow_terminal(tmp_path):
     write_runs(tmp_path)
     comparison = compare_directory(tmp_path / "demo")
@@ -71,6 +74,7 @@ def test_list_of_names_does_not_replace_its_warning(tmp_path):
     assert list(format_answer(comparison, verbose=True))[-1] == f"Warning: {caveat}. All of them: a-b, c-d."
 
 
+@pytest.mark.slow
 def test_sweep_tables_give_the_speedup_and_no_advice_in_latex(tmp_path):
     write_runs(tmp_path, "case=a_b", {"fedavg": 20.0, "ssgd": 60.0})
     write_runs(tmp_path, "case=c", {"fedavg": 30.0, "ssgd": 30.0})

@@ -130,6 +130,7 @@ def test_signal_is_named_and_the_next_call_works():
     assert load_value("value = 7") == 7
 
 
+@pytest.mark.slow
 def test_interrupted_loader_cleans_up_and_caches_nothing():
     name = write("try:\n    print('reading')\n    time.sleep(3600)\nexcept:\n    open('cleaned', 'w').close()")
     with subprocess.Popen([sys.executable, "-m", "testbed", "data", "get", name], stdout=subprocess.PIPE) as process:

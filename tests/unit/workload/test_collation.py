@@ -106,6 +106,7 @@ def generate_cases():
 
 
 @pytest.mark.parametrize(("order", "finish", "num_train", "num_test", "encodes"), list(generate_cases()))
+@pytest.mark.slow
 def test_classes_and_scores_equal_a_plain_loop(tmp_path, order, finish, num_train, num_test, encodes):
     test_finish = "plain" if "mixup" in finish else finish
     train, test = f"{num_train}, {order}, {finish}", f"{num_test}, {order}, {test_finish}"
@@ -141,6 +142,7 @@ def test_labels_that_belong_to_no_sample_are_read_as_they_come(tmp_path, finish)
     assert not get_dataset_info(name).mixed_splits
 
 
+@pytest.mark.slow
 def test_sorting_is_noticed_if_a_class_is_rare(tmp_path):
     samples = "[(x, int(index == 7)) for index, (x, _) in enumerate(make(2000))]"
     name = write_loader(tmp_path, f"DataLoader({samples}, collate_fn=lambda s: default_collate(sort(s))), make(32)")
@@ -165,6 +167,7 @@ def test_note_says_whether_held_out_samples_are_augmented(tmp_path, rate):
     assert ("random transforms" in note) == bool(rate)
 
 
+@pytest.mark.slow
 def test_unseeded_transform_keeps_its_digest_until_the_code_or_the_data_changes(tmp_path):
     def inspect(rate, comment=""):
         samples = f"[(x * np.load('{tmp_path}/scale.npy').item(), y) for x, y in make(200)]"

@@ -140,6 +140,7 @@ def test_dry_run_uses_the_device_of_the_run(code: Path, model: str, works: str, 
     assert check_on_device(workload, fails).startswith(f'workload.model: fails on the device "{fails}": ')
 
 
+@pytest.mark.slow
 def test_generator_is_seeded_before_the_first_model_is_built(code: Path) -> None:
     with use_stand_in_gpu() as device:
         Objective(Workload("digits", f"{code}:Lazy", 16, 0.1), 2, 77, device="cuda")

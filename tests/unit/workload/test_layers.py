@@ -67,6 +67,7 @@ def test_model_with_one_product_has_no_cut():
     assert trace(nn.Sequential(nn.LayerNorm(8), nn.Linear(8, 2))) == [Layer(1.0, 4 * (16 + 18), 8)]
 
 
+@pytest.mark.slow
 def test_custom_model_equals_the_built_in_one(tmp_path):
     source = "nn.Sequential(nn.Flatten(), nn.Linear(64, 64), nn.ReLU(), nn.Linear(64, 10))"
     (tmp_path / "net.py").write_text(f"from torch import nn\n\ndef build(data):\n    return {source}\n")

@@ -55,6 +55,7 @@ def test_narrow_speedup_axis_has_linear_ticks(tmp_path: Path) -> None:
     assert [tick.get_text() for tick in figure.axes[0].get_xticklabels()] == ["0.8x", "1x", "1.2x", "1.4x"]
 
 
+@pytest.mark.slow
 def test_censored_speedup_is_drawn_as_bound(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     FakeRun("never", 1, [(10.0, 0.5)]).write(tmp_path)

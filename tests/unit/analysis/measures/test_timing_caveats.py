@@ -56,10 +56,12 @@ def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_no_warning_if_serialisation_dominates(tmp_path: Path) -> None:
     assert not preview_scale_warning(write_experiment(tmp_path, "rate: 1 Mbit/s, rtt: 1 ms", "1/2"), tmp_path)
 
 
+@pytest.mark.slow
 def test_buffer_that_cannot_be_scaled_is_reported(tmp_path: Path) -> None:
     sweep = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: 100 kB}")
     assert "Scaling distorts timings" in preview_scale_warning(sweep, tmp_path)
@@ -128,6 +130,7 @@ def test_caption_names_the_unscaled_buffer(tmp_path: Path, buffer: str, caption:
     assert format_buffers(run) == caption
 
 
+@pytest.mark.slow
 def test_degraded_run_is_marked_in_exports_and_sweeps(tmp_path: Path) -> None:
     folders = [FakeRun("fedavg", 1, [(10.0, 0.9)], [(1.0, 10**6)], experiment=name).write(tmp_path) for name in "ab"]
     (folders[1].path / "fidelity.json").write_text(json.dumps({"degraded": ["TCP memory pressure"]}))

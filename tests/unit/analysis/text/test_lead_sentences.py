@@ -62,6 +62,7 @@ def is_within_a_tenth(first: list[float], second: list[float]) -> bool:
     return abs(logs.mean()) + stats.t.ppf(0.975, len(logs) - 1) * stats.sem(logs) <= math.log(1.1)
 
 
+@pytest.mark.slow
 def test_sentences_are_true_and_ignore_rounding_errors():
     rng = random.Random(1)
     seen = Counter()

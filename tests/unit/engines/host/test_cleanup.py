@@ -56,6 +56,7 @@ def list_orphans(root: Path) -> list[Path]:
     return [path for path in find_orphaned_workdirs() if path.parent == root]
 
 
+@pytest.mark.slow
 def test_removes_only_unlocked_directories(temp_root: Path) -> None:
     active, dead = WorkDir(), abandon(WorkDir())
     (dead / "spool").mkdir()
@@ -116,6 +117,7 @@ def test_kills_only_processes_of_orphaned_runs(start: Callable[..., subprocess.P
     active.remove()
 
 
+@pytest.mark.slow
 def test_does_not_delete_mounted_directories(temp_root: Path, tmp_path: Path) -> None:
     """The mount is made in an unprivileged mount namespace."""
     dead = abandon(WorkDir())

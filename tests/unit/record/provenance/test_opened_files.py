@@ -55,6 +55,7 @@ def is_stale(run, rerun_stale=False):
     return bool(find_pending_runs([run], RESULTS, rerun_stale))
 
 
+@pytest.mark.slow
 def test_simulated_runs(tmp_path):
     write_algorithm_project(tmp_path)
     assert SimEngine(lambda _: None, jobs=2).run(plan(tmp_path, "sim")) == 0

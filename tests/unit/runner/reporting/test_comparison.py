@@ -18,6 +18,7 @@ from tests.support.timeout import TIMEOUT
 
 
 @pytest.mark.parametrize("name", ["fedavg", "FedAvg", "FEDAVG"])
+@pytest.mark.slow
 def test_baseline_is_a_label_or_display_name_and_survives_a_new_target(tmp_path: Path, name: str) -> None:
     write_demo_results(tmp_path)
     comparison = with_baseline(compare_directory(tmp_path / "demo"), name)

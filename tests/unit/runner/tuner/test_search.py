@@ -89,6 +89,7 @@ LUCKY = ALGORITHM.replace(
 """A delay of 5 is the fastest with the tuning seed only."""
 
 
+@pytest.mark.slow
 def test_second_seed_overrules_a_lucky_trial_after_an_interruption(tmp_path):
     (tmp_path / "delayed.py").write_text(LUCKY)
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 3"))

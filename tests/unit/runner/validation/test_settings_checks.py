@@ -64,6 +64,7 @@ def predict(file):
         ),
     ],
 )
+@pytest.mark.slow
 def test_warnings_before_training_are_those_of_the_results(tmp_path, sections, kinds):
     file = write(tmp_path, **sections)
     predicted = predict(file)
@@ -74,6 +75,7 @@ def test_warnings_before_training_are_those_of_the_results(tmp_path, sections, k
     assert sorted(map(str, list_problems(tmp_path, order))) == sorted(map(str, predicted))
 
 
+@pytest.mark.slow
 def test_correcting_a_setting_removes_its_warning(tmp_path):
     run(write(tmp_path, compute={"interconnect": "1 GB/s"}))
     assert [caveat.kind for caveat in list_problems(tmp_path)] == ["unused"]

@@ -104,6 +104,7 @@ def list_caveats(run):
     return [caveat.text for caveat in find_workload_caveats(run) if caveat.kind == "model"]
 
 
+@pytest.mark.slow
 def test_loss_of_a_step_is_weighted_by_the_labels_that_it_counts(tmp_path, user):
     run = make_run(tmp_path, data=":padded", model=":table", training_step=":only_loss")
     row, table = evaluate(run)
@@ -177,6 +178,7 @@ def test_large_disagreement_warns(tmp_path, step, disagrees):
 
 
 @pytest.mark.filterwarnings("ignore:The PyTorch API of nested tensors")
+@pytest.mark.slow
 def test_attention_keeps_its_fast_path(tmp_path, user):
     objective = Objective.from_run(make_run(tmp_path, data=":tokens", model=":Attention", training_step=":step"))
     net = user.Attention().eval()

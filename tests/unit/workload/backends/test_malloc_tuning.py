@@ -6,6 +6,7 @@ import resource
 import subprocess
 import sys
 
+import pytest
 import torch
 
 from testbed.workload.backends.malloc_tuning import tune_malloc
@@ -24,6 +25,7 @@ def test_reallocation_causes_no_new_page_faults() -> None:
     assert resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before < 3 * NUM_BLOCKS * PAGES_PER_BLOCK
 
 
+@pytest.mark.slow
 def test_freed_copy_of_a_large_model_stays_in_memory() -> None:
     """The child has no free blocks from other tests, and its model has 45 MB."""
     code = """

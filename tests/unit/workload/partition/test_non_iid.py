@@ -31,6 +31,7 @@ def count_labels(labels: Labels, parts: list[Indices]) -> np.ndarray:
 
 
 @given(PARTITIONS, st.integers(1, 1500), st.integers(0, 2**32))
+@pytest.mark.slow
 def test_feasible_partition_is_complete_and_nonempty(partition: Partition, workers: int, seed: int) -> None:
     labels = load_dataset("digits").train_labels
     if check_partition("digits", partition, workers):

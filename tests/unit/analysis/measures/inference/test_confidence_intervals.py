@@ -51,6 +51,7 @@ def sample_intervals(seeds: int, pairing: str, noise: str, condition: str, speed
 
 @pytest.mark.parametrize("pairing", mark_exhaustive(PAIRINGS, keep={"shared noise"}))
 @pytest.mark.parametrize("seeds", mark_exhaustive([3, 5, 10], keep={3}))
+@pytest.mark.slow
 def test_speedup_interval_has_nominal_coverage(seeds: int, pairing: str) -> None:
     coverage = {}
     for noise in NOISE:

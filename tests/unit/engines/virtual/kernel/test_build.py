@@ -139,6 +139,7 @@ def test_discards_unconfigured_build_tree(installed: Path) -> None:
     assert not remains.exists()
 
 
+@pytest.mark.slow
 def test_resumes_hung_build(installed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first attempt compiles one object and then hangs."""
     monkeypatch.setattr(build, "IDLE_TIMEOUT", 0.5)
