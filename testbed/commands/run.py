@@ -182,9 +182,6 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     for run in runs:
         echo_unwrapped(f"{format_duration(forecast.predict(run)):>8}  {run.title} seed {run.seed}")
 
-    if runs:
-        calibration = ", scaled by the times of finished runs" if forecast.calibrated else ""
-        echo(f"the estimate is for one CPU core per run{calibration}")
     jobs = LocalExecutor(None, options.jobs, options.timeout).count_slots(sweep.first.engine)
     uses_job = options.cluster == SLURM and bool(list_node_cpus())
     if uses_job:
@@ -194,7 +191,10 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
         jobs = min(options.jobs or slots, slots)
     total = format_duration(forecast.predict_makespan(runs, jobs))
     summary = f"{format_count(len(runs), 'run')}, about {total} with {jobs} in parallel"
-    if not forecast.calibrated:
+    summary += "; the estimate is for one CPU core per run"
+    if forecast.calibrated:
+        summary += ", scaled by the times of finished runs"
+    else:
         summary += "; a rough estimate, as no similar run has finished yet"
     echo(summary)
     if warning := format_timeout_warning(runs, forecast, options.timeout):
