@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import platform
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -14,13 +13,14 @@ from testbed.compute.service import ComputeService
 from testbed.engines.virtual import engine
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from tests.support.guest import RunInGuest, boot
+from tests.support.marks import CAN_RUN_GUEST
 from tests.support.shared_service import ServiceCache
 
 
 @pytest.fixture(scope="session")
 def kernel() -> Path:
     """Path of the guest kernel. Skips the test if it is missing, unless TESTBED_REQUIRE_KERNEL is set."""
-    if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
+    if not CAN_RUN_GUEST:
         pytest.skip("the guest kernel needs Linux on x86-64")
     path = find_kernel()
     if path is None and os.environ.get("TESTBED_REQUIRE_KERNEL"):

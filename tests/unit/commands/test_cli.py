@@ -23,6 +23,7 @@ from testbed.spec.loader.experiment import Experiment
 from testbed.spec.run import RunSpec
 from tests.support.cli import UNTUNED, run_cli
 from tests.support.cli_cases import EXPERIMENT
+from tests.support.marks import needs_guest_platform
 from tests.support.result_factory import write_demo_results
 
 
@@ -120,7 +121,12 @@ def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
         (["new", "algorithm", "ssgd"], {}, "algorithms/ssgd.py already exists; choose another name"),
         (["new", "algorithm", "idea", "--folder", "good.yaml"], {}, "cannot write good.yaml: File exists"),
         (["report", "good.yaml"], {}, "does not exist; run it first"),
-        (["run", "good.yaml"], {"TESTBED_KERNEL": "/nowhere/linux"}, "TESTBED_KERNEL: /nowhere/linux"),
+        pytest.param(
+            ["run", "good.yaml"],
+            {"TESTBED_KERNEL": "/nowhere/linux"},
+            "TESTBED_KERNEL: /nowhere/linux",
+            marks=needs_guest_platform,
+        ),
     ],
 )
 def test_invalid_input_exits_with_code_2(

@@ -10,6 +10,7 @@ import pytest
 
 from testbed.engines.virtual.kernel import build, lookup, recipe
 from testbed.engines.virtual.kernel.recipe import KernelError, Recipe, Source
+from tests.support.marks import needs_guest_platform
 
 DEBIAN = Source("linux-source-6.1", "6.1.192-3", Path("/usr/src/linux-source-6.1.tar.xz"))
 RECIPE = Recipe(DEBIAN, "CONFIG_NET=y\n", "--- a\n+++ b\n", "gcc 12.2.0\nGNU ld 2.40")
@@ -67,6 +68,7 @@ def test_reports_packages_of_missing_tools(monkeypatch: pytest.MonkeyPatch, abse
         recipe.read_recipe()
 
 
+@needs_guest_platform
 def test_environment_overrides_kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     prebuilt = tmp_path / "linux"
     prebuilt.write_text("")
