@@ -24,7 +24,6 @@ from testbed.record.run_dir import RunDir, find_run_dirs, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.forecast import EtaEstimator
-from testbed.runner.staleness import warn_once
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import ALGORITHM, PROGRAM, list_role_dirs
@@ -89,9 +88,7 @@ class LocalExecutor:
         for group in _group_by_engine_settings(work):
             run, _ = group[0]
             if (threads := resolve_torch(run).threads) > count_cpus():
-                warn_once(
-                    f"torch.threads ({threads}) exceeds this machine's cores ({count_cpus()}), which slows every step"
-                )
+                log.warning("torch.threads (%d) exceeds the cores (%d), which slows every step", threads, count_cpus())
             engine = create_engine(run, on_progress, self.kernel, self.jobs, timeout, keep_going, self.pdb)
             num_failed += engine.run(group)
         return num_failed
