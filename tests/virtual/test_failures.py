@@ -225,9 +225,9 @@ def test_rejects_network_mismatch(kernel: Path, tmp_path: Path, monkeypatch: pyt
         return dataclasses.replace(original, expectations=wrong)
 
     monkeypatch.setattr(run_process, "plan_changing_network", make_wrong_plan)
-    reason, _ = run_until_failure(kernel, tmp_path)
-    assert "the network is out of tolerance (12 deviations)" in reason
     run = make_small_run()
+    reason, _ = run_until_failure(kernel, tmp_path, run=run)
+    assert "the network is out of tolerance (12 deviations)" in reason
     run_dirs, _ = run_virtual(kernel, tmp_path / "marked", [run], keep_going=True)
     assert run_dirs[0].done
     assert len(json.loads((run_dirs[0].path / "fidelity.json").read_text())["degraded"]) == 12
