@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from contextlib import suppress
 from functools import cache
 
 
@@ -12,6 +13,7 @@ def drop_rejected_backend() -> None:
     if not os.environ.get("MPLBACKEND") or "matplotlib" in sys.modules:
         return
     # In this process, the import would load NumPy before its arithmetic is chosen.
-    result = subprocess.run([sys.executable, "-P", "-c", "import matplotlib"], capture_output=True, check=False)
-    if result.returncode:
-        del os.environ["MPLBACKEND"]
+    command = [sys.executable, "-P", "-c", "import matplotlib"]
+    with suppress(subprocess.TimeoutExpired):
+        if subprocess.run(command, capture_output=True, check=False, timeout=300).returncode:
+            del os.environ["MPLBACKEND"]
