@@ -13,11 +13,12 @@ horizon: {time: 1 min, target: {loss: 0.5}}
 """
 
 
-@pytest.mark.parametrize("path", ["network.links.bandwidth", "network.links.0.bandwidth"])
-def test_path_through_a_list_suggests_an_index(tmp_path, path):
+@pytest.mark.parametrize(("path", "code"), [("network.links.bandwidth", 0), ("network.links.0.bandwidth", 2)])
+def test_path_through_a_list_changes_every_link_or_suggests_an_index(tmp_path, path, code):
     (tmp_path / "x.yaml").write_text(f"{PROGRAM}matrix: {{{path}: [1 Mbit/s, 2 Mbit/s]}}")
     result = run_cli(tmp_path, "check", "x.yaml")
-    assert result.returncode == 2 and '"network.links[0].bandwidth"' in result.stderr
+    assert result.returncode == code
+    assert '"network.links[0].bandwidth"' in result.stderr if code else "90 ms  1 Mbit/s" in result.stdout
 
 
 @pytest.mark.parametrize("metric", ["mae", "l1"])

@@ -92,7 +92,11 @@ def test_rtt_replaces_the_delay_of_the_file(tmp_path):
     assert (channel.rate, channel.delay) == (100e6, 0.04)
 
 
-@pytest.mark.parametrize("path", ["links[1].loss", "links.loss", "tcp[0]", "traffic[0].loss", "tcp.loss"])
+def test_path_without_an_index_changes_every_link(tmp_path):
+    assert read(tmp_path, "./wan.yaml", "network.links.loss=1%").network.links[0].backward.loss == 0.01
+
+
+@pytest.mark.parametrize("path", ["links[1].loss", "events.loss", "tcp[0]", "traffic[0].loss", "tcp.loss"])
 def test_path_that_the_file_lacks_is_refused(tmp_path, path):
     with pytest.raises(UserError, match=rf"--set: network\.{path[:3]}"):
         read(tmp_path, "./wan.yaml", f"network.{path}=1%")
