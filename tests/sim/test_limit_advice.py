@@ -11,6 +11,7 @@ from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_experiment
 from tests.support.edited_project import Project
 
+pytestmark = pytest.mark.slow
 SLOW = "network.links.rtt=300 ms"
 WORKLOAD = {"data": "digits", "model": "softmax", "batch_size": 32, "lr": 0.1}
 

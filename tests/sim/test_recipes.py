@@ -10,8 +10,8 @@ import pytest
 
 from algorithms.fedavg import FedAvg
 from testbed.api import Algorithm, FederatedOptions, FederatedServer, select_clients
-from testbed.engines.sim import polling
 from testbed.engines.sim.simulate import DeadlockError, simulate
+from testbed.node import polling
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.record.revisions import list_components
 from testbed.runner.loading import read_experiment
@@ -210,6 +210,6 @@ def test_polling_is_a_deadlock_only_if_nothing_else_can_happen(tmp_path, monkeyp
     assert poll(tmp_path, tag="typo", deadline=9000) == pytest.approx(9000, abs=2)
 
 
-@pytest.mark.exhaustive
+@pytest.mark.slow
 def test_server_may_poll_every_millisecond_while_workers_sleep(tmp_path):
     assert poll(tmp_path, interval=0.001, sleep=1200) == pytest.approx(1200, abs=1)

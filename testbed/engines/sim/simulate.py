@@ -24,13 +24,13 @@ from testbed.engines.sim.loop import SimLoop
 from testbed.engines.sim.monitor import MonitoredBackend
 from testbed.engines.sim.packet.network import PacketNetwork
 from testbed.engines.sim.pausing import PausableLoop
-from testbed.engines.sim.polling import PollingDetector
 from testbed.engines.sim.protocols import NetworkModel
 from testbed.engines.sim.supervisor import NodeSupervisor
 from testbed.engines.sim.transport import SimTransport
 from testbed.network.model import Link
 from testbed.node.node import NodeImpl
 from testbed.node.placement import Participants, place_nodes
+from testbed.node.polling import PollingDetector
 from testbed.node.tasks import get_fatal_error
 from testbed.spec.horizon import STOP_GRACE_PERIOD
 from testbed.spec.rng import RngStream, make_rng
