@@ -16,6 +16,8 @@ from testbed.workload.layout import get_model_bytes
 
 MODEL_COPIES = 12
 """Copies of the model per simulated node: its own, its optimiser's, messages, queued jobs and evaluated replicas."""
+IDLE_COPIES = 5
+"""The same for a worker that waits to be sampled again."""
 PROCESS_COPIES = 12
 """Copies of the model in an additional process of a simulated run, and in the slots of its jobs."""
 LIVE_ACTIVATIONS = 3
@@ -24,7 +26,15 @@ LIVE_ACTIVATIONS = 3
 
 def select_sizes(runs: Iterable[RunSpec]) -> list[RunSpec]:
     """Return one run for each workload and number of workers, as a sweep can have thousands with the same estimates."""
-    return list({(repr(replace(run.workload, lr=0.0)), len(run.network.workers)): run for run in runs}.values())
+    largest_last = sorted(runs, key=_count_idle_workers, reverse=True)
+    return list({(repr(replace(run.workload, lr=0.0)), len(run.network.workers)): run for run in largest_last}.values())
+
+
+def _count_idle_workers(run: RunSpec) -> int:
+    fraction = run.algorithm.hyper.get("fraction")
+    if not isinstance(fraction, float) or not run.algorithm.traits.samples_clients:
+        return 0
+    return int((1 - fraction) * len(run.network.workers))
 
 
 def get_footprint(run: RunSpec) -> Footprint:
@@ -47,7 +57,8 @@ def estimate_activations(run: RunSpec) -> int:
 
 def estimate_sim_run(run: RunSpec) -> int:
     """Return the peak bytes of a simulated run with one process."""
-    return _estimate_process(run, MODEL_COPIES * (len(run.network.workers) + 1))
+    num_idle = _count_idle_workers(run)
+    return _estimate_process(run, MODEL_COPIES * (len(run.network.workers) + 1 - num_idle) + IDLE_COPIES * num_idle)
 
 
 def estimate_sim_process(run: RunSpec) -> int:

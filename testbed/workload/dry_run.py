@@ -198,8 +198,7 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
             stats = backend.buffers.get_statistics()
             with run_eagerly():
                 warnings = backend.notes + check_step(backend.step, sample, backend.buffers)
-            compute_gradient = partial(backend.compute_gradient, backend.initial, *reader.read_sample())
-            compute_gradient()
+            backend.compute_gradient(backend.initial, *reader.read_sample())
         except (ModelCallError, LossError) as error:
             error.args = (f"{error}{_suggest_step(workload, data)}",)
             raise
@@ -214,7 +213,9 @@ def _try_workload(workload: Workload, device: str = "cpu") -> DryRunReport:
         with run_eagerly():
             findings = check_scores(backend, reader)
             warnings += [*findings.warnings, *iter_state_warnings(step, sample)]
-            footprint = measure_footprint(backend.module, compute_gradient, SAMPLE_SIZE)
+            footprint = measure_footprint(
+                backend.module, lambda size: backend.compute_gradient(backend.initial, *reader.read_spread(size))
+            )
         changed_part = data.find_changed_part() if data else ""
         is_unscored = step.task is None and not step.is_explicit and device == "cpu"
         suggestion = _suggest_step(workload, data, backend.module) if is_unscored else ""

@@ -17,6 +17,7 @@ TEXT_EVAL_BATCH_SIZE = 64
 """Evaluation batch size for text, chosen to fit in the CPU cache."""
 MAX_EVAL_ELEMENTS = 2**22
 """Maximum number of input values in an evaluation batch of arrays."""
+_SMALL_BATCH, _LARGE_BATCH = 2, 6
 _ACTIVATIONS = {
     "cnn": (340, 128), "resnet20": (1530, 64), "resnet18": (4590, 256), "mobilenet": (1620, 128),
     "lstm": (35_700, 16_100), "transformer": (34_200, 2048),
@@ -49,22 +50,27 @@ def get_built_in_footprint(model: str, data: DatasetInfo) -> Footprint:
     return Footprint(total * positions, largest * positions)
 
 
-def measure_footprint(module: nn.Module, compute_gradient: Callable[[], object], batch_size: int) -> Footprint:
-    """Observe the tensors that autograd saves during one gradient."""
+def measure_footprint(module: nn.Module, compute_gradient: Callable[[int], object]) -> Footprint:
+    """Observe how the tensors that autograd saves grow with the batch size, which `compute_gradient` takes."""
+    frozen = 0
+    with suppress(Exception):  # `torch.func` forbids the hooks, and a sparse tensor has no size
+        frozen = sum(weight.nbytes for weight in (*module.parameters(), *module.buffers()) if not weight.requires_grad)
+        small, large = (_list_saved_sizes(compute_gradient, size) for size in (_SMALL_BATCH, _LARGE_BATCH))
+        total = max(0, sum(large) - sum(small)) // (_LARGE_BATCH - _SMALL_BATCH)
+        largest = max(set(large) - set(small), default=0) // _LARGE_BATCH
+        return Footprint(total, largest, frozen)
+    return Footprint(frozen=frozen)
+
+
+def _list_saved_sizes(compute_gradient: Callable[[int], object], batch_size: int) -> list[int]:
     import torch
 
-    weights = [*module.parameters(), *module.buffers()]
     sizes: dict[int, int] = {}
-    frozen = 0
 
     def record(tensor: torch.Tensor) -> torch.Tensor:
-        if sorted(tensor.shape) not in weight_shapes:  # a weight may have been transposed or normalised
-            sizes[tensor.data_ptr()] = tensor.nbytes // batch_size
+        sizes[tensor.data_ptr()] = tensor.nbytes
         return tensor.detach()
 
-    with suppress(Exception):  # `torch.func` forbids these hooks, and a sparse tensor has no size
-        weight_shapes = [sorted(weight.shape) for weight in weights]
-        frozen = sum(weight.nbytes for weight in weights if not weight.requires_grad)
-        with torch.autograd.graph.saved_tensors_hooks(record, lambda tensor: tensor):
-            compute_gradient()
-    return Footprint(sum(sizes.values()), max(sizes.values(), default=0), frozen)
+    with torch.autograd.graph.saved_tensors_hooks(record, lambda tensor: tensor):
+        compute_gradient(batch_size)
+    return list(sizes.values())

@@ -91,7 +91,7 @@ def test_footprint_has_frozen_weights_and_the_inputs_of_trained_layers():
     net = torch.nn.Sequential(
         torch.nn.Linear(5, 30).requires_grad_(False), torch.nn.Linear(30, 7), torch.nn.Linear(7, 1)
     )
-    footprint = measure_footprint(net, lambda: net(torch.ones(2, 5)).sum().backward(), 2)
+    footprint = measure_footprint(net, lambda size: (net(torch.ones(size, 5)) @ torch.ones(1, 999)).sum().backward())
     assert footprint == Footprint(activations=4 * (30 + 7), largest_activation=4 * 30, frozen=4 * (5 + 1) * 30)
 
 
@@ -99,6 +99,6 @@ def test_footprint_has_frozen_weights_and_the_inputs_of_trained_layers():
 def test_built_in_footprint_matches_the_model(model):
     data = get_dataset_info("cifar10")
     backend = TorchBackend(model, data, 0)
-    batch = np.zeros((2, *data.shape), np.float32), np.zeros(2, np.int64)
-    measured = measure_footprint(backend.module, lambda: backend.compute_gradient(backend.initial, *batch), 2)
+    x, y = np.zeros((9, *data.shape), np.float32), np.zeros(9, np.int64)
+    measured = measure_footprint(backend.module, lambda n: backend.compute_gradient(backend.initial, x[:n], y[:n]))
     assert get_built_in_footprint(model, data).activations == pytest.approx(measured.activations, rel=0.05)
