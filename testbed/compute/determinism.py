@@ -68,6 +68,8 @@ def get_deterministic_env(arithmetic: str = NATIVE) -> dict[str, str]:
 
 DETERMINISTIC_ENV = get_deterministic_env()
 """Environment variables of the default arithmetic."""
+THREAD_DEFAULTS = {"OMP_WAIT_POLICY": "PASSIVE"}
+"""Variables for `torch.threads`. On busy cores, threads that spin make a step many times slower."""
 
 
 def enable_determinism(arithmetic: str = NATIVE) -> None:
@@ -76,3 +78,5 @@ def enable_determinism(arithmetic: str = NATIVE) -> None:
     Another call can change the arithmetic until PyTorch runs its first operator.
     """
     os.environ.update(get_deterministic_env(arithmetic))
+    for name, value in THREAD_DEFAULTS.items():
+        os.environ.setdefault(name, value)

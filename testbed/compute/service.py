@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.compute.determinism import NATIVE, get_deterministic_env
+from testbed.compute.determinism import NATIVE, THREAD_DEFAULTS, get_deterministic_env
 from testbed.compute.device import VISIBLE_GPUS
 from testbed.compute.shared_memory import SlotLayout
 from testbed.spec.run import RunSpec, Workload
@@ -94,7 +94,7 @@ class ComputeService:
         self._leader = subprocess.Popen(
             [*(IDLE_PREFIX if idle else ()), sys.executable, "-m", "testbed.compute.process", *preload, *map(str, fds)],
             pass_fds=[*fds, *recorder_fds],
-            env={**build_child_env(), **get_deterministic_env(arithmetic), **extra_env},
+            env={**THREAD_DEFAULTS, **build_child_env(), **get_deterministic_env(arithmetic), **extra_env},
             stdin=subprocess.DEVNULL,
             process_group=0,  # only the main process handles SIGINT; it then closes the sockets
         )
