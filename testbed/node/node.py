@@ -505,7 +505,7 @@ class NodeImpl(StagesMixin):
 
     def _post_frame(self, peer: str, tag: str, frame: Frame) -> TaskHandle[None]:
         self._check_peers(peer)
-        if self.round_plan.first_recipients is not None:
+        if self.round_plan.first_recipients is not None and frame.vector is not None:
             self.round_plan.first_recipients.add(peer)
         return self.tasks.spawn(self._send_quietly(peer, tag, frame, self._restarts.get(peer)))
 
@@ -530,7 +530,7 @@ class NodeImpl(StagesMixin):
         return max(padding, 0)
 
     async def _send(self, peers: list[str], tag: str, frame: Frame, timeout: float | None) -> None:
-        if self.round_plan.first_recipients is not None:
+        if self.round_plan.first_recipients is not None and frame.vector is not None:
             self.round_plan.first_recipients.update(peers)
         if self.name in peers:
             self._loop_back(frame)
@@ -709,7 +709,7 @@ class NodeImpl(StagesMixin):
         self._add_message((sender, self.name, header.tag, version, header.size, header.send_time, self.now()))
         if self._rounds is not None and (header.payload or header.padding):
             self._rounds.has_received = True
-        if not self.round_plan.first_recipients:  # workers that begin by themselves are not sampled
+        if header.payload and not self.round_plan.first_recipients:  # workers that begin unasked are not sampled
             self.round_plan.first_recipients = None
         if self.has_lr_schedule and ROUND in header.meta:
             self.round_plan.adopt(header.meta.pop(ROUND))

@@ -153,6 +153,13 @@ def test_round_starts_with_its_first_model(tmp_path, fraction):
     outcome.assert_follows(recipe, outcome.list_selections())
 
 
+def test_subclass_may_choose_its_own_clients(tmp_path):
+    recipe = Recipe({"rounds": 4}, {"lr_cosine": 900}, {"fraction": 1, "local_steps": 5}, "iid")
+    algorithm = FedAvg(FedAvg.Hyper(**recipe.hyper))
+    algorithm.choose = lambda node: FedAvg.choose(algorithm, node)[:2]
+    Outcome(tmp_path, recipe.to_sections(), algorithm).assert_follows(recipe, [[0, 1]] * 4)
+
+
 @pytest.mark.parametrize("samples", [610, 900])
 @pytest.mark.parametrize("name", ["diloco", "fedprox", "scaffold", "splitfed", "overlap_fedavg", "planned_gossip"])
 def test_last_round_is_finished_by_distant_workers(tmp_path, name, samples):
