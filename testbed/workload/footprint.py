@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -57,7 +58,7 @@ def measure_footprint(module: nn.Module, compute_gradient: Callable[[int], objec
         frozen = sum(weight.nbytes for weight in (*module.parameters(), *module.buffers()) if not weight.requires_grad)
         small, large = (_list_saved_sizes(compute_gradient, size) for size in (_SMALL_BATCH, _LARGE_BATCH))
         total = max(0, sum(large) - sum(small)) // (_LARGE_BATCH - _SMALL_BATCH)
-        largest = max(set(large) - set(small), default=0) // _LARGE_BATCH
+        largest = max(Counter(large) - Counter(small), default=0) // _LARGE_BATCH
         return Footprint(total, largest, frozen)
     return Footprint(frozen=frozen)
 

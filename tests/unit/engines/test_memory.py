@@ -102,3 +102,8 @@ def test_built_in_footprint_matches_the_model(model):
     x, y = np.zeros((9, *data.shape), np.float32), np.zeros(9, np.int64)
     measured = measure_footprint(backend.module, lambda n: backend.compute_gradient(backend.initial, x[:n], y[:n]))
     assert get_built_in_footprint(model, data).activations == pytest.approx(measured.activations, rel=0.05)
+
+
+def test_activation_may_have_the_size_of_a_weight():
+    net = torch.nn.Sequential(torch.nn.Linear(4, 1000), torch.nn.Linear(1000, 6))
+    assert measure_footprint(net, lambda size: net(torch.ones(size, 4)).sum().backward()).largest_activation == 4000
