@@ -67,7 +67,7 @@ def test_new_component_affects_only_its_runs(tmp_path: Path, monkeypatch: pytest
 
 
 def test_ignores_refactoring_but_detects_swapped_model(tmp_path: Path) -> None:
-    for directory in ("testbed", "algorithms", "tests/regression"):
+    for directory in ("testbed", "algorithms", "tests/regression", "tests/support"):
         shutil.copytree(ROOT / directory, tmp_path / directory)
     (tmp_path / "tests/__init__.py").touch()
 
