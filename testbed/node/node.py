@@ -140,7 +140,7 @@ class NodeImpl(StagesMixin):
         self.round_plan = RoundPlan(run, self.name, self._backend)
         is_only_server = self.role == "server" and len(self.indices) == len(self.workers) + 1
         if self.has_lr_schedule and is_only_server and run.algorithm.is_custom and not run.failures:
-            self.round_plan.first_recipients = set()
+            self.round_plan.recipients = set()
         self._lr = LearningRate(run, self._backend, self.round_plan)
 
         compute = run.compute
@@ -505,8 +505,8 @@ class NodeImpl(StagesMixin):
 
     def _post_frame(self, peer: str, tag: str, frame: Frame) -> TaskHandle[None]:
         self._check_peers(peer)
-        if self.round_plan.first_recipients is not None and frame.vector is not None:
-            self.round_plan.first_recipients.add(peer)
+        if self.round_plan.recipients is not None and frame.vector is not None:
+            self.round_plan.recipients.add(peer)
         return self.tasks.spawn(self._send_quietly(peer, tag, frame, self._restarts.get(peer)))
 
     def _pack(
@@ -530,8 +530,8 @@ class NodeImpl(StagesMixin):
         return max(padding, 0)
 
     async def _send(self, peers: list[str], tag: str, frame: Frame, timeout: float | None) -> None:
-        if self.round_plan.first_recipients is not None and frame.vector is not None:
-            self.round_plan.first_recipients.update(peers)
+        if self.round_plan.recipients is not None and frame.vector is not None:
+            self.round_plan.recipients.update(peers)
         if self.name in peers:
             self._loop_back(frame)
             peers = [peer for peer in peers if peer != self.name]
@@ -709,8 +709,8 @@ class NodeImpl(StagesMixin):
         self._add_message((sender, self.name, header.tag, version, header.size, header.send_time, self.now()))
         if self._rounds is not None and (header.payload or header.padding):
             self._rounds.has_received = True
-        if header.payload and not self.round_plan.first_recipients:  # workers that begin unasked are not sampled
-            self.round_plan.first_recipients = None
+        if self.has_lr_schedule and header.payload:
+            self.round_plan.on_update(sender)
         if self.has_lr_schedule and ROUND in header.meta:
             self.round_plan.adopt(header.meta.pop(ROUND))
         if self.sample_limit.awaits_model and header.payload:

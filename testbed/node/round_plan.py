@@ -27,8 +27,10 @@ class RoundPlan:
         self.announcement: list[int] = []
         """The sample count at the start of the round, its number of workers, and the sum of their steps."""
         self.num_clients = len(run.network.workers)
-        self.first_recipients: set[str] | None = None
-        """The workers that got a model in the first round, while a custom server is checked."""
+        self.recipients: set[str] | None = None
+        """The workers that got a model in this round, while a custom server is checked."""
+        self._senders: set[str] = set()
+        self._is_declared = False
         self._work: list[int] = []
         self._version: int | None = None
         self._total_steps = 0
@@ -36,7 +38,7 @@ class RoundPlan:
 
     def start(self, clients: Sequence[str]) -> None:
         """Begin a round on the server. It needs no announcement as long as all workers take equal steps."""
-        self.first_recipients = None
+        self._is_declared = True
         if self._work or len(clients) < self.num_clients or self._run.has_unequal_steps:
             self._work = [len(clients), sum(map(self.count_steps, clients))]
             self._version = None
@@ -50,12 +52,23 @@ class RoundPlan:
             self.adopt([self._backend.num_processed, *self._work])
         return self.announcement
 
+    def on_update(self, sender: str) -> None:
+        """Note a vector that the server has received. Workers that begin unasked are not sampled."""
+        if self.recipients:
+            self._senders.add(sender)
+        else:
+            self.recipients = None
+
     def end(self) -> bool:
         """End a round on the server, and return whether it seems to have sampled clients without declaring them."""
         self._version = None
-        recipients = self.first_recipients or ()
-        self.first_recipients = None
-        return 0 < len(recipients) < self.num_clients
+        is_undeclared = not self._is_declared and 0 < len(self.recipients or ()) < self.num_clients
+        # Only complete rounds keep the check going, because an asynchronous server answers one worker at a time.
+        is_complete = not self._work and len(self._senders) == self.num_clients
+        self.recipients = set() if is_complete else None
+        self._senders.clear()
+        self._is_declared = False
+        return is_undeclared
 
     def adopt(self, announcement: list[int]) -> None:
         """Follow the server's announcement, which it repeats in each model of a round."""

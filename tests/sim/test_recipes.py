@@ -153,6 +153,22 @@ def test_round_starts_with_its_first_model(tmp_path, fraction):
     outcome.assert_follows(recipe, outcome.list_selections())
 
 
+@pytest.mark.parametrize("later_clients", [2, NUM_WORKERS])
+def test_undeclared_sampling_after_full_rounds_warns(tmp_path, later_clients):
+    class WarmUp(FedAvg):
+        async def server(self, node):
+            server = FederatedServer(node, self.hyper)
+            for version in count():
+                clients = node.workers if version < 2 else node.workers[:later_clients]
+                await server.broadcast(clients, "model", node.initial_model(), version=version)
+                await server.gather("trained", clients, version=version)
+                node.snapshot(node.initial_model(), version + 1)
+
+    _, sections = make_sections(MINE, {"rounds": 4})
+    notes = Outcome(tmp_path, sections, WarmUp(FedAvg.Hyper())).result.rows.get("notes", ())
+    assert any("start_round" in note["name"] for note in notes) == (later_clients < NUM_WORKERS)
+
+
 def test_subclass_may_choose_its_own_clients(tmp_path):
     recipe = Recipe({"rounds": 4}, {"lr_cosine": 900}, {"fraction": 1, "local_steps": 5}, "iid")
     algorithm = FedAvg(FedAvg.Hyper(**recipe.hyper))
