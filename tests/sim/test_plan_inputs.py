@@ -115,6 +115,34 @@ def test_streams_that_overflow_a_queue_get_a_warning(
     assert action is None or action in caveats
 
 
+@pytest.mark.parametrize(
+    ("change", "warns"),
+    [
+        ({}, True),
+        ({"sim": {"model": "packet"}}, False),
+        ({"network": {"tcp": {"slow_start_after_idle": True}}}, False),
+        ({"network": {"sites": {"a": {"hosts": ["server", "w1"]}, "b": {"hosts": ["w2"]}}}}, False),
+        ({"workload": {"parameters": "0.25M"}}, False),
+        ({"workload": {"parameters": "50M"}}, False),
+    ],
+)
+def test_flows_that_overflow_one_queue_get_a_warning(tmp_path: Path, change: dict, warns: bool) -> None:
+    shared = {
+        "network": {
+            "sites": {"a": {"hosts": ["server"]}, "b": {"hosts": ["w1", "w2"]}},
+            "links": [LINK | {"bandwidth": "100 Mbit/s", "rtt": "160 ms", "queue": "2 MB"}],
+            "server": "server",
+            "tcp": {"slow_start_after_idle": False},
+        },
+        "workload": {"parameters": "1.5M"},  # 3 MB
+        "compute": {"step": "0.5 s"},
+        "algorithms": ["ssgd"],
+        "sim": {"model": "flow"},
+    }
+    (caveats,) = run_plan(tmp_path, merge(shared, change)).cost["caveats"]
+    assert ("the same queue" in caveats) == warns
+
+
 def test_a_plan_that_needs_packets_says_so() -> None:
     for change, count in (({}, 0), ({"network": {"mtu": 9000}}, 1)):
         sweep = read_document(Document("x.yaml", merge(PLAN, change)), Path("x.yaml"))

@@ -46,7 +46,7 @@ from testbed.analysis.checks.settings import check_settings, check_stored
 from testbed.analysis.checks.simulation import (
     check_simulation,
 )
-from testbed.analysis.checks.streams import check_streams
+from testbed.analysis.checks.streams import check_shared_queues, check_streams
 from testbed.analysis.checks.tcp_stalls import check_tcp_stalls
 from testbed.analysis.checks.timing import check_payload, check_scaling, check_timed_rounds
 from testbed.record.caveat import Caveat, select_caveats, sort_caveats
@@ -91,6 +91,7 @@ CHECKS = (
     check_tcp_stalls,
     check_buffers,
     check_streams,
+    check_shared_queues,
     check_queues,
     check_network,
     check_disturbances,
