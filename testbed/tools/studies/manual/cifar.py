@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import median
+from typing import Any
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.curves import add_progress, compute_scores, compute_target_scores
@@ -18,11 +19,11 @@ from testbed.analysis.measures.epochs import get_epoch_sizes
 from testbed.analysis.measures.milestones import milestones
 from testbed.analysis.measures.network_bytes import get_network_messages, select_inter_site
 from testbed.atomic_write import write_atomically
-from testbed.errors import UserError
 from testbed.record.json_file import read_json
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.results import Results
 from testbed.spec.horizon import WORKERS
+from testbed.tools.studies.manual.summary_file import read_summary
 
 LOWER_TARGET = 0.65
 
@@ -64,17 +65,13 @@ class CifarStudy:
 
     @classmethod
     def read(cls, path: Path) -> CifarStudy:
-        """Read a stored study.
+        """Read a stored study."""
 
-        Raises:
-            UserError: If the file is missing or invalid.
-        """
-        try:
-            content = json.loads(path.read_text())
+        def parse(content: dict[str, Any]) -> CifarStudy:
             content["runs"] = [CifarRun(**run) for run in content["runs"]]
             return cls(**content)
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            raise UserError(f"{path} is not a valid summary; restore it from git ({error})") from None
+
+        return read_summary(path, parse)
 
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self)) + "\n")

@@ -6,11 +6,12 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.atomic_write import write_atomically
-from testbed.errors import UserError
 from testbed.tools.studies.manual.real_networks import list_changes_since
+from testbed.tools.studies.manual.summary_file import read_summary
 
 COMPONENTS = (
     "core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.fedavg", "algorithm.allreduce",
@@ -79,18 +80,14 @@ class LearningResults:
 
     @classmethod
     def read(cls, path: Path) -> LearningResults:
-        """Read stored results.
+        """Read stored results."""
 
-        Raises:
-            UserError: If the file is missing or invalid.
-        """
-        try:
-            content = json.loads(path.read_text())
+        def parse(content: dict[str, Any]) -> LearningResults:
             content["curves"] = {name: LearningCurve(**curve) for name, curve in dict(content["curves"]).items()}
             content["mnist"] = [LearningCurve(**curve) for curve in content["mnist"]]
             return cls(**content)
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            raise UserError(f"{path} is not a valid summary; restore it from git ({error})") from None
+
+        return read_summary(path, parse)
 
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self)) + "\n")

@@ -7,13 +7,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from statistics import median
+from typing import Any
 
 from testbed.analysis.quantities import format_amount
 from testbed.analysis.text.formatting import format_markdown_table
 from testbed.atomic_write import write_atomically
 from testbed.engines.virtual.kernel.recipe import compute_guest_digest
-from testbed.errors import UserError
 from testbed.record.revisions import REVISION_LOG
+from testbed.tools.studies.manual.summary_file import read_summary
 
 COMPONENTS = ("core", "engine.virtual", "engine.programs", "network.", "collectives.", "algorithm.pipeline")
 """Prefixes of the components on which the predictions depend."""
@@ -67,17 +68,13 @@ class Predictions:
 
     @classmethod
     def read(cls, path: Path) -> Predictions:
-        """Read stored predictions.
+        """Read stored predictions."""
 
-        Raises:
-            UserError: If the file is missing or invalid.
-        """
-        try:
-            content = json.loads(path.read_text())
+        def parse(content: dict[str, Any]) -> Predictions:
             sets = [MeasurementSet(**item) for item in content["sets"]]
             return cls(sets, int(content["num_revisions"]), content.get("kernel", ""))
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            raise UserError(f"{path} is not a valid summary; restore it from git ({error})") from None
+
+        return read_summary(path, parse)
 
     def write(self, path: Path) -> None:
         write_atomically(path, json.dumps(asdict(self), indent=1) + "\n")
