@@ -2,8 +2,9 @@
 
 python benchmarks/cores.py resnet     speedups of two processes and of two threads; needs two idle cores
 python benchmarks/cores.py cluster    steps at a time on a Dask worker of eight threads, with a model that sleeps
+python benchmarks/cores.py template   the same for each algorithm of the template `resnet18`, with 16 processes
 
-Both simulate FedAvg. They count only the steps of its later rounds, since processes start during the first ones.
+The first two simulate FedAvg. All count only the steps of later rounds, since processes start during the first ones.
 """
 
 import argparse
@@ -15,6 +16,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+
+from testbed.paths import list_custom_templates
 
 CODE = """
 import os, time
@@ -65,9 +68,6 @@ def measure_overlap(spans: list[tuple[float, ...]]) -> float:
 def run_fedavg(
     model: str, *options: str, workers: int, steps: int, rounds: int, **torch: Any
 ) -> list[tuple[float, ...]]:
-    """Return the start and the end of each step of a run, in the order of their ends."""
-    log = Path(os.environ["STEP_LOG"])
-    log.write_text("")
     workload = {"data": "./net.py:load", "model": f"./net.py:{model}", "lr": 0.001, "momentum": 0.9}
     duration = f"{10 * steps * (rounds - 0.5)} s"  # every worker has then requested the steps of the last round
     experiment = {
@@ -78,6 +78,13 @@ def run_fedavg(
         "horizon": {"time": duration, "evaluate_every": duration, "target": "99%"},
         "torch": torch,
     }
+    return record_steps(experiment, *options)
+
+
+def record_steps(experiment: dict[str, Any], *options: str) -> list[tuple[float, ...]]:
+    """Return the start and the end of each step of a run, in the order of their ends."""
+    log = Path(os.environ["STEP_LOG"])
+    log.write_text("")
     Path("x.yaml").write_text(yaml.safe_dump(experiment))
     with tempfile.TemporaryDirectory() as results:
         command = [sys.executable, "-m", "testbed", "run", "x.yaml", "--engine", "sim", "--results", results, *options]
@@ -106,8 +113,24 @@ def measure_cluster() -> None:
     print(f"{measure_overlap(spans[len(spans) // 2 :]):.1f} steps at a time")
 
 
+def measure_template() -> None:
+    template = yaml.safe_load(list_custom_templates()["resnet18"].read_text())
+    workload = {"data": "./net.py:load", "model": "./net.py:sleepy", "payload": "resnet18", "lr": 0.001}
+    experiment = {
+        "network": template["network"],
+        "compute": template["compute"],
+        "workload": workload | {"batch_size": int(os.environ["STEP_BATCH_SIZE"])},
+        "horizon": {"time": "80 s", "evaluate_every": "80 s", "target": "99%"},
+        "torch": {"processes": 16},
+    }
+    for algorithm in template["algorithms"]:
+        (name,) = algorithm
+        spans = record_steps(experiment | {"algorithms": [algorithm]})
+        print(f"{name}: {measure_overlap(spans[len(spans) // 2 :]):.1f} steps at a time", flush=True)
+
+
 def main() -> None:
-    benchmarks = {"resnet": compare_resnet, "cluster": measure_cluster}
+    benchmarks = {"resnet": compare_resnet, "cluster": measure_cluster, "template": measure_template}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("benchmark", choices=benchmarks)
     parser.add_argument("--batch-size", default="32")

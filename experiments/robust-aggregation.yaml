@@ -3,7 +3,7 @@
 #   testbed run experiments/robust-aggregation.yaml
 #
 # Two of ten workers send their update negated and multiplied by 5, so the mean update points uphill: (8 - 10) / 10.
-# docs/baselines.md describes the options and the results.
+# docs/baselines.md describes the options, and experiments/README.md the results.
 
 network: {preset: star, workers: 10, links: {bandwidth: 20 Mbit/s, rtt: 60 ms}}
 
