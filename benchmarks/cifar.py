@@ -23,6 +23,7 @@ import yaml
 from torch.utils.data import DataLoader, Dataset
 
 from testbed.atomic_write import write_atomically
+from testbed.errors import UserError
 from testbed.paths import PROJECT, list_custom_templates
 from testbed.record import load
 from testbed.tools.studies.manual.cifar import summarise_cifar
@@ -98,4 +99,8 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except (UserError, FileNotFoundError) as error:
+        print(f"Error: {error}", file=sys.stderr)
+        sys.exit(2)
