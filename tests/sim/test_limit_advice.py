@@ -41,6 +41,28 @@ def test_control_need_not_outlast_the_slowest_algorithm(tmp_path):
     assert not [caveat for caveat in summary.caveats if caveat.kind == "limit"]
 
 
+@pytest.mark.parametrize(
+    ("change", "subjects"),
+    [
+        ({}, [("nbsync",)]),
+        ({"time": "100 s"}, [("nbsync",)]),
+        ({"until_target": True}, [("nbsync",)]),
+        ({"until_target": True, "target": "1%"}, []),
+        ({"epochs": 10}, []),
+    ],
+)
+def test_epochs_that_end_within_the_first_round_are_reported(tmp_path, change, subjects):
+    """Two workers finish half an epoch in 0.6 s, when only the near one's update has arrived."""
+    network = {
+        "sites": {"near": {"hosts": ["server", "w1"]}, "far": {"hosts": ["w2"]}},
+        "links": [{"between": ["near", "far"], "bandwidth": "10 Mbit/s", "rtt": "2 s"}],
+        "server": "server",
+    }
+    horizon = {"epochs": 0.5, "evaluate_every": "20 s", "target": "75%"} | change
+    summary = Project(tmp_path, network=network, algorithms=["nbsync"], horizon=horizon).run().summary
+    assert [caveat.subject for caveat in summary.caveats if caveat.kind == "snapshot"] == subjects
+
+
 def test_longer_run_needs_a_longer_schedule(tmp_path):
     sections = {"workload": WORKLOAD | {"lr_drops": {"1 epoch": 0.5}}, "horizon": {"epochs": 1.5, "target": "75%"}}
     (caveat,) = list_limits(Project(tmp_path, algorithms=["ssgd", {"adpsgd": {"lr": 1e-6}}], **sections).run(SLOW))

@@ -101,7 +101,9 @@ def check_delivery(comparison: Checked) -> Iterator[Caveat]:
     if others := tuple(label for label in undelivered if label not in early):
         yield _describe_undelivered(comparison, others)
         return
-    unevaluated = tuple(label for label in find_unevaluated(results) if label not in stalled)
+    unevaluated = tuple(
+        label for label in find_unevaluated(results) if not (label in stalled or _stopped_at_target(comparison, label))
+    )
     if unevaluated:
         yield _describe_unevaluated(comparison, unevaluated)
 
@@ -130,6 +132,10 @@ def _describe_undelivered(comparison: Checked, labels: tuple[str, ...]) -> Cavea
 def _describe_unevaluated(comparison: Checked, labels: tuple[str, ...]) -> Caveat:
     names = name_algorithms(comparison, *labels)
     text = f"Only the initial model was evaluated ({names}): the first round is longer than the run"
+    horizon = comparison.results.horizon
+    ends = [end for (label, _), end in comparison.results.ends.items() if label in labels]
+    if not horizon.open_end and min(ends, default=horizon.time) < 2 * horizon.evaluate_every:
+        text += ", or horizon.evaluate_every is too long"  # only an open end has a final evaluation
     runs = _index_runs(comparison.results)
     algorithms = [runs[label].algorithm for label in runs.keys() & labels]
     if any(algorithm.is_custom for algorithm in algorithms):

@@ -45,14 +45,15 @@ def find_initial_rows(results: Results) -> pd.Series:
 
 
 def find_unevaluated(results: Results) -> list[str]:
-    """Return the algorithms that ran for two evaluation intervals but had only the initial model evaluated."""
+    """Return the algorithms that had only the initial model evaluated, in two intervals or a limit of samples."""
     initial = find_initial_rows(results)
     first, later = (set(results.metrics["algorithm"][rows]) for rows in (initial, ~initial))
     ends = results.ends
     eligible = {
         label
         for (label, seed), run in results.specs.items()
-        if not run.algorithm.programs and ends.get((label, seed), run.horizon.time) >= 2 * run.horizon.evaluate_every
+        if not run.algorithm.programs
+        and (run.max_samples or ends.get((label, seed), run.horizon.time) >= 2 * run.horizon.evaluate_every)
     }
     return [label for label in dict.fromkeys(results.done["algorithm"]) if label in eligible & first - later]
 
