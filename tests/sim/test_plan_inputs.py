@@ -124,6 +124,7 @@ def test_streams_that_overflow_a_queue_get_a_warning(
         ({"network": {"sites": {"a": {"hosts": ["server", "w1"]}, "b": {"hosts": ["w2"]}}}}, False),
         ({"workload": {"parameters": "0.25M"}}, False),
         ({"workload": {"parameters": "50M"}}, False),
+        ({"network": {"links": [LINK | {"bandwidth": "10 Mbit/s", "queue": "200 kB"}]}}, False),
     ],
 )
 def test_flows_that_overflow_one_queue_get_a_warning(tmp_path: Path, change: dict, warns: bool) -> None:

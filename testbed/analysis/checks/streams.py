@@ -31,6 +31,8 @@ MIN_TRANSFER_FRACTION = 0.25
 """Fraction of a run with messages in flight, from which the streams are checked."""
 MAX_QUEUES_PER_MESSAGE = 20
 """Size of a message, in queues, from which a starved connection has time to recover."""
+MIN_STARVING_QUEUE = 500_000
+"""Queue size in bytes below which a starved connection regains its window within a few round trips."""
 _OBSERVED = Caveat(
     "queue",
     "warning",
@@ -65,7 +67,7 @@ def check_shared_queues(comparison: Checked) -> Iterator[Caveat]:
             f"Several connections of {name_algorithms(comparison, *labels)} can overflow the same queue. "
             "The flow model can then make transfers over twice as slow as in emulation"
         )
-        yield replace(_NOT_MODELLED, text=text, subject=tuple(labels))
+        yield Caveat("queue", "warning", text, tuple(labels), 'use "sim: {model: packet}"')
 
 
 def _iter_first_runs(results: Results, predicate: Callable[[RunSpec], bool]) -> Iterator[RunView]:
@@ -118,7 +120,11 @@ def _has_competing_bursts(run: RunView) -> bool:
     messages = select_inter_host(run.messages, scale=1)
     if not _takes_long(run, messages):
         return False
-    ports = [port for port, size in _list_overflows(run, messages) if size < MAX_QUEUES_PER_MESSAGE]
+    ports = [
+        port
+        for port, queue, size in _list_overflows(run, messages)
+        if queue >= MIN_STARVING_QUEUE and size < MAX_QUEUES_PER_MESSAGE * queue
+    ]
     return len(set(ports)) < len(ports)
 
 
@@ -126,8 +132,8 @@ def _takes_long(run: RunView, messages: pd.DataFrame) -> bool:
     return not messages.empty and union_length(messages["sent"], messages["arrived"]) >= MIN_TRANSFER_FRACTION * run.end
 
 
-def _list_overflows(run: RunView, messages: pd.DataFrame) -> list[tuple[str, float]]:
-    """For each pair of hosts that can overflow its bottleneck, return that port and the largest message, in queues."""
+def _list_overflows(run: RunView, messages: pd.DataFrame) -> list[tuple[str, float, float]]:
+    """For each pair of hosts that can overflow its bottleneck, return the port, its queue and the largest message."""
     tcp = run.spec.tcp
     ports = PortStates(run.spec.network, run.links, pd.DataFrame())
     largest = messages["bytes"].groupby([get_hosts(messages["source"]), get_hosts(messages["target"])]).max()
@@ -140,5 +146,5 @@ def _list_overflows(run: RunView, messages: pd.DataFrame) -> list[tuple[str, flo
             continue
         port, channel = path[bottleneck]
         if channel.queue and min(size, tcp.streams * compute_max_window(tcp)) > channel.queue:
-            overflows.append((port, size / channel.queue))
+            overflows.append((port, channel.queue, size))
     return overflows
