@@ -137,6 +137,7 @@ class Step(ABC):
         else:
             message = format_call_error(name, f"{action} in evaluation mode", error)
             message += "; it worked in training mode, so test model.training if the two differ"
+            message += ", and check that the test samples are like the training samples"
         if self.conversion and any(word in str(error) for word in ("BFloat16", "Half", "float16")):
             message += f"; {self.conversion}, so remove the casts to half precision or use torch.autocast"
         if isinstance(error, RuntimeError) and "double" in str(error).lower():

@@ -189,6 +189,7 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
     assert [message["failed"] for message in messages if "failed" in message] == [
         f"evaluation failed: {tmp_path}/broken.py:4: running the model in evaluation mode failed with "
         "ZeroDivisionError: division by zero; it worked in training mode, so test model.training if the two differ"
+        ", and check that the test samples are like the training samples"
     ]
     assert [message["guest"] for message in messages if "accuracy" in message] == ["healthy"]
 
