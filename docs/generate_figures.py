@@ -1,4 +1,4 @@
-"""Draw the figures of link-speed.md and claims.md from the summaries in results/published.
+"""Draw the figures of link-speed.md, claims.md and transfer.md from the summaries in results/published.
 
 Summaries have no curves, so the figure of own models in default-experiment.md is redrawn only if its runs are in
 results/. `generate_results.py rerun default-horizon` puts them there.
@@ -14,6 +14,8 @@ from testbed.analysis.figures.drawing.paper_layout import PAGE_WIDTH
 from testbed.analysis.figures.sweeps.link_speed import draw_panels
 from testbed.record import load_results
 from testbed.tools.studies.claims_figure import plot_claim
+from testbed.tools.studies.manual.cifar import CifarStudy
+from testbed.tools.studies.manual.cifar_page import plot_cifar
 from testbed.tools.studies.manual.held_models import plot_held_models
 from testbed.tools.studies.manual.link_speed_tables import group_by_path
 from testbed.tools.studies.manual.published_tables import find_claim, get_columns
@@ -52,5 +54,6 @@ def save_held_models() -> None:
 
 if __name__ == "__main__":
     plot_link_speed().savefig(DOCS / "link-speed" / "link-speed.png", dpi=DPI)
+    plot_cifar(CifarStudy.read(SUMMARIES / "cifar.json")).savefig(DOCS / "gallery" / "cifar.png", dpi=DPI)
     save_claims()
     save_held_models()

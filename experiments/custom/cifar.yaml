@@ -29,6 +29,8 @@ algorithms:
   - fedavg: {lr: 0.6, sgd_momentum: 0.9, local_steps: 5, tuned: true}
   - adpsgd: {lr: 0.14, sgd_momentum: 0.9, graph: bipartite, tuned: true}
   - ssgd: {lr: 0.378, sgd_momentum: 0.9, tuned: true}
+  # NBSync with our extension server_lr: the best of four trials
+  - nbsync: {label: nbsync-extended, server_lr: 0.5, lr: 0.25, sgd_momentum: 0.9, tuned: true, max_seeds: 1}
   - local: {max_seeds: 1}    # the control: no communication
 
 seeds: 1..3

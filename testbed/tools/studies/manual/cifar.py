@@ -26,6 +26,7 @@ from testbed.spec.horizon import WORKERS
 from testbed.tools.studies.manual.summary_file import read_summary
 
 LOWER_TARGET = 0.65
+EXTENSIONS = {"nbsync-extended": "NBSync + server lr (extension)"}
 
 
 @dataclass(frozen=True)
@@ -97,9 +98,10 @@ def summarise_cifar(results: Results, plain: Sequence[float]) -> CifarStudy:
     keys = list(zip(results.done["algorithm"], results.done["seed"], strict=True))
     comparison = Comparison(results.only(keys))
     targets = [results.horizon.target, LOWER_TARGET]
+    names = {**comparison.display_names, **EXTENSIONS}
     return CifarStudy(
         targets=targets,
-        names={label: comparison.display_names.get(label, label) for label in comparison.ranking},
+        names={label: names.get(label, label) for label in comparison.ranking},
         caveats=[caveat.text for caveat in comparison.caveats],
         plain=plain,
         runs=[_summarise_run(results.of_run(label, seed), targets) for label, seed in keys],

@@ -1,4 +1,4 @@
-"""The table and the figure of the study on CIFAR-10."""
+"""The table, the headline and the figure of the study on CIFAR-10."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from testbed.analysis.text.formatting import format_markdown_table
 from testbed.tools.studies.manual.cifar import CifarStudy
 from testbed.tools.studies.published import Publication
 
+RIVALS = ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd")
 PLAIN_LOOP = "Plain PyTorch loop"
 ACCURACY_RANGE = (0.3, 0.85)
 MIN_TIME = 20
@@ -22,41 +23,55 @@ MIN_TIME = 20
 def format_cifar(study: CifarStudy, default: Publication) -> str:
     """Format the study's medians beside the times of the default experiment, and name the version that ran it."""
     ((_, mlp),) = default.sweep.configs
-    mlp_times = {row.algorithm: _format_time(row.time.value) for row in mlp.algorithms}
-    header = ["Algorithm", *(f"Time to {target:.0%}" for target in study.targets)]
+    mlp_times = {row.algorithm: _format_time(row.time.value, row.bounds.value) for row in mlp.algorithms}
+    header = ["Algorithm", "Seeds", *(f"Time to {target:.0%}" for target in study.targets)]
     header += ["Final accuracy", "Own model", "Sent between sites", f"MLP: time to {mlp.target:.0%}"]
     rows = []
     for label, name in study.names.items():
         runs = study.get_runs(label)
-        row = [name, *(_format_times(study.get_times(label, target)) for target in study.targets)]
+        end = min(run.times[-1] for run in runs)
+        row = [name, str(len(runs))]
+        row += [_format_times(study.get_times(label, target), end) for target in study.targets]
         row.append(f"{study.compute_accuracy(label):.1%}")
         row.append(f"{median(run.own_accuracy for run in runs):.1%}")
         row.append(f"{median(run.bytes_between_sites for run in runs) / 1e9:,.0f} GB")
         row.append(mlp_times.get(label, ""))
         rows.append(row)
-    rows.append([PLAIN_LOOP, "", "", f"{study.plain[-1]:.1%}", "", "", ""])
+    rows.append([PLAIN_LOOP, "1", "", "", f"{study.plain[-1]:.1%}", "", "", ""])
     return f"{format_markdown_table(header, rows).strip()}\n\n*{_format_caption(study)}*"
 
 
-def _format_time(seconds: float) -> str:
-    return f"{seconds:,.0f} s" if math.isfinite(seconds) else "missed"
+def format_cifar_headline(study: CifarStudy) -> str:
+    """State which of the five algorithms reach the target, and how the fastest compares with SSGD at the lower one."""
+    target, lower = study.targets
+    names = [study.names[label] for label in RIVALS if math.isfinite(median(study.get_times(label, target)))]
+    times = {label: median(study.get_times(label, lower)) for label in RIVALS}
+    num_seeds = min(len(study.get_runs(label)) for label in RIVALS)
+    seeds = "one seed" if num_seeds == 1 else f"{num_seeds} seeds"
+    subject = f"only {' and '.join(names)}" if names else "no algorithm"
+    return (
+        f"**On CIFAR-10, {subject} trained ResNet-8 to {target:.0%} within {len(study.plain)} epochs** in "
+        f"[our emulated study](docs/transfer.md) with {seeds}. "
+        f"SSGD took {times['ssgd'] / min(times.values()):.1f} times as long as the fastest algorithm to reach "
+        f"{lower:.0%}. Our images are a JPEG copy, so the originals give other numbers."
+    )
 
 
-def _format_times(times: list[float]) -> str:
-    """Format the median, and the range if the seeds differ."""
-    text = _format_time(median(times))
-    if min(times) == max(times):
-        return text
-    return f"{text} ({_format_time(min(times))} to {_format_time(max(times))})"
+def _format_time(seconds: float, end: float) -> str:
+    return f"{seconds:,.0f} s" if math.isfinite(seconds) else f"> {end:,.0f} s"
+
+
+def _format_times(times: list[float], end: float) -> str:
+    """Format the median, and the range if the seeds differ. `end` is the duration of the shortest run."""
+    low, middle, high = (_format_time(pick(times), end) for pick in (min, median, max))
+    return middle if low == high else f"{middle} ({low} to {high})"
 
 
 def _format_caption(study: CifarStudy) -> str:
     versions = " and ".join(sorted({run.version for run in study.runs}))
-    num_seeds = len({run.seed for run in study.runs})
-    seeds = "one seed" if num_seeds == 1 else f"medians and ranges of up to {num_seeds} seeds"
     minutes = [run.wall_seconds / 60 for run in study.runs]
     return (
-        f"`python benchmarks/cifar.py` with version {versions}: {seeds}. The {len(minutes)} runs took "
+        f"`python benchmarks/cifar.py` with version {versions}. The {len(minutes)} runs took "
         f"{min(minutes):.0f} to {max(minutes):.0f} minutes each, and {sum(minutes) / 60:.1f} hours in all."
     )
 
