@@ -43,8 +43,6 @@ class CifarRun:
     """Final accuracy of the server's model, or else the mean of the workers' accuracies."""
     bytes_between_sites: int
     """The total of the whole run."""
-    samples: Mapping[str, int]
-    """The samples that each worker processed."""
     times: Sequence[float]
     epochs: Sequence[float]
     accuracies: Sequence[float]
@@ -123,7 +121,6 @@ def _summarise_run(results: Results, targets: Sequence[float]) -> CifarRun:
         target_times=milestones(results, targets)["time"].round(1).tolist(),
         own_accuracy=round(float(own_curve["score"].iloc[-1]), 4),
         bytes_between_sites=int(messages["bytes"].sum()),
-        samples=dict(report.progress.samples) if report else {},
         times=curve["time"].round(1).tolist(),
         epochs=(curve["samples"] / get_epoch_sizes(results).item()).round(2).tolist(),
         accuracies=curve["score"].round(4).tolist(),

@@ -42,19 +42,20 @@ def format_cifar(study: CifarStudy, default: Publication) -> str:
 
 
 def format_cifar_headline(study: CifarStudy) -> str:
-    """State which of the five algorithms reach the target, and how the fastest compares with SSGD at the lower one."""
+    """Compare gossip with SSGD at the lower target, and state which algorithms reach the higher one."""
     target, lower = study.targets
-    names = [study.names[label] for label in RIVALS if math.isfinite(median(study.get_times(label, target)))]
     times = {label: median(study.get_times(label, lower)) for label in RIVALS}
+    low, high = sorted(times["ssgd"] / times[label] for label in ("adpsgd", "netmax"))
     num_seeds = min(len(study.get_runs(label)) for label in RIVALS)
     seeds = "one seed" if num_seeds == 1 else f"{num_seeds} seeds"
-    subject = f"only {' and '.join(names)}" if names else "no algorithm"
-    return (
-        f"**On CIFAR-10, {subject} trained ResNet-8 to {target:.0%} within {len(study.plain)} epochs** in "
-        f"[our emulated study](docs/transfer.md) with {seeds}. "
-        f"SSGD took {times['ssgd'] / min(times.values()):.1f} times as long as the fastest algorithm to reach "
-        f"{lower:.0%}. Our images are a JPEG copy, so the originals give other numbers."
+    text = (
+        f"**On CIFAR-10, AD-PSGD and NetMax train ResNet-8 to {lower:.0%} accuracy {low:.1f} to {high:.1f} times as "
+        f"fast as SSGD** in [our emulated study](docs/transfer.md), with {seeds}. "
     )
+    reached = [label for label in RIVALS if math.isfinite(median(study.get_times(label, target)))]
+    if reached == ["ssgd"]:
+        text += f"Only SSGD reaches {target:.0%} in {len(study.plain)} epochs, which the others finish much sooner. "
+    return f"{text}Our images are a JPEG copy, so the originals give other numbers."
 
 
 def _format_time(seconds: float, end: float) -> str:

@@ -11,7 +11,7 @@ from testbed.tools.studies.manual.cifar import CifarRun, CifarStudy
 from testbed.tools.studies.manual.cifar_page import format_cifar, format_cifar_headline, plot_cifar
 from testbed.tools.studies.published import read_publication
 
-RUN = CifarRun("mine", 1, "0.2.7", 1800, [300, 100], 0.7, 4 * 10**9, {}, [0, 100, 1500], [0, 8, 24], [0.1, 0.7, 0.76])
+RUN = CifarRun("mine", 1, "0.2.7", 1800, [300, 100], 0.7, 4 * 10**9, [0, 100, 1500], [0, 8, 24], [0.1, 0.7, 0.76])
 RUNS = [
     RUN,
     replace(RUN, seed=2, target_times=[math.inf, 100], accuracies=[0.1, 0.7, 0.71]),
@@ -29,13 +29,15 @@ def test_table_counts_a_missed_target_as_the_longest_time(tmp_path):
     assert "30 to 60 minutes each, and 2.0 hours" in text
 
 
-def test_headline_follows_the_times_and_omits_the_extension():
-    times = dict.fromkeys(["nbsync", "netmax", "adpsgd"], (math.inf, 200))
-    times |= {"fedavg": (900, 400), "ssgd": (800, 500), "nbsync-extended": (20, 10)}
+@pytest.mark.parametrize("fedavg", [900, math.inf])
+def test_headline_follows_the_times(fedavg):
+    times = {"nbsync": (math.inf, math.inf), "netmax": (math.inf, 200), "adpsgd": (math.inf, 125)}
+    times |= {"fedavg": (fedavg, 400), "ssgd": (800, 500), "nbsync-extended": (20, 10)}
     runs = [replace(RUN, label=label, target_times=pair) for label, pair in times.items()]
-    text = format_cifar_headline(replace(STUDY, names={label: label for label in times}, runs=runs))
-    assert "only fedavg and ssgd trained ResNet-8 to 75% within 2 epochs" in text
-    assert "one seed. SSGD took 2.5 times as long" in text
+    text = format_cifar_headline(replace(STUDY, runs=runs))
+    assert "65% accuracy 2.5 to 4.0 times as fast" in text
+    assert "one seed" in text
+    assert ("Only SSGD reaches 75% in 2 epochs" in text) == math.isinf(fedavg)
 
 
 def test_figure_has_every_seed_and_the_plain_loop():
