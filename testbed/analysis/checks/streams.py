@@ -132,7 +132,7 @@ def _takes_long(run: RunView, messages: pd.DataFrame) -> bool:
     return not messages.empty and union_length(messages["sent"], messages["arrived"]) >= MIN_TRANSFER_FRACTION * run.end
 
 
-def _list_overflows(run: RunView, messages: pd.DataFrame) -> list[tuple[str, float, float]]:
+def _list_overflows(run: RunView, messages: pd.DataFrame) -> list[tuple[str, int, float]]:
     """For each pair of hosts that can overflow its bottleneck, return the port, its queue and the largest message."""
     tcp = run.spec.tcp
     ports = PortStates(run.spec.network, run.links, pd.DataFrame())
