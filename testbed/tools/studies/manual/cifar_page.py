@@ -45,17 +45,22 @@ def format_cifar_headline(study: CifarStudy) -> str:
     """Compare gossip with SSGD at the lower target, and state which algorithms reach the higher one."""
     target, lower = study.targets
     times = {label: median(study.get_times(label, lower)) for label in RIVALS}
-    low, high = sorted(times["ssgd"] / times[label] for label in ("adpsgd", "netmax"))
-    num_seeds = min(len(study.get_runs(label)) for label in RIVALS)
-    seeds = "one seed" if num_seeds == 1 else f"{num_seeds} seeds"
+    speedups = _format_range([times["ssgd"] / times[label] for label in ("adpsgd", "netmax")], ".1f")
+    num_seeds = _format_range([len(study.get_runs(label)) for label in RIVALS], "d")
+    seeds = "one seed" if num_seeds == "1" else f"{num_seeds} seeds"
     text = (
-        f"**On CIFAR-10, AD-PSGD and NetMax train ResNet-8 to {lower:.0%} accuracy {low:.1f} to {high:.1f} times as "
+        f"**On CIFAR-10, AD-PSGD and NetMax train ResNet-8 to {lower:.0%} accuracy {speedups} times as "
         f"fast as SSGD** in [our emulated study](docs/transfer.md), with {seeds}. "
     )
     reached = [label for label in RIVALS if math.isfinite(median(study.get_times(label, target)))]
     if reached == ["ssgd"]:
         text += f"Only SSGD reaches {target:.0%} in {len(study.plain)} epochs, which the others finish much sooner. "
     return f"{text}Our images are a JPEG copy, so the originals give other numbers."
+
+
+def _format_range(values: list[float], spec: str) -> str:
+    low, high = (format(pick(values), spec) for pick in (min, max))
+    return low if low == high else f"{low} to {high}"
 
 
 def _format_time(seconds: float, end: float) -> str:
