@@ -63,6 +63,14 @@ def test_epochs_that_end_within_the_first_round_are_reported(tmp_path, change, s
     assert [caveat.subject for caveat in summary.caveats if caveat.kind == "snapshot"] == subjects
 
 
+@pytest.mark.parametrize("fair", [False, True])
+def test_run_that_is_shorter_than_one_interval_scores_a_trained_model(tmp_path, fair):
+    algorithms = ["nbsync", "netmax", {"fedavg": {"local_steps": 5}}, "adpsgd", "ssgd", "allreduce"]
+    horizon = {"time": "1000 s", "epochs": 3, "evaluate_every": "200 s", "target": "75%"}
+    summary = Project(tmp_path, algorithms=algorithms, fair=fair, horizon=horizon).run().summary
+    assert not [caveat for caveat in summary.caveats if caveat.kind == "snapshot"]
+
+
 def test_longer_run_needs_a_longer_schedule(tmp_path):
     sections = {"workload": WORKLOAD | {"lr_drops": {"1 epoch": 0.5}}, "horizon": {"epochs": 1.5, "target": "75%"}}
     (caveat,) = list_limits(Project(tmp_path, algorithms=["ssgd", {"adpsgd": {"lr": 1e-6}}], **sections).run(SLOW))

@@ -132,10 +132,6 @@ def _describe_undelivered(comparison: Checked, labels: tuple[str, ...]) -> Cavea
 def _describe_unevaluated(comparison: Checked, labels: tuple[str, ...]) -> Caveat:
     names = name_algorithms(comparison, *labels)
     text = f"Only the initial model was evaluated ({names}): the first round is longer than the run"
-    horizon = comparison.results.horizon
-    ends = [end for (label, _), end in comparison.results.ends.items() if label in labels]
-    if not horizon.open_end and min(ends, default=horizon.time) < 2 * horizon.evaluate_every:
-        text += ", or horizon.evaluate_every is too long"  # only an open end has a final evaluation
     runs = _index_runs(comparison.results)
     algorithms = [runs[label].algorithm for label in runs.keys() & labels]
     if any(algorithm.is_custom for algorithm in algorithms):
