@@ -15,8 +15,10 @@ from torch.utils.data import default_collate
 from testbed.spec.metric import METRICS
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.sections.target import parse_target_option
+from testbed.usercode.errors import UserCodeError
 from testbed.usercode.loader import import_file
 from testbed.workload.datasets.registry import get_dataset_info
+from testbed.workload.datasets.user.checksums import compute_checksums
 from testbed.workload.objective import Objective
 from testbed.workload.partition.class_counts import count_classes
 from testbed.workload.seeding import get_step_seed
@@ -183,6 +185,20 @@ def test_training_and_test_samples_need_not_form_a_batch(tmp_path, train_label, 
     model, _ = objective.train(objective.initial, 0, 0, 2)
     assert np.abs(model - objective.initial).max() > 0
     assert score(objective, np.zeros_like(model)).loss == pytest.approx(np.log(2))
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_checksums_report_an_unreadable_sample(position):
+    batches = []
+
+    def read(indices):
+        batches.append(indices)
+        if batches[0][position] in indices:
+            raise UserCodeError("corrupt image")
+        return indices, indices
+
+    with pytest.raises(UserCodeError, match="corrupt image"):
+        compute_checksums(read, 50_000)
 
 
 def test_lazy_dataset_is_scanned_for_label_skew(tmp_path):

@@ -47,6 +47,8 @@ def _read_checksums(read: Read, size: int) -> dict[str, tuple[float, ...]]:
                 inputs, labels = read(indices)
             except UserCodeError:  # a training sample and a test sample may differ in type or shape
                 inputs, labels = read(np.full_like(indices, indices[0]))
+                with seed_global_rngs(0):  # leaves the later checksums unchanged
+                    read(np.full_like(indices, indices[1]))  # raises if this sample is unreadable
             label_sums.append(_sum_values(labels))
             input_sums.append(_sum_values(inputs))
     return {"labels": tuple(label_sums), "inputs": tuple(input_sums)}
