@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from statistics import median
 
+from testbed.engines.memory import get_footprint
 from testbed.network.gso import MAX_BURST_TIME, get_gso_max_segs
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
@@ -27,6 +28,8 @@ MODEL_TIMES = {
     "mobilenet": 4e-9, "lstm": 8e-9, "transformer": 1e-8,
 }  # fmt: skip
 """The same, measured on one core. Convolutions and sequence models use each parameter many times."""
+TIME_PER_ACTIVATION_BYTE = 1.5e-9
+"""CPU seconds per byte of a custom model's activations, which reflect how often it uses its parameters."""
 TIME_PER_STEP = 2e-4
 """Seconds of scheduling and recording per step."""
 TARGET_FRACTION = 0.5
@@ -40,6 +43,9 @@ UTILISATION = 0.3
 """Fraction of the capacity of all ports that an algorithm uses if the network limits it."""
 EVAL_COST = 1000
 """Approximate cost of one evaluation, in training samples."""
+
+_activations: dict[tuple[str, str, int], int] = {}
+"""Activation bytes per sample, by model, dataset and model size. A sweep can have thousands of runs of one model."""
 
 
 def estimate_runtime(run: RunSpec) -> float:
@@ -68,11 +74,21 @@ def estimate_runtime(run: RunSpec) -> float:
         duration = min(duration, steps / step_rate + _estimate_transfer_time(run, demand))
     num_evals = max(1.0, run.horizon.count_intervals(duration))
     samples = workload.batch * steps + EVAL_COST * num_evals * (1 if get_dataset_info(workload.data).classes else 0.1)
-    time_per_param = MODEL_TIMES.get(workload.model.removesuffix("-bn"), TIME_PER_PARAM)
-    seconds = STARTUP_TIME + steps * TIME_PER_STEP + samples * size / 4 * time_per_param
+    seconds = STARTUP_TIME + steps * TIME_PER_STEP + samples * _estimate_sample_time(run, size)
     if ENGINES[run.engine].real_time:
         return max(seconds, STARTUP_TIME + duration)
     return seconds + _estimate_network_time(run, demand, duration)
+
+
+def _estimate_sample_time(run: RunSpec, model_bytes: int) -> float:
+    """Return the CPU seconds for the gradient of one sample."""
+    num_params = model_bytes / 4
+    if time_per_param := MODEL_TIMES.get(run.workload.model.removesuffix("-bn")):
+        return num_params * time_per_param
+    key = run.workload.model, run.workload.data, model_bytes
+    if key not in _activations:
+        _activations[key] = get_footprint(run).activations
+    return num_params * TIME_PER_PARAM + _activations[key] * TIME_PER_ACTIVATION_BYTE
 
 
 def _list_byte_rates(run: RunSpec) -> list[float]:

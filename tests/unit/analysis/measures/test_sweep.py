@@ -88,6 +88,19 @@ def test_forecast_expects_early_stops_and_slow_convolutions(sweep: Sweep) -> Non
     assert convolutional > 3 * dense
 
 
+@pytest.mark.slow
+def test_forecast_of_a_custom_convolution_is_near_that_of_the_built_in_model(sweep: Sweep, tmp_path: Path) -> None:
+    source = "from testbed.workload.models.registry import build_model\n"
+    (tmp_path / "net.py").write_text(source + "def build(data): return build_model('resnet20', data)\n")
+    run = sweep.runs[0]
+    built_in, custom = (
+        estimate_runtime(replace(run, engine="sim", workload=replace(run.workload, data="cifar10", model=model)))
+        - runtime_estimate.STARTUP_TIME
+        for model in ("resnet20", f"{tmp_path}/net.py:build")
+    )
+    assert built_in / 3 < custom < 3 * built_in
+
+
 def test_remaining_time_accounts_for_active_runs(sweep: Sweep) -> None:
     runs = sweep.runs[:3]
     forecast = RuntimePredictor()
