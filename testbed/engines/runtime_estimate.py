@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Sequence
+from pathlib import Path
 from statistics import median
 
 from testbed.engines.memory import get_footprint
@@ -15,7 +16,7 @@ from testbed.network.gso import MAX_BURST_TIME, get_gso_max_segs
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.datasets.registry import get_dataset_info
-from testbed.workload.layout import get_model_bytes
+from testbed.workload.layout import get_layout_path, get_model_bytes
 
 STARTUP_TIME = 3.0
 """Seconds from boot to the start of training."""
@@ -44,8 +45,8 @@ UTILISATION = 0.3
 EVAL_COST = 1000
 """Approximate cost of one evaluation, in training samples."""
 
-_activations: dict[tuple[str, str, int], int] = {}
-"""Activation bytes per sample, by model, dataset and model size. A sweep can have thousands of runs of one model."""
+_activations: dict[Path, int] = {}
+"""Activation bytes per sample, by the path of the model's layout. A sweep can have thousands of runs of one model."""
 
 
 def estimate_runtime(run: RunSpec) -> float:
@@ -85,7 +86,7 @@ def _estimate_sample_time(run: RunSpec, model_bytes: int) -> float:
     num_params = model_bytes / 4
     if time_per_param := MODEL_TIMES.get(run.workload.model.removesuffix("-bn")):
         return num_params * time_per_param
-    key = run.workload.model, run.workload.data, model_bytes
+    key = get_layout_path(run.workload.model, run.workload.data)
     if key not in _activations:
         _activations[key] = get_footprint(run).activations
     return num_params * TIME_PER_PARAM + _activations[key] * TIME_PER_ACTIVATION_BYTE
