@@ -97,7 +97,7 @@ def test_reports_errors(process: CompletedProcess[str], calibration: Calibration
     output = " ".join(process.stdout.split())
     target = calibration.find_max_error("target")
     assert target is not None and target.error is not None
-    expected = f"Compared with emulation (seed 3): time to 60% off by up to {target.error:+.1%}, worker times off by"
+    expected = f"Compared with emulation (seed 3): time to 60% off by up to {target.error:+z.1%}, worker times off by"
     assert expected in output
     for row in calibration.rows:
         assert f"{row.sim:.2f} s" in output and f"{row.virtual:.2f} s" in output
