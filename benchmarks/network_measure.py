@@ -6,23 +6,26 @@ The hosts run sshd and iperf3 in a guest; `testbed/setup/packages.sh measure` in
 error exceeds 10% although the final check passed, or if the check warns on more than a fifth of the networks.
 
 The ten networks have two to four hosts and bottlenecks of 3 to 150 Mbit/s, and take about 10 CPU minutes. These are the
-errors over five rounds, with OpenSSH 9.2 and iperf3 3.12. They come from an earlier method of the final check, in which
-the receiver ended each message.
+errors over five rounds, with OpenSSH 9.2 and iperf3 3.12.
 
     seed  network            final check    FedAvg  all-reduce
-    0     asymmetric access  -3.8%          +3.4%   -5.0%
-    1     asymmetric mesh    -2.0%          0.0%    0.0%
-    2     shared uplink      -2.7%          -1.4%   +0.4%
+    0     asymmetric access  -1.8%          -0.5%   -2.4%
+    1     asymmetric mesh    -7.3%          0.0%    0.0%
+    2     shared uplink      +4.4%          -1.4%   +1.7%
     3     connection cap     0.0%           0.0%    0.0%
-    4     stock buffers      +5.6%          0.0%    0.0%
-    5     host limits        -8.1%          -5.8%   -0.1%
-    6     random loss        -19.7%, warns  -33.6%  -25.7%
-    7     shared uplink      -0.9%          -1.5%   -0.5%
-    8     shallow queues     +4.3%          -1.0%   +0.9%
-    9     BBR                -4.7%          -4.3%   -0.7%
+    4     stock buffers      +6.1%          0.0%    0.0%
+    5     host limits        -20.6%, warns  -5.9%   -0.1%
+    6     random loss        +9.1%          -1.5%   +25.8%
+    7     shared uplink      +1.0%          -1.5%   +2.7%
+    8     shallow queues     -14.4%, warns  -5.7%   +0.6%
+    9     BBR                -9.0%          -1.2%   -0.3%
 
-On network 6, tests of 10 s gave a loss of 0.45% for a true 0.76%. Repeating network 0 changed its errors by up to 5
-percentage points. The networks have no other traffic, and the same emulator provides both times.
+The exit code is 1, because network 6 passes the final check. The command warns instead that few packets were lost.
+Its tests of 10 s give losses of 0.95% and 0.65% for a true 0.76%. With tests of 50 s, the errors are +8.4% and +11.9%,
+and nothing warns. On the true network, all-reduce's round takes 21.4 to 25.1 s over five seeds.
+
+Another run gave +10.7% for FedAvg on network 0, and +12.2% for all-reduce on network 8. Both final checks were then
+off by over 10%. The networks have no other traffic, and the same emulator provides both times.
 """
 
 from __future__ import annotations
@@ -56,7 +59,7 @@ def measure_case(seed: int) -> dict[str, Any]:
         return {
             "kind": network.kind,
             "check": re.findall(r"in emulation \((.*%)\)", result.stdout)[0],
-            "warns": "the two times differ" in result.stderr,
+            "warns": bool(re.search(r"the two times differ|the emulation is \d+% too fast", result.stderr)),
             "errors": measured_networks.compare_round_times(directory, network),
         }
 
