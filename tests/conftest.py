@@ -1,6 +1,7 @@
 """Global test configuration. PyTorch uses the compute service's settings, so that results match bit for bit."""
 
 import gc
+import logging
 import os
 import signal
 import sys
@@ -129,3 +130,13 @@ def pytest_runtestloop():
 def unconfined(monkeypatch):
     """Read user code in this process, for a test with many cases. Each confined call forks all of pytest's memory."""
     monkeypatch.setenv("TESTBED_CONFINE", "0")
+
+
+@pytest.fixture
+def caplog(caplog):
+    """Capture the same levels in any order of tests. A command that ran in this process has set the level to INFO."""
+    logger = logging.getLogger("testbed")
+    level = logger.level
+    logger.setLevel(logging.NOTSET)
+    yield caplog
+    logger.setLevel(level)
