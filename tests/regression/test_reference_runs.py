@@ -9,15 +9,32 @@ import pytest
 
 from testbed.engines.sim.forkserver import start_server
 from testbed.record import revisions
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from tests.regression import reference
 from tests.regression.cases import CASES, UNGUARDED, build_run
 from tests.regression.update import update_references
 from tests.support.marks import mark_exhaustive
 
-SLOW_CASES = ("virtual.", "model.resnet", "model.mobilenet", "model.lstm", "dataset.shakespeare")
-QUICK_CASES = {name for name in CASES if name.count(".") < 2 and not name.startswith(SLOW_CASES)}
-QUICK_CASES |= {"algorithm.netmax.total_time", "virtual.fedavg"}
-"""Cases that `make test` runs: every algorithm, most features, NetMax's default solver and one emulated run."""
+QUICK_NAMES = {
+    "algorithm": (*BUILTIN_ALGORITHMS, "netmax.total_time", "netmax.graph=bipartite"),
+    "collectives": ("lr_schedule",),
+    "compute": ("lognormal", "pareto", "trace", "stragglers", "changes", "throughputs", "failures"),
+    "dataset": ("fashion-mnist", "mnist", "fashion-mnist-small", "digits", "linear"),
+    "horizon": ("outages", "adaptive", "last_round", "average.nbsync"),
+    "model": ("softmax", "mlp", "lenet", "cnn", "transformer"),
+    "network": (
+        "ring", "mesh", "two-racks", "lan", "limits", "stock_buffers", "ring_pieces", "ring_pacing", "later_loss",
+        "unused_links", "loss", "events", "cut", "random_events", "trace", "traffic", "streams", "reno", "long_paths",
+        "flow_model", "large_packets", "no_slow_start",
+    ),
+    "optimiser": ("momentum", "nesterov", "adaptive_momentum", "adam"),
+    "partition": ("dirichlet", "shards", "classes", "quantity", "contiguous", "natural"),
+    "tune": ("search",),
+    "virtual": ("fedavg",),
+    "workload": ("flip_labels", "scale", "lr_drops", "lr_cosine", "lr_schedule.sampled", "validation"),
+}  # fmt: skip
+QUICK_CASES = {f"{group}.{name}" for group, names in QUICK_NAMES.items() for name in names}
+"""Cases that `make test` runs: every algorithm, most features and one emulated run."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -34,6 +51,10 @@ def test_output_matches_the_reference(name: str, tmp_path: Path) -> None:
         pytest.fail(f"{name} has no reference for its revisions; run: {reference.UPDATE_COMMAND} {name}", pytrace=False)
     if error := reference.find_unversioned_change(name, stored, reference.run_case(name, tmp_path)):
         pytest.fail(error, pytrace=False)
+
+
+def test_quick_cases_exist() -> None:
+    assert QUICK_CASES - CASES.keys() == set()
 
 
 @pytest.mark.exhaustive
