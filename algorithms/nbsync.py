@@ -86,6 +86,7 @@ class NBSync(Algorithm[Hyper]):
         for version in count():
             updates = await rounds.gather("change", node.workers, version=version)
             delta = self.mean(updates)  # (1/N) sum_i delta_i
+            # This assumes that the workers restart from `base`. If yours do not, change it, or the score is wrong.
             average = base + delta  # of the workers' models; used only for scoring
             base = model
             model = model + np.float32(self.hyper.server_lr) * delta  # W_{r+1}

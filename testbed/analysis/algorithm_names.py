@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from testbed.node.algorithm_loader import find_algorithm, make_algorithm
@@ -71,6 +72,17 @@ def describe_builtin(config: AlgorithmConfig) -> AlgorithmDescription | None:
     if config.file or config.programs or config.name not in PUBLISHED_NAMES:
         return None
     return AlgorithmDescription.of(find_algorithm(config))
+
+
+def mark_derived(description: AlgorithmDescription, original: str) -> AlgorithmDescription:
+    """Replace a reference that a variant has kept from a built-in algorithm, whose authors did not write it."""
+    inherited = describe_builtin(AlgorithmConfig(original, original))
+    if inherited is None or description.reference != inherited.reference:
+        return description
+    name = PUBLISHED_NAMES[original]
+    if inherited.is_reconstructed:
+        name = f"a reconstruction of {name}"
+    return replace(description, reference=f"Derived from {name}", is_reconstructed=False)
 
 
 def _list_extensions(config: AlgorithmConfig) -> list[str]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.analysis.algorithm_names import describe_builtin, get_display_names
+from testbed.analysis.algorithm_names import describe_builtin, get_display_names, mark_derived
 from testbed.analysis.text.tuning import format_choices, read_searched_values
 from testbed.record.annotations.descriptions import AlgorithmDescription, read_descriptions
 from testbed.record.results import Results
@@ -38,6 +38,8 @@ def find_descriptions(results: Results) -> dict[str, AlgorithmDescription]:
         description = describe_builtin(run.algorithm)
         if description is None and label in paths:
             description = read_descriptions(Path(paths[label]).parent.parent).get(label)
+        if description and run.algorithm.copied_from:  # earlier versions stored the original's reference
+            description = mark_derived(description, run.algorithm.copied_from)
         descriptions[label] = description or AlgorithmDescription()
     return descriptions
 

@@ -85,7 +85,7 @@ def test_report_with_100_configurations(tmp_path: Path) -> None:
         run_dir.finish()
     result = run_with_limits(tmp_path, "report", "x.yaml", seconds=150, memory=2 * GB)
     assert (result.code, result.output.count(" 80 s")) == (0, 100), result.output[-2000:]
-    assert "FedAvg reaches 80% first in 100 of 100 configurations." in result.output
+    assert "FedAvg reaches 80% in 100 of 100 configurations." in result.output
 
 
 DATA_LOADER = """

@@ -18,12 +18,12 @@ from testbed.record.json_file import read_json
 from testbed.record.provenance.collect import Provenance, hash_user_files
 from testbed.record.provenance.pooling import diff_shared_code
 from testbed.record.run_dir import RunDir
+from testbed.spec.run import AlgorithmConfig, RunSpec
 
 if TYPE_CHECKING:
     from testbed.record.results import Results
     from testbed.spec.loader.experiment import Experiment
     from testbed.spec.loader.sweep import Sweep
-    from testbed.spec.run import RunSpec
 
 
 def list_expected_runs(experiment: Experiment) -> list[tuple[str, int]]:
@@ -69,7 +69,8 @@ def update_annotations(sweep: Sweep, results: Path) -> None:
 
 def update_descriptions(sweep: Sweep, results: Path) -> None:
     """Store the references and default settings of the custom algorithms."""
-    runs = {(run.experiment, run.algorithm.label): run for run in sweep.runs if run.algorithm.file}
+    custom = [run for run in sweep.runs if run.algorithm.is_custom and not run.algorithm.programs]
+    runs = {(run.experiment, run.algorithm.label): run for run in custom}
     if not runs:
         return
     for (name, label), description in zip(runs, _describe_classes(list(runs.values())), strict=True):
@@ -79,10 +80,20 @@ def update_descriptions(sweep: Sweep, results: Path) -> None:
 
 @confine_user_code
 def _describe_classes(runs: Sequence[RunSpec]) -> list[AlgorithmDescription]:
-    from testbed.node.algorithm_loader import find_algorithm
+    return [_describe_class(run.algorithm) for run in runs]
 
-    # A default string could be a credential from the environment.
-    return [AlgorithmDescription.of(find_algorithm(run.algorithm), kinds=(int, float)) for run in runs]
+
+def _describe_class(config: AlgorithmConfig) -> AlgorithmDescription:
+    from testbed.analysis.algorithm_names import mark_derived
+    from testbed.node.algorithm_loader import find_algorithm, find_original
+
+    cls = find_algorithm(config)
+    kinds = (int, float)  # a default string could be a credential from the environment
+    name = find_original(cls)
+    if name is None:
+        return AlgorithmDescription.of(cls, kinds)
+    original = find_algorithm(AlgorithmConfig(name, name))
+    return mark_derived(AlgorithmDescription.of(cls, kinds, original), name)
 
 
 def update_source(sweep: Sweep, results: Path) -> None:

@@ -82,3 +82,8 @@ def test_large_sweep_summary_lists_frequent_leaders() -> None:
         format_sweep_headline(sweep)
         == "b reaches 80% first or among the first in 3 of 3 configurations, a in 1. 2 have a clear winner."
     )
+
+
+def test_algorithm_without_a_rival_is_not_first() -> None:
+    sweep = SweepSummary("x", (({"sites": "1"}, make_summary(a=10)), ({"sites": "2"}, make_summary(a=20))))
+    assert format_sweep_headline(sweep) == "a reaches 80% in 2 of 2 configurations."
