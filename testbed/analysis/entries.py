@@ -69,6 +69,8 @@ def _get_settings(run: RunSpec, description: AlgorithmDescription) -> dict[str, 
         settings[LR] = lr
     if run.workload.momentum:
         settings[MOMENTUM] = run.workload.momentum
+    if run.workload.lr_cosine:
+        settings["lr_cosine"] = f"{run.workload.lr_cosine:,} samples"
     settings |= description.defaults
     if run.algorithm.hyper.get("local_epochs"):  # the same quantity in another unit
         settings.pop("local_steps", None)
