@@ -55,6 +55,18 @@ class ImportCaveat:
 
 
 @dataclass(frozen=True)
+class ScriptFindings:
+    """What the checks of an experiment need to know about a script. Runs do not store it."""
+
+    worker_order: tuple[str, ...] = ()
+    """The workers in the order in which the script adds them; empty if `workers` lists them."""
+    spared_links: frozenset[tuple[str, str]] = frozenset()
+    """Ends of the links of hosts to which the network's `bandwidth` does not apply."""
+    loop_links: frozenset[tuple[str, str]] = frozenset()
+    """Ends of the links that are in a loop, or between loops."""
+
+
+@dataclass(frozen=True)
 class Script:
     """What a network retains of the script from which it was imported."""
 

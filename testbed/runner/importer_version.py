@@ -30,8 +30,8 @@ def parse_as_stored(parse: Callable[[], Sweep], results: Path | None) -> Sweep:
         except SpecError as error:  # for example, a worker that the file names is now the server
             if results and default.is_used and (earlier := _parse_with_earlier_version(parse, results, None)):
                 return earlier
-            if default.change and _is_valid_with_previous_version(parse):
-                explanation = replace(error.diagnostics[-1], message=default.change)
+            if change := _find_breaking_change(parse, default.change):
+                explanation = replace(error.diagnostics[-1], message=change)
                 raise SpecError([*error.diagnostics, explanation]) from None
             raise
     if results and default.is_used and _list_stored_networks(sweep, results).keys() - {LATEST_VERSION}:
@@ -39,11 +39,16 @@ def parse_as_stored(parse: Callable[[], Sweep], results: Path | None) -> Sweep:
     return sweep
 
 
-def _is_valid_with_previous_version(parse: Callable[[], Sweep]) -> bool:
-    with use_default_version(LATEST_VERSION - 1), suppress(SpecError):
-        parse()
-        return True
-    return False
+def _find_breaking_change(parse: Callable[[], Sweep], change: str) -> str:
+    """Return the change of the importer that made an experiment invalid, if any. `change` is the newest candidate."""
+    for version in range(LATEST_VERSION - 1, 0, -1):
+        if not change:
+            break
+        with use_default_version(version) as default, suppress(SpecError):
+            parse()
+            return change
+        change = default.change
+    return ""
 
 
 def _parse_with_earlier_version(parse: Callable[[], Sweep], results: Path, latest: Sweep | None) -> Sweep | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from testbed.api.datatypes import Severity
 from testbed.listing import list_names
@@ -34,12 +35,25 @@ def _name_channels(network: Network) -> dict[str, Channel]:
     return channels
 
 
+def _remove_spared(original: Network, topology: Topology) -> Network:
+    """Return a network without the links, and the hosts on LANs, that `bandwidth` spares."""
+    spared = topology.script_findings.spared_links
+    if not spared:
+        return original
+    ends = {end for link in spared for end in link}
+    sites = tuple(
+        replace(site, hosts=tuple(host for host in site.hosts if host not in ends)) for site in original.sites
+    )
+    links = tuple(link for link in original.links if (link.a, link.b) not in spared)
+    return replace(original, sites=sites, links=links)
+
+
 def _check_bandwidths(topologies: Sequence[Topology]) -> Iterator[Caveat]:
     """Find links with unequal bandwidths that the network's `bandwidth` makes equal."""
     replacements: dict[Network, set[float]] = defaultdict(set)
     for topology in topologies:
         if topology.original and topology.bandwidth:
-            replacements[topology.original].add(topology.bandwidth)
+            replacements[_remove_spared(topology.original, topology)].add(topology.bandwidth)
     for original, values in replacements.items():
         channels = _name_channels(original)
         if original.script:  # the key also applies to the links of a script's hosts

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import Field, ValidationError, ValidationInfo, field_validator, model_validator
 
 from testbed.network.model import Network
+from testbed.network.script import ScriptFindings
 from testbed.network.traffic import Traffic
 from testbed.spec.network.ecmp import with_ecmp
 from testbed.spec.network.ecn import with_ecn
@@ -86,6 +87,10 @@ class NetworkSection(NetworkLimits):
     def find_former_server(self, network: Network) -> str | None:
         """Return a worker that was probably the server until `server` named another site."""
         return None
+
+    def get_script_findings(self) -> ScriptFindings:
+        """Return the findings about a Mininet script, which are empty for other networks."""
+        return ScriptFindings()
 
     def apply_routes(self, network: Network) -> Network:
         """Return the network with the section's `routes`, if it has any. Each kind of network has its own default."""

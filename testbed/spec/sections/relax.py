@@ -158,7 +158,9 @@ class Relaxation(Section):
             slowdowns = dict(zip(network.workers, resolved.slowdown, strict=True))
             for worker in set(map(network.resolve_name, self.workers or ())) or network.workers:
                 slowdowns[worker] /= self.compute
-            update["slowdown"] = tuple(slowdowns.values())
+            update["slowdown"] = slowdowns
+            if isinstance(section.slowdown, tuple) and len(set(section.slowdown)) > 1:  # it still depends on the ranks
+                update["slowdown"] = tuple(slowdowns.values())
         if self.aggregation:
             if resolved.aggregation:
                 update["aggregation"] = resolved.aggregation * self.aggregation

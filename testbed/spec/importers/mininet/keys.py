@@ -87,7 +87,7 @@ class MininetKeys(Preset, MissingValues):
         default_factory=dict
     )
     """Arguments of the topology's constructor, or the script's command line."""
-    importer: Annotated[int, Field(ge=1, le=LATEST_VERSION, examples=["3"])] = Field(
+    importer: Annotated[int, Field(ge=1, le=LATEST_VERSION, examples=["4"])] = Field(
         default_factory=get_default_version
     )
     """Version of the rules by which the script is read."""

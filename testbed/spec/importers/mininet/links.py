@@ -64,7 +64,8 @@ def read_egress(interface: Mapping[str, Any], notes: Notes, link: str, version: 
             continue
         replaces_qdisc = _replaces_qdisc(step, tree, egress, version)
         if egress != Egress() and _is_later_change(step, previous, replaces_qdisc):
-            notes.add(f"kept the initial state of links that change later ({line})", link, _USE_EVENTS)
+            action = _advise_on_change(step, previous)
+            notes.add(f"kept the initial state of links that change later ({line})", link, action)
             break
         if index and (step["num_workloads"] or step["time"] >= SETUP_TIME):
             text = "applied from the start the shaping that follows a wait or a program"
@@ -123,6 +124,14 @@ def _is_later_change(step: Mapping[str, Any], previous: Mapping[str, Any], repla
         return True
     pause = float(step["time"] - previous["time"])
     return pause >= SETUP_TIME if previous["is_creation"] else pause > 0
+
+
+def _advise_on_change(step: Mapping[str, Any], previous: Mapping[str, Any]) -> str:
+    """Return the action for a step that `_is_later_change`. After only a wait, it may be meant as part of the setup."""
+    if step["num_workloads"] > previous["num_workloads"]:
+        return _USE_EVENTS
+    remedy = f"shorten the wait to under {SETUP_TIME} s" if previous["is_creation"] else "remove the wait before it"
+    return f"to apply the change from the start, {remedy}, or else {_USE_EVENTS}"
 
 
 def _read_interface(interface: Mapping[str, Any], notes: Notes, link: str, version: int) -> Egress:

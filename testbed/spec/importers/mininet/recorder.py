@@ -119,6 +119,8 @@ class Recorder:
         self.finish = finish
         self.count_host = count_host
         self.nodes: dict[str, Any] = {}
+        self.added: list[str] = []
+        """Names of the nodes up to the last `Topo`, as the script adds them. Mininet sorts those of a `Topo`."""
         self.links: dict[Any, tuple[str, int | None]] = {}
         """Where each link was created."""
         self.steps: dict[Any, list[dict[str, Any]]] = defaultdict(list)
@@ -219,6 +221,7 @@ class Recorder:
 
     def _patch_network(self) -> None:
         create = Mininet.__init__
+        build = Mininet.buildFromTopo
         start = Mininet.start
         draw_mac = Mininet.randMac
 
@@ -226,6 +229,10 @@ class Recorder:
             if self.links:
                 self.finish("it creates a second network")
             create(net, *args, **options)
+
+        def build_from_topo(net: Any, topo: Any = None) -> None:
+            self.added += [*self.nodes, *map(str, topo.g.nodes())]
+            build(net, topo)
 
         def start_network(net: Any) -> None:
             start(net)
@@ -272,6 +279,7 @@ class Recorder:
 
         Mininet.__init__ = create_network
         Mininet.staticArp = set_static_arp
+        Mininet.buildFromTopo = build_from_topo
         Mininet.start = start_network
         CLI.__init__ = open_cli
         Mininet.stop = vars(signal)["pause"] = stop
@@ -403,6 +411,7 @@ class Recorder:
             "links": links,
             "skipped": self.skipped,
             "order": list(self.nodes),
+            "added": list(dict.fromkeys([*self.added, *self.nodes])),
             "static_arp": self._describe_static_arp(nodes),
         }
 

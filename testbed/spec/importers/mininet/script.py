@@ -394,7 +394,10 @@ class _Reader:
         links = [self._describe_link(info, defaults, at[1:]) for at, info in sorted(infos, key=lambda item: item[0][0])]
         static_arp = "all" if sets_static_arp(tree) else ""
         order = list(map(str, hosts))
-        self.reply(name=name, nodes=nodes, links=links, notes=self.notes, order=order, static_arp=static_arp)
+        added = list(map(str, keys))
+        self.reply(
+            name=name, nodes=nodes, links=links, notes=self.notes, order=order, added=added, static_arp=static_arp
+        )
 
     def _select(self, name: str, tree: ast.Module) -> tuple[str, Any]:
         """Return the name and the constructor of the requested topology."""

@@ -15,6 +15,7 @@ from pydantic import model_validator
 
 from testbed.listing import format_count
 from testbed.network.model import Network
+from testbed.network.script import ScriptFindings
 from testbed.spec.importers.mininet.exports import pack_exports
 from testbed.spec.importers.mininet.keys import MininetKeys
 from testbed.spec.importers.mininet.layout import Layout, LayoutBuilder
@@ -23,7 +24,8 @@ from testbed.spec.importers.mininet.layout import Layout, LayoutBuilder
 class MininetSection(MininetKeys):
     """A Mininet topology. By default, the first host is the server and the others are workers.
 
-    `bandwidth`, `slowdown` and the defaults apply to all links of the topology, and `lan` to those of the hosts.
+    `slowdown` and the defaults apply to all links of the topology, and `lan` to those of the hosts. `bandwidth` applies
+    to all links too, but spares a host's link without a rate if a link between switches or routers has one.
     """
 
     @model_validator(mode="after")
@@ -43,6 +45,9 @@ class MininetSection(MininetKeys):
 
     def build(self) -> Network:
         return self._layout.network
+
+    def get_script_findings(self) -> ScriptFindings:
+        return self._layout.findings
 
     def to_network(self) -> Network:
         """Build the network, and give its controller what the script has prepared."""

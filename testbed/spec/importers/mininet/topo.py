@@ -131,6 +131,8 @@ class Topo:
     """Paths of the other files that it opened, including its source."""
     arguments: str = ""
     """The arguments that it was given, as text."""
+    added: tuple[str, ...] = ()
+    """Names of the nodes, in the order in which the script adds them. For a `Topo` class, `order` is sorted instead."""
 
 
 def split_reference(reference: str) -> tuple[str, str, list[Any], dict[str, Any]]:
@@ -212,6 +214,7 @@ def load_topo(
         controllers,
         name == "__main__",
         order=tuple(reply["order"]),
+        added=tuple(reply["added"]),
         static_arp=reply["static_arp"],
         written=written,
         arguments=repr((name, args, kwargs)),

@@ -302,7 +302,7 @@ def test_queue_that_packets_in_flight_fill_has_one_warning() -> None:
     assert "higher than in Mininet" in warning and "h1 to s1" in warning
 
 
-@pytest.mark.parametrize(("names", "server", "version"), [("h1 c1 c2", "c1", 2), ("a1 c1 c2", "a1", 3)])
+@pytest.mark.parametrize(("names", "server", "version"), [("h1 c1 c2", "c1", 2), ("a1 c1 c2", "a1", 4)])
 def test_second_importer_stays_only_if_runs_need_it(tmp_path: Path, names: str, server: str, version: int) -> None:
     load(define_star("bw=100", names))
     text = EXPERIMENT.replace("./net.py", "'./net.py:__main__'").replace("lr:", "payload: 1 MB, scale: 0.1, lr:")
