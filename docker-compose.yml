@@ -3,6 +3,8 @@
 # docker compose up live          run an experiment in real time on the host kernel
 # docker compose up gpu           run an experiment that sets `torch: {device: cuda}` on the host's NVIDIA GPUs
 #
+# After updating the testbed, add --build to these commands. Otherwise, Compose reuses the old image.
+#
 # To remove all the containers:   docker compose --profile '*' down
 #
 # To run a different experiment:  EXPERIMENT=experiments/non-iid.yaml docker compose up

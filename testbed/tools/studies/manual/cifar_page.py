@@ -51,6 +51,8 @@ def format_cifar_headline(study: CifarStudy) -> str:
     text = (
         f"**On CIFAR-10, AD-PSGD and NetMax train ResNet-8 to {lower:.0%} accuracy {speedups} times as "
         f"fast as SSGD** in [our emulated study](docs/transfer.md), with {seeds}. "
+        "Messages are enlarged to 45 MB, and SSGD sends them through one parameter server. "
+        "We estimate that all-reduce would halve that lead. "
     )
     reached = [label for label in RIVALS if math.isfinite(median(study.get_times(label, target)))]
     if reached == ["ssgd"]:

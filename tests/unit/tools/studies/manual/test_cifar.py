@@ -37,6 +37,7 @@ def test_headline_follows_the_times(fedavg):
     text = format_cifar_headline(replace(STUDY, runs=runs))
     assert "65% accuracy 2.5 to 4.0 times as fast" in text
     assert "one seed" in text
+    assert "45 MB" in text and "all-reduce" in text
     assert ("Only SSGD reaches 75% in 2 epochs" in text) == math.isinf(fedavg)
 
 
