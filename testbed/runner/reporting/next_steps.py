@@ -22,7 +22,10 @@ from testbed.spec.metric import PERSONAL
 
 if TYPE_CHECKING:
     from testbed.analysis.comparison import Comparison
+    from testbed.analysis.measures.validity.held_target import UnheldTarget
     from testbed.analysis.sweep import SweepSummary
+
+SUSTAIN = "horizon.sustain"
 
 
 @dataclass(frozen=True)
@@ -40,6 +43,8 @@ class NextStep:
     """Further lines."""
     caveats: tuple[Caveat, ...] = ()
     """The caveats that the step replaces in a brief answer."""
+    needs_name: bool = False
+    """Whether the step repeats the runs under another name, so that both results can be compared."""
 
 
 def list_next_steps(
@@ -61,7 +66,7 @@ def list_next_steps(
         if easing:
             tuning = [replace(step, goal="Or tune the algorithms.") for step in tuning]
         return (*easing, *tuning)
-    edits = [*tuning, *list_settling_steps(sweep)]
+    edits = [*_hold_target(sweep, comparisons), *tuning, *list_settling_steps(sweep)]
     if edits and has_own_target:  # they would otherwise apply to the file's target
         edits = [*_keep_target(sweep, comparisons), *edits]
     return (*edits, *_emulate(comparisons))
@@ -110,6 +115,48 @@ def _keep_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iter
     if run.workload.records_personal and summary.score == WORKERS and summary.metric != PERSONAL:
         # The file may have this score only through its personal target.
         yield NextStep("Keep this score.", "horizon.score", WORKERS, needs_replace=True)
+
+
+def _hold_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
+    """Raise `sustain` if a winner falls back from the target. This precedes tuning, whose trials use it too."""
+    from testbed.analysis.measures.validity.held_target import count_evaluations, find_unheld_target
+    from testbed.analysis.text.tuning import list_searched
+
+    if any(axis.endswith("sustain") for axis in sweep.axes):  # the sweep already shows its effect
+        return
+    findings = []
+    for item in comparisons:
+        if item.summary.winners and (found := find_unheld_target(item.results, item.steps, item.summary)):
+            findings.append((found, item))
+    if not findings:
+        return
+    unheld, comparison = min(findings, key=lambda finding: finding[0].poor_final is None)
+    remark = _describe_unheld(unheld, comparison)
+    if len(comparisons) > 1:
+        remark += f"\nThat is in {comparison.results.experiment}."
+    if len(findings) > 1:
+        remark += f" In all, {len(findings)} configurations have a winner that falls back."
+
+    goal = "Make the target hold."
+    sustain = max(found.sustain for found, _ in findings)
+    configs = [item.results for item in comparisons if item.results.specs]
+    is_swept = "horizon" in sweep.axes or len({results.horizon.sustain for results in configs}) > 1
+    if is_swept or sustain > min(map(count_evaluations, configs)):
+        instruction = f"Set in the matrix, for that configuration's horizon:  sustain: {unheld.sustain}"
+        yield NextStep(goal, instruction=instruction, remark=remark)
+        return
+    # Tuning trials always stop at the target.
+    repeats_runs = any(results.horizon.until_target or list_searched(results) for results in configs)
+    yield NextStep(goal, SUSTAIN, str(sustain), needs_replace=repeats_runs, remark=remark, needs_name=repeats_runs)
+
+
+def _describe_unheld(unheld: UnheldTarget, comparison: Comparison) -> str:
+    summary = comparison.summary
+    side = "below" if summary.metric.higher_is_better else "above"
+    event = f"is {side} the target again in a later evaluation"
+    if unheld.poor_final is not None:
+        event = f"ends at {summary.format_score(unheld.poor_final)}, well {side} the target"
+    return f"{summary.get_name(unheld.label)} {event}, so the winner could change."
 
 
 def _tune(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iterator[NextStep]:
@@ -179,7 +226,8 @@ def format_next_steps(steps: Sequence[NextStep], sweep: SweepSummary, command: R
     if not steps:
         return ""
     settings = [step for step in steps if step.key]
-    edits_file = _can_edit(command, settings)
+    needs_name = bool(command.arguments) and any(step.needs_name for step in settings)
+    edits_file = _can_edit(command, settings) and not needs_name
     rows = []
     for number, step in enumerate(steps, 1):
         if not step.key:
@@ -220,7 +268,9 @@ def _describe_edit(step: NextStep, command: RunCommand) -> str:
 
 def _apply_setting(step: NextStep, command: RunCommand) -> RunCommand:
     command = command.with_setting(step.key, step.value)
-    if step.key == "seeds":
+    if step.needs_name:
+        return command.with_new_name()
+    if step.key in ("seeds", SUSTAIN):  # the finished runs remain valid
         return command
     if "--replace" in command.arguments:
         return command
