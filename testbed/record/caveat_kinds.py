@@ -84,6 +84,7 @@ KINDS = {
     # Fairness
     "fair": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
     "limit": CaveatKind(Consequence.VERDICT, Merge.BY_ACTION),
+    "cosine": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT, affects_training=True),
     "optimiser": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "weighting": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "score": CaveatKind(Consequence.VERDICT),

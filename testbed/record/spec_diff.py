@@ -176,7 +176,9 @@ def _normalise(run: RunSpec) -> RunSpec:
     return replace(
         run,
         experiment="",
-        algorithm=replace(run.algorithm, lr=None, sgd_momentum=None, copied_from="", stored_traits=None),
+        algorithm=replace(
+            run.algorithm, lr=None, sgd_momentum=None, lr_cosine=None, copied_from="", stored_traits=None
+        ),
         network=replace(run.network, name="", script=script, controller=controller),
         compute=replace(run.compute, profile=""),
         horizon=replace(horizon, sampled_for="", epochs=None),

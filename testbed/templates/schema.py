@@ -50,6 +50,7 @@ _ENTRY_KEYS: Schema = {
         "exclusiveMaximum": 1,
         "description": "Overrides workload.momentum.",
     },
+    "lr_cosine": {"type": ["integer", "string"], "minimum": 1, "description": "Overrides workload.lr_cosine."},
     "max_seeds": {"type": "integer", "minimum": 1, "description": "Uses only this many of the experiment's seeds."},
     "tuned": {"type": "boolean", "description": "States that this entry's settings were tuned for this experiment."},
 }

@@ -65,7 +65,7 @@ def check_schedules(comparison: Checked) -> Iterator[Caveat]:
         is_timed_out = all(end >= results.horizon.time for key, end in results.ends.items() if key[0] == label)
         if is_timed_out or samples > (results.horizon.samples or math.inf):  # another limit comes first
             continue
-        if unfinished := runs[label].workload.find_unfinished_schedule(samples):
+        if unfinished := runs[label].workload.find_unfinished_schedule(samples, runs[label].algorithm.cosine_key):
             key, length, action = unfinished
             text = f"horizon.rounds ends {name_algorithms(comparison, label)} after {samples / length:.0%} of {key}"
             if max(counts.values()) > MAX_ROUND_RATIO * min(counts.values()):

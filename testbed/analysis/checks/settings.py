@@ -18,12 +18,13 @@ MIN_WARM_UP_STEPS = 5
 
 
 def check_settings(comparison: Checked) -> Iterator[Caveat]:
-    """Report the settings that limit what the results mean. All runs of an experiment share them."""
+    """Report the settings that limit what the results mean. All runs share them, except for `lr_cosine`."""
     if (run := next(iter(comparison.results.specs.values()), None)) is None:
         return
     for problem, action in iter_unused_features(run.network, run.tcp):
         yield Caveat("unused", "warning", problem, action=action)
-    yield from _check_schedule(run)
+    entries = comparison.results.specs_by_label.values()
+    yield from dict.fromkeys(caveat for entry in entries for caveat in _check_schedule(entry))
     if text := describe_payload(run.workload):
         yield Caveat("stand-in", "note", text)
     if run.compute.measured:
@@ -41,14 +42,14 @@ def _check_schedule(run: RunSpec) -> Iterator[Caveat]:
     samples_per_step = workload.batch_size * len(run.network.workers)
     first_drop = min((samples for samples, _ in workload.lr_drops), default=0)
     milestones = (
-        ("lr_drops lowers the rate", first_drop, MIN_SCHEDULE_STEPS),
-        ("lr_cosine ends", workload.lr_cosine, MIN_SCHEDULE_STEPS),
-        ("lr_warm_up ends", workload.lr_warm_up, MIN_WARM_UP_STEPS),
+        ("workload.lr_drops lowers the rate", first_drop, MIN_SCHEDULE_STEPS),
+        (f"{run.algorithm.cosine_key} ends", workload.lr_cosine, MIN_SCHEDULE_STEPS),
+        ("workload.lr_warm_up ends", workload.lr_warm_up, MIN_WARM_UP_STEPS),
     )
     for event, samples, min_steps in milestones:
         if samples and samples < min_steps * samples_per_step:
             steps = format_count(math.ceil(samples / samples_per_step), "step")
-            text = f"workload.{event} within {steps}, after {samples:,} samples of all workers"
+            text = f"{event} within {steps}, after {samples:,} samples of all workers"
             action = f'a plain number counts samples, so use e.g. "{samples} epochs" or "{samples} steps"'
             yield Caveat("schedule", "warning", text, action=action)
 

@@ -36,7 +36,7 @@ from testbed.spec.shown_settings import get_shown_lr
 
 
 def list_settings(comparison: Comparison) -> dict[str, list[str]]:
-    """Return the lines of each row of the Setup table. All runs of an experiment share the network and workload."""
+    """Return the lines of each row of the Setup table. All runs of an experiment share the network and the task."""
     results, names = comparison.results, comparison.display_names
     if not results.specs:
         return {}
@@ -76,12 +76,13 @@ def describe_run(
     trained = {name: spec for name, spec in (specs or {"": run}).items() if not spec.algorithm.programs}
     network = scale_network(run.network, 1 / run.workload.scale)
     rates = {name: spec.workload.lr for name, spec in trained.items()}
+    cosines = {name: spec.workload.lr_cosine for name, spec in trained.items()}
     workload = run.workload if len(trained) == 1 else replace(run.workload, momentum=0.0)
     prefixes = {name: f"{name}: " if len(trained) > 1 else "" for name in trained}
     return {
         "Network": [describe_network(network, ignored), *state_events(run, ignored)],
         "TCP": [join_names(list_tcp_phrases(run, ignored))],
-        "Workload": [describe_training(workload, rates)] if trained else [],  # unknown for programs
+        "Workload": [describe_training(workload, rates, cosines=cosines)] if trained else [],  # unknown for programs
         "Hyperparameters": [prefixes[name] + _format_hyperparameters(spec) for name, spec in trained.items()],
         "Compute": [join_names(list_compute_phrases(run.compute))],
         "Evaluation": list(_describe_horizon(run)),

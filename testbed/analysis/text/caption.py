@@ -114,7 +114,7 @@ def _name_task(run: RunSpec, by_size: bool) -> str:
 
 
 def get_first_run(results: Results) -> RunSpec:
-    """Return the first run, whose network, workload and engine all runs share."""
+    """Return the first run, whose network, task and engine all runs share."""
     return next(iter(results.specs.values()))
 
 
@@ -153,9 +153,12 @@ def _list_training_phrases(results: Results, rates: dict[str, float]) -> list[st
     has_split = bool(workload.validation) and any(
         read_json(Path(path) / "env.json").get("validation_data") for path in results.done["path"]
     )
+    names = get_display_names(results)
+    runs = {names[label]: run for label, run in results.specs_by_label.items() if not run.algorithm.programs}
+    cosines = {name: run.workload.lr_cosine for name, run in runs.items()}
     if len(momenta) == 1:
-        return list_optimiser_phrases(workload, rates, has_split)
-    phrases = list_optimiser_phrases(replace(workload, momentum=0.0), rates, has_split)
+        return list_optimiser_phrases(workload, rates, has_split, cosines)
+    phrases = list_optimiser_phrases(replace(workload, momentum=0.0), rates, has_split, cosines)
     return [*phrases, "a momentum that depends on the algorithm"]
 
 

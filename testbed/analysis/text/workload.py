@@ -78,21 +78,29 @@ def describe_task(workload: Workload) -> str:
 
 
 def describe_training(
-    workload: Workload, rates: Mapping[str, float] = MappingProxyType({}), loader_split: bool = False
+    workload: Workload,
+    rates: Mapping[str, float] = MappingProxyType({}),
+    loader_split: bool = False,
+    cosines: Mapping[str, int | None] = MappingProxyType({}),
 ) -> str:
     """Describe the task and optimiser settings.
 
     `rates` holds the learning rate of each algorithm, and `loader_split` whether a trial was evaluated on the loader's
-    validation split.
+    validation split. `cosines` holds the `lr_cosine` of each algorithm.
     """
     if workload.parameters:
         return describe_model_size(workload)
-    phrases = list_optimiser_phrases(workload, rates, loader_split)
+    phrases = list_optimiser_phrases(workload, rates, loader_split, cosines)
     files = [strip_directory(name) for name in (workload.loss, workload.checkpoint) if name]  # a paper omits these
     return add_remarks(f"{describe_task(workload)}, with {join_names(phrases)}", files)
 
 
-def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float], loader_split: bool = False) -> list[str]:
+def list_optimiser_phrases(
+    workload: Workload,
+    rates: Mapping[str, float],
+    loader_split: bool = False,
+    cosines: Mapping[str, int | None] = MappingProxyType({}),
+) -> list[str]:
     """Return a noun phrase for the batch size, for each setting of the optimiser, and for any validation data."""
     phrases = [
         f"a batch size of {workload.batch}",
@@ -100,8 +108,8 @@ def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float], loade
     ]
     if workload.lr_warm_up:
         phrases.append(f"a warm-up over {workload.lr_warm_up:,} samples")
-    if workload.lr_cosine:
-        phrases.append(f"a cosine decay over {workload.lr_cosine:,} samples")
+    if lengths := _list_cosine_lengths(cosines or {"": workload.lr_cosine}):
+        phrases.append(f"a cosine decay over {' or '.join(lengths)}")
     for samples, factor in workload.lr_drops:
         phrases.append(f"a factor of {factor:g} on the learning rate after {samples:,} samples")
     if workload.optimiser != "sgd":
@@ -121,6 +129,16 @@ def list_optimiser_phrases(workload: Workload, rates: Mapping[str, float], loade
     if workload.validation:
         phrases.append(f"evaluation on {name_validation_data(workload, loader_split)}")
     return phrases
+
+
+def _list_cosine_lengths(cosines: Mapping[str, int | None]) -> list[str]:
+    """Format each length of a cosine decay, with its algorithms unless all share it."""
+    by_length: dict[int | None, list[str]] = {}
+    for name, length in cosines.items():
+        by_length.setdefault(length, []).append(name)
+    if len(by_length) == 1:
+        return [f"{length:,} samples" for length in by_length if length]
+    return [f"{length:,} samples ({', '.join(names)})" for length, names in by_length.items() if length]
 
 
 def name_validation_data(workload: Workload, loader_split: bool) -> str:

@@ -26,7 +26,7 @@ from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.network_checks import check_networks
 from testbed.spec.loader.sweep import Sweep, SweepConfig
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.algorithm_options import find_option_caveats
+from testbed.spec.sections.algorithm_options import check_over_selection, find_option_caveats
 from testbed.workload.backends.base import resolve_torch
 from testbed.workload.checks import find_workload_caveats
 
@@ -57,17 +57,16 @@ def check_network_source(sweep: Sweep) -> Iterator[Caveat]:
 
 
 def check_lr_override(sweep: Sweep) -> Iterator[Caveat]:
-    """Find algorithms to which `--set workload.lr` does not apply."""
-    settings = [value for option, value in pairwise(sweep.arguments) if option == "--set"]
-    if not any(setting.partition("=")[0].strip() == "workload.lr" for setting in settings):
-        return
+    """Find algorithms to which `--set workload.lr` or `--set workload.lr_cosine` does not apply."""
+    paths = [value.partition("=")[0].strip() for option, value in pairwise(sweep.arguments) if option == "--set"]
     experiment = sweep.first
-    labels = tuple(entry.label for entry in experiment.algorithms if entry.lr is not None)
-    if labels:
-        text = f"--set workload.lr does not affect algorithms with their own lr ({', '.join(labels)})"
-        action = f"use e.g. --set algorithms.{labels[0]}.lr={experiment.workload.lr:g}"
-        yield Caveat("overridden", "warning", text, labels, action)
-    elif experiment.tune is not None and experiment.tune.trials is None:
+    for key, value in (("lr", f"{experiment.workload.lr:g}"), ("lr_cosine", experiment.workload.lr_cosine)):
+        labels = tuple(entry.label for entry in experiment.algorithms if getattr(entry, key) is not None)
+        if value and labels and f"workload.{key}" in paths:
+            text = f"--set workload.{key} does not affect algorithms with their own {key} ({', '.join(labels)})"
+            action = f"use e.g. --set algorithms.{labels[0]}.{key}={value}"
+            yield Caveat("overridden", "warning", text, labels, action)
+    if "workload.lr" in paths and experiment.tune is not None and experiment.tune.trials is None:
         text = "--set workload.lr has no effect, because tune.lr chooses the rates"
         yield Caveat("overridden", "warning", text, action="add --set tune=null")
 
@@ -118,7 +117,11 @@ def check_training(sweep: Sweep) -> Iterator[Caveat]:
     first_runs = {run.experiment: run for run in reversed(sweep.runs) if not run.algorithm.programs}
     for run in first_runs.values():
         yield from find_workload_caveats(run)
-    yield from find_option_caveats(sweep.runs, build_catalogue())
+    catalogue = build_catalogue()
+    yield from find_option_caveats(sweep.runs, catalogue)
+    cosines = {config.experiment.name: config.experiment.workload.lr_cosine for config in sweep.configs}
+    for run in {run.title: run for run in sweep.runs}.values():
+        yield from check_over_selection(run, catalogue, cosines[run.experiment])
 
 
 SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (

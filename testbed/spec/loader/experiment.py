@@ -68,7 +68,8 @@ def _parse_network(value: Any, info: ValidationInfo) -> Topology:
 
 def _parse_algorithms(value: Any, info: ValidationInfo) -> tuple[AlgorithmConfig, ...]:
     topology = info.data.get("network")
-    return parse_algorithms(value, Context.get(info), topology and topology.network)
+    workload = dict(info.data.get("workload", {}))
+    return parse_algorithms(value, Context.get(info), topology and topology.network, workload)
 
 
 @accepts(dict[str, FailureInput | list[FailureInput]])

@@ -166,15 +166,20 @@ def _check_late_schedules(runs: Sequence[RunSpec]) -> Iterator[Caveat]:
             text = f"compute.changes: a change at {start:g} s has no effect within horizon.time ({end:g} s)"
             yield _describe_unused(text, "make it earlier")
     max_samples = max(run.horizon.samples or math.inf for run in runs)
-    unfinished = [item for run in runs if (item := run.workload.find_unfinished_schedule(max_samples))]
-    if unfinished:
-        key, length, action = max(unfinished)
+    unfinished: dict[tuple[str, ...], list[tuple[str, int, str]]] = {}
+    for run in runs:
+        entry = run.algorithm
+        if item := run.workload.find_unfinished_schedule(max_samples, entry.cosine_key):
+            is_own = entry.lr_cosine is not None and item[0] == entry.cosine_key
+            unfinished.setdefault((entry.label,) if is_own else (), []).append(item)
+    for subject, items in unfinished.items():
+        key, length, action = max(items)
         limit = f"{runs[0].horizon.samples_key} ({max_samples:,} samples)"
         problem = f"its {length:,} samples exceed {limit}"
         if key == "workload.lr_drops":
             problem = f"the drop at {length:,} samples has no effect within {limit}"
             action = "make it earlier"
-        yield _describe_unused(f"{key}: {problem}", action)
+        yield Caveat("unused", "warning", f"{key}: {problem}", subject, action)
 
 
 def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
@@ -237,7 +242,7 @@ def _check_overrides(sweep: Sweep) -> Iterator[Caveat]:
     """Find swept settings of the workload that an algorithm or the tuner replaces."""
     experiments = [config.experiment for config in sweep.configs]
     entries = [entry for experiment in experiments for entry in experiment.algorithms if not entry.programs]
-    for key, own_key in (("lr", "lr"), ("momentum", "sgd_momentum")):
+    for key, own_key in (("lr", "lr"), ("momentum", "sgd_momentum"), ("lr_cosine", "lr_cosine")):
         values = {getattr(experiment.workload, key) for experiment in experiments}
         owners = [entry.label for entry in entries if getattr(entry, own_key) is not None]
         labels = ", ".join(dict.fromkeys(owners))
@@ -245,8 +250,8 @@ def _check_overrides(sweep: Sweep) -> Iterator[Caveat]:
             problem = f"workload.{key} does not affect algorithms with their own {own_key} ({labels})"
             text = f"The matrix's {problem}"
             yield Caveat("overridden", "warning", text, action="remove theirs, or sweep it instead")
-        elif key == "momentum" and any(values) and owners and len(owners) == len(entries):
-            yield _describe_unused("workload.momentum has no effect, because every algorithm has its own sgd_momentum")
+        elif key != "lr" and any(values) and owners and len(owners) == len(entries):  # lr is a required key
+            yield _describe_unused(f"workload.{key} has no effect, because every algorithm has its own {own_key}")
     has_grid = all(experiment.tune is not None and experiment.tune.trials is None for experiment in experiments)
     if has_grid and len({experiment.workload.lr for experiment in experiments}) > 1:
         text = "The matrix's workload.lr has no effect, because tune.lr chooses the rates"

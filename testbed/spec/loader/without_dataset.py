@@ -87,6 +87,8 @@ def iter_algorithm_issues(entries: Sequence[AlgorithmConfig], content: dict[str,
             yield location, "local_epochs needs a dataset; use local_steps."
         elif entry.lr is not None or entry.sgd_momentum is not None:
             yield location, f"lr or sgd_momentum {_NOT_TRAINED}; remove it."
+        elif entry.lr_cosine is not None:
+            yield location, f"lr_cosine {_NOT_TRAINED}; remove it."
         elif warm_up:
             yield location, f"{warm_up} would be timed instead of the rounds that follow it; remove it."
         elif "activation_bytes" in entry.hyper and not has_batch_size(content):

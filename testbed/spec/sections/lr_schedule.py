@@ -7,6 +7,7 @@ into steps or rounds. A step is one mini-batch on every worker, and an epoch is 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Annotated, Any, TypeAlias
 
 from pydantic import BeforeValidator, Field, PlainValidator, ValidationInfo
@@ -24,7 +25,15 @@ _EXPECTED = 'a positive sample count, or a length such as "500 steps" or "30 epo
 
 
 def _count_samples(value: Any, info: ValidationInfo, minimum: int) -> int:
-    """Convert a length to samples."""
+    return convert_length(value, Context.get(info), info.data, minimum)
+
+
+def convert_length(value: Any, context: Context, workload: Mapping[str, Any], minimum: int = 1) -> int:
+    """Convert a length to samples, given the valid fields of the `workload` section.
+
+    Raises:
+        ValueError: If the value is not a length.
+    """
     match = _LENGTH.fullmatch(str(value).strip())
     if str(value).lower().endswith(("round", "rounds")):
         formula = "rounds x workers per round x local steps x batch size"
@@ -33,12 +42,11 @@ def _count_samples(value: Any, info: ValidationInfo, minimum: int) -> int:
         return parse_count(value, minimum, MAX_SAMPLES, _EXPECTED)
     number = match[1]
     unit = match[2].lower()
-    context = Context.get(info)
     size = 1  # also if the batch size or the dataset is invalid, which has its own error
     if unit == "step":
-        size = info.data.get("batch", 1) * context.num_workers
-    elif unit == "epoch" and "data" in info.data:
-        size = context.catalogue.count_samples(info.data["data"])
+        size = workload.get("batch", 1) * context.num_workers
+    elif unit == "epoch" and "data" in workload:
+        size = context.catalogue.count_samples(workload["data"])
         if not size:
             raise ValueError('the size of the dataset is unknown; use steps, such as "500 steps".')
     if unit == "epoch" and _FRACTION.fullmatch(number) and float(number):
@@ -51,6 +59,21 @@ def _parse_length(value: Any, info: ValidationInfo) -> Any:
     if isinstance(value, str):
         return _count_samples(value, info, minimum=0)
     return value
+
+
+def parse_own_cosine(value: Any, context: Context, workload: Mapping[str, Any]) -> int:
+    """Convert the `lr_cosine` of an algorithm's entry to samples.
+
+    Raises:
+        ValueError: If the value is not a length, or if it does not outlast the workload's warm-up.
+    """
+    samples = convert_length(value, context, workload)
+    if samples > MAX_SAMPLES:
+        raise value_error(f"at most {MAX_SAMPLES:,} samples", value)
+    warm_up = workload.get("lr_warm_up", 0)
+    if samples <= warm_up:
+        raise ValueError(f"must exceed workload.lr_warm_up ({warm_up:,} samples); lengthen it, or shorten the warm-up.")
+    return samples
 
 
 def _parse_lr_drops(value: Any, info: ValidationInfo) -> tuple[tuple[int, float], ...]:

@@ -1,0 +1,97 @@
+"""Check for a cosine decay whose length may have cost an algorithm the target."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from testbed.analysis.checks.checked import Checked
+from testbed.analysis.checks.evaluations import check_schedules
+from testbed.analysis.checks.settings import MIN_SCHEDULE_STEPS
+from testbed.analysis.entries import find_descriptions
+from testbed.analysis.measures.failures.resilience import Incidents
+from testbed.analysis.measures.validity.delivery import find_undelivered
+from testbed.listing import join_names
+from testbed.record.caveat import Caveat, select_caveats
+from testbed.record.results import Results
+
+MAX_RATIO = 2
+"""Factor by which the samples of a run may differ from the length of its cosine decay."""
+
+
+def check_cosines(comparison: Checked) -> Iterator[Caveat]:
+    """Find algorithms that missed the target with a cosine decay that is far shorter or longer than their runs."""
+    results = comparison.results
+    counts = {}
+    findings = []
+    for label, run in results.specs_by_label.items():
+        length = run.workload.lr_cosine
+        is_trial = bool(run.workload.validation)
+        if not length or is_trial or run.algorithm.programs:
+            continue
+        samples = _count_missed_samples(comparison, label)
+        is_suitable = length / MAX_RATIO <= samples <= length * MAX_RATIO
+        if not samples or is_suitable or _is_reported(comparison, label, length, samples):
+            continue
+        counts[label] = samples
+        findings.append(f"{comparison.display_names[label]} ran for {_format_ratio(samples / length)} its length")
+    if counts:
+        text = f"lr_cosine may be why the target was missed: {join_names(findings)}"
+        yield Caveat("cosine", "warning", text, tuple(counts), _advise_lengths(results, counts))
+
+
+def _count_missed_samples(comparison: Checked, label: str) -> int:
+    """Return the median samples of the healthy runs that missed the target; 0 if the median run reached it."""
+    row = comparison.ranking.get(label)
+    if row is None or not row.is_ranked or math.isfinite(row.time.value):
+        return 0
+    incidents = comparison.incidents.get(label, Incidents())
+    unhealthy = {*incidents.divergences, *incidents.stalls, *incidents.partial_stalls}
+    seeds = [seed for seed, time in row.times.items() if math.isinf(time) and seed not in unhealthy]
+    metrics = comparison.results.metrics
+    rows = metrics[(metrics["algorithm"] == label) & metrics["seed"].isin(seeds)]
+    if rows.empty:
+        return 0
+    return round(rows.groupby("seed")["samples"].max().median())
+
+
+def _is_reported(comparison: Checked, label: str, length: int, samples: int) -> bool:
+    """Return whether another caveat covers this schedule, or explains the miss."""
+    results = comparison.results
+    run = results.specs_by_label[label]
+    if length < MIN_SCHEDULE_STEPS * run.workload.batch_size * len(run.network.workers):
+        return True
+    if label in find_undelivered(results):
+        return True
+    if samples > length:  # the checks of the limits report only schedules that are too long
+        return False
+    if run.max_samples and run.workload.find_unfinished_schedule(run.max_samples):
+        stored = select_caveats(results.settings_caveats, label=label)
+        if any(caveat.kind == "unused" for caveat in stored):  # a sweep's shorter runs have none
+            return True
+    return any(label in caveat.subject for caveat in check_schedules(comparison))
+
+
+def _format_ratio(ratio: float) -> str:
+    if ratio < 0.01:
+        return "under 1% of"
+    if ratio < 1:
+        return f"{ratio:.0%} of"
+    return f"{ratio:,.1f} times"
+
+
+def _advise_lengths(results: Results, counts: dict[str, int]) -> str:
+    """Say how to end each algorithm's decay with its run, given its samples by label."""
+    descriptions = find_descriptions(results)
+    lengths = {label: round(float(f"{samples:.3g}")) for label, samples in counts.items()}
+    edits = []
+    for label, length in lengths.items():
+        place = f"the entry of {label}"
+        hyperparameters = {*results.specs_by_label[label].algorithm.hyper, *descriptions[label].defaults}
+        if "lr_cosine" in hyperparameters:  # in this entry, the key has another meaning
+            place = f"workload (for {label})"
+        edits.append(f'"lr_cosine: {length}" in {place}')
+    shortest = min(lengths.values())
+    if any(run.workload.lr_warm_up >= shortest for run in results.specs_by_label.values()):
+        edits.append(f"workload.lr_warm_up to well below {shortest}")
+    return f"set {join_names(edits)}, and run with --replace"
