@@ -118,6 +118,9 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
         )
     for label, search in experiment.searches.items():
         space = "; ".join(f"{key} {format_values(values)}" for key, values in search.space.items())
+        if outside := search.find_outside_defaults():
+            defaults = ", ".join(f"{key} {format_values([value])}" for key, value in outside.items())
+            space += f". The first has the default {defaults}, outside these values"
         echo(f"{label}: {format_count(len(search.points), 'configuration')} of {space or 'fixed settings'}")
 
 

@@ -86,6 +86,27 @@ def read_searched_values(results: Results) -> dict[str, dict[str, str]]:
     return searched
 
 
+def list_rate_keys(results: Results) -> list[str]:
+    """Return the keys of the experiment file that set the learning rates of the runs."""
+    tune = _read_settings(results)
+    searched = list_searched(results)
+    selected = _get_selected(read_trials(results))
+    keys = []
+    for label, run in results.specs_by_label.items():
+        is_tuned = label in searched and (label not in selected or LR in selected[label])
+        if not is_tuned:
+            keys.append(f"algorithms.{label}.lr" if run.algorithm.lr else "workload.lr")
+        elif LR in tune.get("space", {}).get(label, {}):
+            keys.append(f"tune.space.{label}.lr")
+        elif tune.get(EFFECTIVE_LR):
+            keys.append("tune.effective_lr")
+        elif tune.get("trials") and not tune.get(LR):  # the default range follows the workload's rate
+            keys.append("workload.lr")
+        else:
+            keys.append("tune.lr")
+    return list(dict.fromkeys(keys))
+
+
 def _read_all_trials(results: Results) -> dict[str, list[Trial]]:
     if results.runs.empty or not results.specs:
         return {}

@@ -1,6 +1,6 @@
 """Selected values at the edge of a search, and the wider search that would show whether they are the best.
 
-A value is at the edge if it is the smallest or the largest of three or more numbers, or in the outer tenth of a range.
+A value is at the edge if it is the smallest or the largest of three or more numbers, or near an end of a range.
 A setting's own bound, such as momentum 0, is not an edge. Nor is the end of the default momenta, which are the
 customary values.
 """
@@ -53,8 +53,8 @@ def _find_own_edges(state: SearchState, label: str) -> Iterator[_Finding]:
     if search := state.searches.get(label):
         space = search.space
         extensions = search.extensions
-        near_bounds = dict(search.iter_near_bounds(point))
-        values = {**search.samples[search.points.index(dict(point))], **point}
+        near_bounds = dict(search.iter_edges(search.locate(point)))
+        values = {**search.locate(point), **point}
     else:
         space = {LR: state.tune.lr}
         extensions = {LR: extend_rates(state.tune.lr)}
@@ -111,4 +111,6 @@ def _format_wider(searched: Range | Sequence[Any], added: Sequence[float]) -> st
 
 
 def _format_value(value: Any) -> str:
+    if isinstance(value, float):
+        value = float(f"{value:.15g}")  # a computed bound, such as 0.003 / 10, has a rounding error
     return json.dumps(value).removesuffix(".0")

@@ -352,16 +352,26 @@ def _select_revision(state: SearchState) -> Mapping[str, Search]:
             for path in (state.results / name / config.label).glob("seed=*")
         )
 
-    current = state.experiment.searches
-    if state.rerun_stale or not (state.results / state.tuning_dir / TRIALS_DIR).is_dir():
+    def resume(label: str, search: Search) -> Search:
+        stored = next((item for item in _iter_fallbacks(search) if has_begun({label: item})), search)
+        if stored.points == search.points:
+            return stored
+        if state.rerun_stale:
+            return search
+        difference = "varied other hyperparameters"
+        if stored.space == search.space:
+            difference = "tried other values than for the algorithm that it derives from"
+        problem = f"keeping the search of {label} by an earlier version, which {difference}"
+        warn_once(f"{state.results / state.tuning_dir}: {problem}; use --rerun-stale to search again")
+        return stored
+
+    if not (state.results / state.tuning_dir / TRIALS_DIR).is_dir():
+        return state.experiment.searches
+    current = {label: resume(label, search) for label, search in state.experiment.searches.items()}
+    if state.rerun_stale:
         return current
-    for label, search in state.experiment.searches.items():
-        if search.plan_fallback and not has_begun({label: search}) and has_begun({label: search.plan_fallback()}):
-            problem = f"keeping the search of {label} by an earlier version, which varied other hyperparameters"
-            warn_once(f"{state.results / state.tuning_dir}: {problem}; use --rerun-stale to search again")
-            current = {**current, label: search.plan_fallback()}
     extended = {
-        label: search.plan_with_extensions()
+        label: resume(label, search.plan_with_extensions())
         for label, search in current.items()
         if search.plan_with_extensions and not has_begun({label: search})
     }
@@ -377,6 +387,13 @@ def _select_revision(state: SearchState) -> Mapping[str, Search]:
     problem = "keeping a search by an earlier version, which did not try each algorithm's default settings"
     warn_once(f"{state.results / state.tuning_dir}: {problem}; use --rerun-stale to search again")
     return earlier
+
+
+def _iter_fallbacks(search: Search) -> Iterator[Search]:
+    """Yield a search, and then those that it replaced."""
+    yield search
+    if search.plan_fallback:
+        yield from _iter_fallbacks(search.plan_fallback())
 
 
 def _find_time_limits(state: SearchState) -> dict[str, float]:
