@@ -146,7 +146,8 @@ def plot_time_to_accuracy(results: Results | Comparison, *, preview: bool = Fals
     )
     run = next(iter(results.specs.values()))
     network = run.network if run.workload.scale == 1 else scale_network(run.network, 1 / run.workload.scale)
-    unit = draw_network(network_axes, network, culprit, "links change over time" if run.events else "", run.compute)
+    changes = "links change over time" if run.events else ""
+    unit = draw_network(network_axes, network, culprit, changes, run.compute, comparison.ignored_settings)
     faint = [result.algorithm for result in summary.ranked[NUM_HIGHLIGHTED:-1]] if len(rows) > MAX_DETAILED else []
     _draw_time(curve_axes, comparison, styles, faint)
     _name_task(curve_axes, results)

@@ -82,7 +82,12 @@ class _Arrangement:
 
 
 def draw_network(
-    axes: Axes, network: Network, culprit: str = "", note: str = "", compute: Compute | None = None
+    axes: Axes,
+    network: Network,
+    culprit: str = "",
+    note: str = "",
+    compute: Compute | None = None,
+    ignored: Sequence[str] = (),
 ) -> str:
     """Draw a network on axes of a fixed size, and return what the links' labels show, such as "Mbit/s, RTT".
 
@@ -92,11 +97,14 @@ def draw_network(
         culprit: Port or host to mark in red, such as "east>west" or "w3".
         note: Line to add to the description below the map.
         compute: Compute model, whose step times are shown if they differ between workers.
+        ignored: Settings that were not simulated, and are omitted.
     """
-    ranges = format_link_ranges([network], ignored=())
+    ranges = format_link_ranges([network], ignored)
     lines = [", ".join(filter(None, [_count_nodes(network), ranges.bandwidth]))]
     if ranges.rtt:
         lines.append(f"RTT{ranges.destination} {ranges.rtt}")
+    if ranges.loss:
+        lines.append(f"packet loss {ranges.loss}")
     speeds = _Speeds.compare(network, compute)
     if speeds and not speeds.shows_times:
         lines.append(speeds.describe())

@@ -167,9 +167,11 @@ class DuplexLink(ChannelSection):
     def format_unknown_key(cls, key: str) -> str:
         """Return the error message for an unknown key, which may be another kind of link's name for a direction."""
         if key in ("up", "down"):
-            return 'only presets have "up" and "down"; use "forward" (from the first site in "between") or "backward".'
+            advice = 'use "forward" (from the first site in "between") or "backward"'
+            return f'only presets have "up" and "down"; {advice}, as in "forward: {{bandwidth: 2 Mbps}}".'
         if key in ("forward", "backward"):
-            return 'presets call the directions "up" (towards the server) and "down"; use one of those.'
+            advice = 'use one of those, as in "up: {bandwidth: 2 Mbps}"'
+            return f'presets call the directions "up" (towards the server) and "down"; {advice}.'
         return super().format_unknown_key(key)
 
     def to_channels(self, rate: float | None = None, slowdown: float = 1.0) -> tuple[Channel, Channel]:

@@ -112,3 +112,10 @@ def test_only_links_have_bare_times_and_these_are_their_rtts(num_links: int, upl
     times = [line for line in lines if line.endswith(" ms") and not line.startswith("RTT")]
     assert sorted(times) == [f"{100 * rank + 5} ms" for rank in ranks]
     assert "600 ms/step" in lines
+
+
+@pytest.mark.parametrize(("losses", "expected"), [((0.005, 0.01), ["packet loss 0.5\N{EN DASH}1%"]), ((0, 0), [])])
+def test_panel_gives_the_range_of_packet_loss(losses: tuple[float, float], expected: list[str]) -> None:
+    link = Link("a", "b", *(Channel(20e6, 0.1, loss=loss) for loss in losses))
+    network = Network("custom", (Site("a", ("w1",)), Site("b", ("w2",))), (link,), ("w1", "w2"))
+    assert [line for line in draw_panel(network, Compute(0.3))[0] if "loss" in line] == expected

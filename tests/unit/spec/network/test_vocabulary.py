@@ -149,6 +149,7 @@ SLOW_LAN = SITES.replace("[w2, w3]", "[w2, w3], lan: {bandwidth: 1 Mbit/s}")
     [
         (write(link=f"{LINK}, up: {{bandwidth: 5 Mbit/s}}"), 'use "forward" (from the first site in "between")'),
         ("{preset: ring, workers: 3, link: {bandwidth: 1 Mbit/s, rtt: 1 ms, forward: {}}}", '"up" (towards the'),
+        (write(link=f"{LINK}, up: 2 Mbps"), '"forward: {bandwidth: 2 Mbps}"'),
         (write(link=f"{LINK}, queue: 100 packets"), 'for 100 full frames, use "151400 B"'),
         (write(link=f"{LINK}}}, {{{LINK}"), '"backward: {bandwidth: 5 Mbit/s}"'),
         (write("server: lyon", sites=SITES.replace("w1", "t")), "name one of them: s, t"),
