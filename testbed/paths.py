@@ -7,6 +7,9 @@ from __future__ import annotations
 
 import os
 import pwd
+import shlex
+import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -22,6 +25,17 @@ ALGORITHMS, NETWORKS, EXPERIMENTS = (PROJECT / name for name in ("algorithms", "
 
 SETUP_COMMAND = "testbed kernel build"
 """The command that installs the build dependencies and builds the guest kernel. It does not require a checkout."""
+
+
+def format_command(*arguments: str, program: str = "testbed") -> str:
+    """Return a command for the user's shell. If `testbed` was started by its path, the program has that directory.
+
+    A command that is stored or published must not depend on the installation, and does not use this.
+    """
+    started = sys.argv[0] if sys.argv else ""
+    if os.path.basename(started) == "testbed" and started not in ("testbed", shutil.which("testbed")):
+        program = shutil.which(os.path.join(os.path.dirname(started), program)) or program
+    return shlex.join([program, *arguments])
 
 
 def list_templates() -> dict[str, Path]:

@@ -14,6 +14,7 @@ import typer
 
 from testbed.commands.options import File
 from testbed.errors import UserError
+from testbed.paths import format_command
 
 if TYPE_CHECKING:
     from testbed.spec.run import AlgorithmConfig, Compute
@@ -96,12 +97,14 @@ def _select_programs(choices: Sequence[AlgorithmConfig], only: str, host_list: s
     """
     if host_list or not choices:
         cause = "--hosts requires a command" if host_list else f"{file} has no programs"
-        raise UserError(f"{cause}; add one after --, for example: testbed exec {file} -- python train.py")
+        raise UserError(
+            f"{cause}; add one after --, for example: {format_command('exec', str(file))} -- python train.py"
+        )
     labels = [choice.label for choice in choices]
     if only and only not in labels:
         raise UserError(f"--only {only}: not in {file}; expected one of {', '.join(labels)}")
     if not only and len(choices) > 1:
-        hint = f"compare them with: testbed run {file}, or choose one: --only {labels[0]}"
+        hint = f"compare them with: {format_command('run', str(file))}, or choose one: --only {labels[0]}"
         raise UserError(f"{file} has several programs ({', '.join(labels)}); {hint}")
     return choices[labels.index(only) if only else 0]
 

@@ -11,7 +11,7 @@ import typer
 from typer.core import TyperCommand
 
 from testbed.commands.options import check_path
-from testbed.paths import list_custom_templates, list_templates
+from testbed.paths import format_command, list_custom_templates, list_templates
 from testbed.terminal.console import echo_unwrapped
 
 _MAIN_TEMPLATES = {
@@ -82,9 +82,9 @@ def new_experiment(
         echo_unwrapped(f"wrote {path}")
     if template in _ADVICE:
         echo_unwrapped(_ADVICE[template])
-    quoted = shlex.quote(str(written[0]))
-    echo_unwrapped(f"simulate: testbed run {quoted} --engine sim")
-    echo_unwrapped(f"emulate:  testbed run {quoted}")
+    command = format_command("run", str(written[0]))
+    echo_unwrapped(f"simulate: {command} --engine sim")
+    echo_unwrapped(f"emulate:  {command}")
 
 
 @new.command("notebook")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import shlex
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -24,6 +23,7 @@ from testbed.commands.options import (
     TotalTimeout,
 )
 from testbed.commands.run import handle_interrupt
+from testbed.paths import format_command
 from testbed.terminal.console import echo, echo_unwrapped, show_blocks
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ def _print_commands(
     if labels:
         echo("\nTo run the change with the largest gain, without editing the file:")
     for relax, selected in labels.items():
-        words = ["testbed", "run", str(file)]
+        words = ["run", str(file)]
         for setting in (*settings, f"relax={relax}"):
             words += ["--set", setting]
         for axis, value in sweep.configs[0].values.items():
@@ -102,4 +102,4 @@ def _print_commands(
             words += ["--engine", engine]
         if results != Path("results"):
             words += ["--results", str(results)]
-        echo_unwrapped(f"  {shlex.join(words)}")
+        echo_unwrapped(f"  {format_command(*words)}")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 
 from testbed.errors import UserError
+from testbed.paths import format_command
 from testbed.runner.run_command import RunCommand, align_actions
 
 
@@ -34,13 +34,13 @@ def add_commands(error: ConflictError, command: RunCommand, root: Path, reason: 
         problem += f"\n{reason}."
     if not command.arguments:
         return build_conflict(problem)
-    report = ["testbed", "report", str(root)]
+    report = ["report", str(root)]
     rows = [
         ("Move the old results aside:", str(command.add("--replace"))),
         ("Keep both:", str(command.with_new_name())),
     ]
     if error.target:
-        rows.append(("Apply the target to the old results:", shlex.join([*report, "--target", error.target])))
+        rows.append(("Apply the target to the old results:", format_command(*report, "--target", error.target)))
     else:
-        rows.append(("Read the old results:", shlex.join(report)))
+        rows.append(("Read the old results:", format_command(*report)))
     return build_conflict(problem, f"Choose one:\n{align_actions(rows)}")

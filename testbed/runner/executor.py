@@ -17,6 +17,7 @@ from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.registry import create_engine
 from testbed.errors import DISK_FULL, DiskFullError, UserError, convert_write_errors
+from testbed.paths import format_command
 from testbed.record.progress import Progress
 from testbed.record.progress_file import Reporter
 from testbed.record.provenance.cpu_types import accept_worker_cpus
@@ -283,7 +284,7 @@ class RerunManager:
         """Log replaced runs and failed reruns, and return the number of runs that produced no result."""
         if self._num_swapped:
             runs = "the replaced run" if self._num_swapped == 1 else f"the {self._num_swapped} replaced runs"
-            log.info("kept %s in <algorithm>/%s; to delete: testbed clean --superseded", runs, SUPERSEDED)
+            log.info("kept %s in <algorithm>/%s; to delete: %s clean --superseded", runs, SUPERSEDED, format_command())
         for rerun in self._pending.values():
             if not rerun.done:
                 current = get_current_path(rerun.path)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from testbed.engines.timeout import DEFAULT_TIMEOUT, ProgressTimeout
 from testbed.errors import UserError
-from testbed.paths import get_cache_dir, restore_ownership
+from testbed.paths import format_command, get_cache_dir, restore_ownership
 from testbed.record.provenance.invocation import choose_reproduction_dir, read_command, write_command
 from testbed.record.provenance.stored_files import drop_shared_outputs
 from testbed.record.run_dir import find_run_dirs
@@ -420,7 +420,7 @@ def read_with_results(
     except ConflictError as error:
         raise add_commands(error, RunCommand(sweep.arguments, results), results / sweep.name) from None
     except IncompleteTuningError as error:  # the main runs do not need their trials
-        command = shlex.join(["testbed", "report", str(results / sweep.name)])
+        command = format_command("report", str(results / sweep.name))
         raise IncompleteTuningError(f"{error}. To read the runs as they are: {command}") from None
     update_caveats(untuned, results)
     return sweep

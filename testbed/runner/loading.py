@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING
 from testbed.confinement.execution import confine_user_code
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
-from testbed.paths import NETWORKS
+from testbed.paths import NETWORKS, format_command
 from testbed.record.symlinks import check_symlinks
 from testbed.runner.builtin_experiments import find_builtin_experiment as find_builtin_experiment  # noqa: PLC0414
 from testbed.spec.engines import ENGINES
@@ -191,13 +190,13 @@ def format_run_command(file: Path, engine: str | None, results: Path, only: Sequ
     options = ["--engine", engine] if engine else []
     options += [word for selection in only for word in ("--only", selection)]
     options += ["--results", str(results)] if str(results) != "results" else []
-    return shlex.join(["testbed", "run", str(file), *options])
+    return format_command("run", str(file), *options)
 
 
 def format_rerun_command(sweep: Sweep, results: Path) -> str:
     """Format the shell command that runs a sweep with the options that it was read with."""
     directory = [] if str(results) == "results" else ["--results", str(results)]
-    return shlex.join(["testbed", "run", *sweep.arguments, *directory])
+    return format_command("run", *sweep.arguments, *directory)
 
 
 def contains_runs(root: Path) -> bool:

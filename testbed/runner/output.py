@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.breakpoints import DebuggerQuit
+from testbed.paths import format_command
 from testbed.record.output import FILE, RAISED, SETUP, Line, format_last_output, read_output
 from testbed.record.superseded import get_rerun_path
 
@@ -30,7 +30,7 @@ def format_debug_hint(arguments: Sequence[str]) -> str:
     if "--engine" in words:
         position = words.index("--engine")
         del words[position : position + 2]
-    return f"To debug it: {shlex.join(['testbed', 'run', *words, '--engine', 'sim', '--pdb'])}"
+    return f"To debug it: {format_command('run', *words, '--engine', 'sim', '--pdb')}"
 
 
 @contextmanager

@@ -7,7 +7,6 @@ the change does not affect are copied back, and the usual rules of staleness the
 from __future__ import annotations
 
 import logging
-import shlex
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from testbed.engines.host.signals import defer_signals
 from testbed.errors import convert_write_errors
+from testbed.paths import format_command
 from testbed.record.annotations import descriptions, display_names, selection, tuned_entries
 from testbed.record.annotations.learning_rates import RATES_FILE, TRIALS_FILE, TUNING_FILE
 from testbed.record.run_dir import LOCK_FILE, RunDir, lock_experiment
@@ -159,7 +159,7 @@ def replace_results(plan: ReplacementPlan) -> None:
             with convert_write_errors(), defer_signals():
                 archive = replace_experiment(root, [root / LOCK_FILE, *replacement.kept[root]])
                 (archive / LOCK_FILE).unlink()
-            hint = f"to read those results: testbed report {shlex.quote(str(archive))}"
+            hint = f"to read those results: {format_command('report', str(archive))}"
             log.warning("moved %s to %s, because %s; %s", root, archive, cause, hint)
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import count, pairwise
 from pathlib import Path
 
+from testbed.paths import format_command
 from testbed.slurm import SLURM, format_submission
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.experiment_name import derive_name
@@ -30,10 +30,10 @@ class RunCommand:
 
     def format(self, subcommand: str) -> str:
         """Return the shell command that passes the arguments to a subcommand of `testbed`."""
-        words = ["testbed", subcommand, *self.arguments]
+        words = [subcommand, *self.arguments]
         if self.results.resolve() != Path("results").resolve():
             words += ["--results", shorten_path(self.results)]
-        return shlex.join(words)
+        return format_command(*words)
 
     def list_values(self, option: str) -> list[str]:
         """Return the value of each occurrence of an option."""

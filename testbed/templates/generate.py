@@ -7,7 +7,6 @@ import keyword
 import logging
 import os
 import re
-import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib.resources import files
@@ -16,7 +15,7 @@ from pathlib import Path
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError
 from testbed.node.algorithm_loader import list_algorithm_names
-from testbed.paths import PROJECT, list_custom_templates, list_templates
+from testbed.paths import PROJECT, format_command, list_custom_templates, list_templates
 from testbed.spec.builtin_algorithms import resolve_algorithm_name
 from testbed.spec.parsing.diagnostics import format_unknown, quote
 from testbed.templates.builtin_copy import read_builtin, render_experiment, render_modules, render_test
@@ -55,15 +54,15 @@ class Scaffold:
         if self.experiment is not None:
             return [
                 *(f"wrote {path}" for path in (self.algorithm, *self.helpers, self.test, self.experiment)),
-                f"compare it with the original:  testbed run {shlex.quote(str(self.experiment))} --engine sim",
-                f"run its test:  pytest {shlex.quote(str(self.test))}",
+                f"compare it with the original:  {format_command('run', str(self.experiment))} --engine sim",
+                f"run its test:  {format_command(str(self.test), program='pytest')}",
             ]
         location = " in the same directory" if self.entry.startswith("./") else ""
         return [
             f"wrote {self.algorithm}",
             f"wrote {self.test}",
             f"use it in an experiment file{location}:  algorithms: [{self.entry}]",
-            f"run its tests:  pytest {self.test}",
+            f"run its tests:  {format_command(str(self.test), program='pytest')}",
         ]
 
 

@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.node.algorithm_info import AlgorithmDescription
+from testbed.paths import format_command
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.catalogue import is_path
 
@@ -50,7 +51,7 @@ def render_details(algorithms: Iterable[AlgorithmDescription]) -> RenderableType
         blocks.append(_render_summary(info))
         blocks.append(Padding(_reflow(info.text), (0, 0, 0, 2)))
         if not is_path(info.name):
-            hint = Text(f"To copy its source: testbed new algorithm mine --template {info.name}", "dim")
+            hint = Text(f"To copy its source: {format_command()} new algorithm mine --template {info.name}", "dim")
             blocks.append(Padding(hint, (0, 0, 1, 2)))
     return Group(*blocks)
 

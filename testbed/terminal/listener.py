@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from testbed.analysis.algorithm_names import format_algorithm
+from testbed.paths import format_command
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.reporting.comparison import DirectoryComparison, SweepComparison
 from testbed.spec.engines import ENGINES
@@ -77,10 +77,11 @@ def build_result_table(comparison: DirectoryComparison) -> Table:
 
 def format_preview(figure: Path, results: Path) -> str:
     """Name the figure of the first seed, and the command that shows the remaining runs."""
-    command = ["testbed", "serve"]
+    command = ["serve"]
     if results != Path("results"):
         command.append(str(results))
-    return f"Curves of the first seed, not yet a ranking: {figure}\nTo follow the other runs: {shlex.join(command)}"
+    preview = f"Curves of the first seed, not yet a ranking: {figure}"
+    return f"{preview}\nTo follow the other runs: {format_command(*command)}"
 
 
 class ProgressListener(Listener):
@@ -133,4 +134,4 @@ class TerminalListener(ProgressListener):
             echo_unwrapped('For days and cost, use e.g. "workload: {parameters: 1B, precision: bf16}" and total_steps.')
         elif isinstance(comparison, SweepComparison):
             example = comparison.path / comparison.configs[0][1].experiment.rpartition("/")[2]
-            echo_unwrapped(f"One configuration: {shlex.join(['testbed', 'report', str(example)])}")
+            echo_unwrapped(f"One configuration: {format_command('report', str(example))}")

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import hashlib
 import logging
-import shlex
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from testbed.listing import join_truncated
+from testbed.paths import format_command
 from testbed.record.annotations import display_names, energy, pricing, tuned_entries
 from testbed.record.annotations.learning_rates import TRIALS_FILE
 from testbed.record.annotations.selection import describe_omitted, list_config_dirs
@@ -110,7 +110,7 @@ def warn_about_outdated_papers(root: Path) -> None:
         paper = directory / PAPER_DIR
         names = _list_outdated(source, paper, has_own_target=directory != source)
         if "results.tex" in names:
-            command = shlex.join(["testbed", "report", str(source), "--paper"])
+            command = format_command("report", str(source), "--paper")
             if directory != source:
                 command += " --target TARGET"
             log.warning("%s is outdated; to overwrite it: %s", paper, command)

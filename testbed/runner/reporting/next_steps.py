@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.paths import EXPERIMENTS
+from testbed.paths import EXPERIMENTS, format_command
 from testbed.record.caveat import Caveat, select_caveats
 from testbed.runner.loading import find_builtin_experiment
 from testbed.runner.reporting.settle import choose_interval, choose_seeds
@@ -218,7 +218,7 @@ def format_report_command(command: RunCommand, root: Path) -> str:
         file = command.arguments[0]
         if os.path.isfile(file) and not describe_edited_file(root):
             return command.format("report")
-    return shlex.join(["testbed", "report", shorten_path(root)])
+    return format_command("report", shorten_path(root))
 
 
 def format_next_steps(steps: Sequence[NextStep], sweep: SweepSummary, command: RunCommand) -> str:

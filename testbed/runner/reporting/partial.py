@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.paths import format_command
 from testbed.record.caveat import PARTIAL, Caveat
 from testbed.runner.loading import match_stored_axes, select_configs
 from testbed.runner.run_command import RunCommand, shorten_path
@@ -26,7 +26,7 @@ def describe_partial(sweep: Sweep, results: Path) -> tuple[Caveat, ...]:
         command = str(whole.without_option("--cluster"))  # a shared figure should not name a scheduler
     elif num_others:
         scope = scope or f"{len(sweep.runs):,} of {len(sweep.runs) + num_others:,} runs"
-        command = shlex.join(["testbed", "report", shorten_path(results / sweep.name)])
+        command = format_command("report", shorten_path(results / sweep.name))
     else:
         return ()
     text = f"The report and its figures are partial, with {scope}"

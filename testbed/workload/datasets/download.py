@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from testbed.paths import format_command
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.cache import (
     check_cache,
@@ -44,7 +45,7 @@ class DatasetInstaller:
 
     @property
     def _hint(self) -> str:
-        command = f"testbed data get {self.name}"
+        command = format_command("data", "get", self.name)
         if self.can_fetch():
             return f"get it with: {command}"
         return f"get {self.archive} ({self.upstream}), then: {command} --from {self.archive}"
@@ -93,9 +94,9 @@ class DatasetInstaller:
         except ValueError as error:
             hint = f"download {self.archive} manually ({self.upstream})"
             if self.has_several_files:
-                hint += f" into a directory and run: testbed data get {self.name} --from DIRECTORY"
+                hint += f" into a directory and run: {format_command()} data get {self.name} --from DIRECTORY"
             else:
-                hint += f" and run: testbed data get {self.name} --from {self.archive}"
+                hint += f" and run: {format_command()} data get {self.name} --from {self.archive}"
             raise DatasetError(f"{self.name}: {error}, or {hint}") from None
 
 

@@ -1,0 +1,23 @@
+"""Printed commands work in a shell whose virtual environment is not activated."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from testbed.runner.run_command import RunCommand
+
+
+def test_command_names_the_program_as_the_shell_finds_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "my env" / "testbed"
+    program.parent.mkdir()
+    program.touch(0o755)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "argv", ["my env/testbed"])
+    assert str(RunCommand(("x.yaml",))) == "'my env/testbed' run x.yaml"
+
+    monkeypatch.setenv("PATH", str(program.parent))
+    monkeypatch.setattr(sys, "argv", [str(program)])
+    assert str(RunCommand(("x.yaml",))) == "testbed run x.yaml"
