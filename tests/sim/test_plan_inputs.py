@@ -119,7 +119,11 @@ def test_streams_that_overflow_a_queue_get_a_warning(
     ("change", "warns"),
     [
         ({}, True),
-        ({"sim": {"model": "packet"}}, False),
+        ({"sim": {"model": "packet"}}, True),
+        ({"network": {"sites": {"a": {"lan": {"bandwidth": "10 Gbit/s"}}}}}, False),
+        ({"network": {"sites": {"b": {"lan": {"bandwidth": "10 Gbit/s"}}}}}, True),
+        ({"network": {"processing": {"throughput": "10 Gbit/s"}}}, False),
+        ({"algorithms": ["asgd"], "compute": {"slowdown": [1, 2]}}, False),
         ({"network": {"tcp": {"slow_start_after_idle": True}}}, False),
         ({"network": {"sites": {"a": {"hosts": ["server", "w1"]}, "b": {"hosts": ["w2"]}}}}, False),
         ({"workload": {"parameters": "0.25M"}}, False),
@@ -142,6 +146,7 @@ def test_flows_that_overflow_one_queue_get_a_warning(tmp_path: Path, change: dic
     }
     (caveats,) = run_plan(tmp_path, merge(shared, change)).cost["caveats"]
     assert ("the same queue" in caveats) == warns
+    assert ('for the site "a"' in caveats) == warns
 
 
 def test_a_plan_that_needs_packets_says_so() -> None:
