@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
-from testbed.network.model import Network
+from testbed.engines.sim.flow_scheduler import FlowScheduler, Sender
+from testbed.engines.sim.paths import Path
+from testbed.network.model import FRAME_SIZE, MSS, Network
 from testbed.spec.network.roles import resolve_roles
 from testbed.spec.network.topology import SECTIONS, import_section
 from testbed.spec.network.traffic import Flows, resolve_traffic
@@ -31,3 +33,15 @@ def validate_roles(roles: dict[str, tuple[str, ...]], network: Network) -> None:
 def validate_traffic(flows: Flows, network: Network) -> None:
     """Raise a `ValidationError` under `traffic` unless each flow connects two distinct hosts of the network."""
     resolve_traffic(flows, network)
+
+
+def bind_get_queued_payload(scheduler: FlowScheduler) -> Callable[[Path, Sender], float]:
+    """Return the former method `FlowScheduler.get_queued_payload`."""
+
+    def get_queued_payload(path: Path, exclude: Sender) -> float:
+        if path.bottleneck is None:
+            return 0.0
+        delay = scheduler.get_queue_delay(path._replace(ports=(path.bottleneck,)), exclude, bursts=True)
+        return delay * scheduler.paths.capacities[path.bottleneck] * MSS / FRAME_SIZE
+
+    return get_queued_payload

@@ -61,7 +61,7 @@ from testbed.record.provenance.opened_files import (
 from testbed.record.provenance.pooling import FinishedRun
 from testbed.record.provenance.stored_files import StoredFiles
 from testbed.record.provenance.user_code import get_recorded_paths, list_source_copies
-from testbed.record.revisions import FLOW_MODEL, PARSER
+from testbed.record.revisions import FLOW_CONGESTION, FLOW_MODEL, PARSER
 from testbed.record.stored_spec import StoredSpec, hash_spec
 from testbed.record.superseded import is_rerun, supersede
 from testbed.record.tables import TABLES
@@ -225,8 +225,15 @@ class RunDir:
         return StoredFiles(read_json(self.path / "env.json"), run, (original or run).algorithm.folder)
 
     def read_flow_model(self) -> str:
-        """Return the revision of the flow model; empty if not recorded."""
-        return translate_digest(FLOW_MODEL, self._read_env("flow_model"))
+        """Return the revision of the flow model; empty if not recorded.
+
+        If the run used a later revision of `FLOW_CONGESTION` than the first, that follows after a dot.
+        """
+        model = translate_digest(FLOW_MODEL, self._read_env("flow_model"))
+        revisions = read_json(self.path / "env.json").get("revisions")
+        if isinstance(revisions, dict) and revisions.get(FLOW_CONGESTION, 1) != 1:
+            return f"{model}.{revisions[FLOW_CONGESTION]}"
+        return model
 
     def _read_env(self, key: str) -> str:
         return str(read_json(self.path / "env.json").get(key, ""))

@@ -261,6 +261,12 @@ CASES: dict[str, Case] = {
     },
     "network.flow_model": {"sim": {"model": "flow"}},
     "network.flow_model.window": {"sim": {"model": "flow"}, "network": {"tcp": {"buffer": "16 kB"}}},
+    "network.flow_model.congestion": {
+        "sim": {"model": "flow"},
+        "network": {"preset": "two-racks", "links": None, "link": {"rate": "100 Mbit/s", "delay": "40 ms"}},
+        "workload": {"payload": "4 MB"},
+        "horizon": {"time": "12 s", "evaluate_every": "3 s"},
+    },
     "network.flow_model.plan": {
         "network": {"tcp": {"buffer": "default", "streams": 4}},
         "workload": {"data": None, "model": None, "lr": None, "parameters": "1B", "precision": "bf16"},

@@ -33,7 +33,7 @@ MAX_ERROR = 0.05
 CONFIRM_ACTION = "confirm with --engine virtual"
 PACKET_MODEL_ERROR = 0.22
 """Relative error against emulation that 95% of the cases of `benchmarks/sim_error.py` stay within."""
-FLOW_MODEL_ERROR = 0.48
+FLOW_MODEL_ERROR = 0.40
 """The same for the flow model, in `benchmarks/differential.py`."""
 
 

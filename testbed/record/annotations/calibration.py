@@ -68,7 +68,7 @@ class Calibration:
     settings: str
     """Space-separated `hash_settings` digests of the runs, one per distinct learning rate."""
     flow_model: str
-    """Flow model revision. Versions up to 0.2.637 stored a source digest instead."""
+    """Space-separated flow model revisions of the runs. Versions up to 0.2.637 stored a source digest instead."""
     rows: tuple[EventTiming, ...]
 
     @property
@@ -87,7 +87,8 @@ class Calibration:
         """Return the reason why this calibration does not apply to `runs`, or an empty string if it applies."""
         if any(hash_settings(run) not in self.settings.split() for run in runs):
             return "the calibration used different settings"
-        if len({translate_digest(FLOW_MODEL, model) for model in (self.flow_model, *flow_models)}) > 1:
+        calibrated = {translate_digest(FLOW_MODEL, model) for model in self.flow_model.split(" ")}
+        if any(translate_digest(FLOW_MODEL, model) not in calibrated for model in flow_models):
             return "the calibration used a different revision of the flow model"
         missing = sorted({run.algorithm.label for run in runs} - set(self.labels))
         return f"the calibration does not cover {', '.join(missing)}" if missing else ""

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from testbed.atomic_write import write_atomically
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
+from testbed.spec.engines import ENGINES
+from testbed.spec.run import FlowModel, RunSpec
 from testbed.spec.serialisation import deserialise, serialise
 
 FILE = "scale_error.json"
@@ -34,6 +36,15 @@ class ScaleEstimate:
     def magnitude(self) -> float:
         """The larger absolute error."""
         return max(abs(self.elapsed), abs(self.transfer))
+
+
+def select_scale_model(full: RunSpec) -> FlowModel:
+    """Return the simulator's model for both sizes of an estimate, given the run at full size."""
+    model = full.sim if ENGINES[full.engine].simulated else FlowModel()
+    has_packets = replace(full, sim=model).simulates_packets
+    if ENGINES[full.engine].emulated and full.has_large_payload and not full.network.list_packet_settings():
+        has_packets = False  # too slow for an estimate; the effect of tcp.buffer is checked separately
+    return replace(model, model="packet" if has_packets else "flow")
 
 
 def read_scale_errors(root: Path) -> dict[str, ScaleEstimate]:

@@ -22,7 +22,7 @@ from testbed.api import Vector
 from testbed.engines.sim.simulate import SimulationResult, simulate
 from testbed.network.sysctl import compute_max_bdp
 from testbed.node.algorithm_loader import make_algorithm
-from testbed.record.annotations.scale_error import TOLERANCE, ScaleEstimate
+from testbed.record.annotations.scale_error import TOLERANCE, ScaleEstimate, select_scale_model
 from testbed.record.tables import RING_TAGS
 from testbed.runner.validation.smoke_test_main import SyntheticObjective
 from testbed.spec.engines import ENGINES
@@ -62,15 +62,11 @@ def estimate_scale_error(scaled: RunSpec, full: RunSpec) -> ScaleEstimate:
     """Return the error of a scaled run against its full-size counterpart, according to the simulator."""
     if scaled.algorithm.programs:
         return ScaleEstimate(unknown="the links are scaled, but the messages of programs are not")
-    model = full.sim if ENGINES[full.engine].simulated else FlowModel()
-    has_packets = replace(full, sim=model).simulates_packets
-    if ENGINES[full.engine].emulated and full.has_large_payload and not full.network.list_packet_settings():
-        has_packets = False  # too slow for an estimate; the effect of tcp.buffer is checked below
-    model = replace(model, model="packet" if has_packets else "flow")  # the same for both sizes
+    model = select_scale_model(full)
     estimate = compare_messages(
         _simulate_messages(scaled, model), _simulate_messages(full, model), scaled.workload.scale
     )
-    if has_packets:
+    if model.model == "packet":
         return estimate
     small, large = scaled.tcp.buffer, full.tcp.buffer
     if ENGINES[scaled.engine].emulated and small and large and large / 2 < compute_max_bdp(full.network, full.changes):

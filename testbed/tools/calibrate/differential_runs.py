@@ -13,7 +13,7 @@ from testbed.engines.virtual.capacity import require_memory
 from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
 from testbed.runner.executor import LocalExecutor
-from testbed.spec.run import RunSpec, TorchConfig
+from testbed.spec.run import FlowModel, RunSpec, TorchConfig
 from testbed.tools.calibrate.differential import Case
 
 TOLERANCE = 2.0
@@ -61,20 +61,21 @@ def run_in_temp_dir(run: RunSpec) -> Iterator[RunDir]:
         yield run_dir
 
 
-def measure_case(case: Case) -> Measurement:
-    """Run a case on both engines.
+def measure_case(case: Case, model: str = "auto") -> Measurement:
+    """Run a case on both engines. `model` is the simulator's.
 
     Raises:
         RuntimeError: If a run fails or does not deliver all messages.
     """
-    (virtual, drops), (sim, _) = (_time_transfers(case, engine) for engine in ("virtual", "sim"))
+    virtual, drops = _time_transfers(case, case.build_run("virtual"))
+    sim, _ = _time_transfers(case, replace(case.build_run("sim"), sim=FlowModel(model=model)))
     return Measurement(virtual, sim, case.compute_lower_bound(), case.compute_ideal_time(), drops)
 
 
-def _time_transfers(case: Case, engine: str) -> tuple[float, int]:
-    with run_in_temp_dir(case.build_run(engine)) as run_dir:
+def _time_transfers(case: Case, run: RunSpec) -> tuple[float, int]:
+    with run_in_temp_dir(run) as run_dir:
         messages = [row for row in read_rows(run_dir.table_path("messages")) if row["tag"] == "data"]
         drops = {row["port"]: row["drops"] for row in read_rows(run_dir.table_path("links"))}
     if len(messages) != (expected := sum(map(len, case.route_messages()))):
-        raise RuntimeError(f"case {case.seed}: {len(messages)} of {expected} messages arrived on the {engine} engine")
+        raise RuntimeError(f"case {case.seed}: {len(messages)} of {expected} messages arrived on {run.engine}")
     return max(row["arrived"] for row in messages) - min(row["sent"] for row in messages), sum(drops.values())

@@ -133,7 +133,7 @@ def test_delay_increase_ends_slow_start_after_40_segments() -> None:
     run_rounds(window, 1)
     assert run_rounds(window, 1, delay=HYSTART_DELAY) == [40]  # at 20 segments: the threshold is 60
     assert run_rounds(window, 1) == [60]
-    assert run_rounds(window, 1)[0] == pytest.approx(60 + 9 / 17)
+    assert run_rounds(window, 1)[0] == pytest.approx(60 * 1.05)
 
 
 @pytest.mark.parametrize(
@@ -177,8 +177,8 @@ def exit_slow_start(rtt: float) -> CongestionWindow:
 
 def test_cubic_growth_at_long_rtt() -> None:
     sizes = run_rounds(exit_slow_start(1.0), 4)
-    # 60 + 0.4 t^3 for t = 1, 2, 3, 4 s, except that the Reno-friendly 9/17 segments per RTT dominate at first.
-    assert sizes == pytest.approx([60 + 9 / 17, 60 + 3.2, 60 + 10.8, 60 + 25.6])
+    # 60 + 0.4 t^3 for t = 1, 2, 3, 4 s, except that 5% per RTT dominate at first.
+    assert sizes == pytest.approx([60 * 1.05, 60 * 1.05**2, 60 + 10.8, 60 + 25.6])
 
 
 def test_cubic_growth_is_capped_at_half_window() -> None:
@@ -186,9 +186,15 @@ def test_cubic_growth_is_capped_at_half_window() -> None:
     assert sizes == pytest.approx([90, 135])  # uncapped: 460 and 3,260
 
 
-def test_cubic_is_reno_friendly_at_short_rtt() -> None:
+def test_cubic_grows_by_five_percent_before_its_first_loss() -> None:
     sizes = run_rounds(exit_slow_start(0.1), 20)
-    assert sizes == pytest.approx([60 + 9 / 17 * (i + 1) for i in range(20)])
+    assert sizes == pytest.approx([60 * 1.05 ** (i + 1) for i in range(20)])
+
+
+def test_cubic_is_reno_friendly_at_short_rtt_after_a_loss() -> None:
+    window = make_window(4, 26, rtt=0.01)
+    assert run_rounds(window, 4) == pytest.approx([20, 40, 30, 0.7 * 30])
+    assert run_rounds(window, 10) == pytest.approx([21 + 9 / 17 * (i + 1) for i in range(10)])
 
 
 def test_application_limited_round_does_not_grow_window() -> None:
@@ -198,18 +204,30 @@ def test_application_limited_round_does_not_grow_window() -> None:
 
 def test_idle_restart_sets_ssthresh_to_three_quarters() -> None:
     window = exit_slow_start(0.1)
-    assert run_rounds(window, 50)[-1] == pytest.approx(60 + 0.4 * 5**3)  # 110
+    size = 60 * 1.05**50  # 688
+    assert run_rounds(window, 50)[-1] == pytest.approx(size)
     window.start_round(100.0, 0.0, saturated=False)
     window.consume(MSS)
     window.resume(200.0, last_used=100.0)
     assert window.size == 10 * MSS
-    assert run_rounds(window, 4) == pytest.approx([20, 40, 80, 0.75 * 110])
-    assert run_rounds(window, 1)[0] == pytest.approx(60 + 0.4 * 5.1**3)  # cubic time excludes the idle period
+    assert run_rounds(window, 6) == pytest.approx([20, 40, 80, 160, 320, 0.75 * size])
+
+
+def test_cubic_time_excludes_an_idle_period() -> None:
+    window = exit_slow_start(1.0)
+    assert run_rounds(window, 4)[-1] == pytest.approx(60 + 0.4 * 4**3)
+    window.start_round(100.0, 0.0, saturated=False)
+    window.consume(MSS)
+    window.resume(200.0, last_used=100.0)
+    threshold = 0.75 * 85.6
+    assert run_rounds(window, 6) == pytest.approx(
+        [20, 40, threshold, 1.5 * threshold, 1.5**2 * threshold, 60 + 0.4 * 7**3]
+    )
 
 
 def test_self_induced_queueing_triggers_hystart() -> None:
     """With a bandwidth-delay product of 80 segments, 160 segments take two RTTs."""
-    assert run_rounds(make_window(bdp=80), 6) == [20, 40, 80, 160, 200, pytest.approx(200 + 9 / 17)]
+    assert run_rounds(make_window(bdp=80), 6) == [20, 40, 80, 160, 200, pytest.approx(200 * 1.05)]
 
 
 def test_ack_train_ends_slow_start() -> None:
@@ -286,29 +304,7 @@ def test_burst_after_idle_overflows_queue() -> None:
     assert window.recovered_at == pytest.approx(0.6 + 50 / 2000 + 0.15)
 
 
-def test_cross_traffic_reduces_queue_space() -> None:
-    window = make_window(200, 50)
-    window.start_round(3.0, 0.0, saturated=False, cross_traffic=45 * MSS)
-    window.consume(5 * MSS)
-    assert window.recovered_at == -math.inf
-    window.consume(MSS)
-    assert window.recovered_at == pytest.approx(3.0 + 5 / 2000 + 0.15)
-
-
 def test_bbr_never_overflows_queue() -> None:
     window = make_window(20, 5, congestion="bbr")
     run_rounds(window, 10)
     assert window.recovered_at == -math.inf
-
-
-def test_full_queue_drops_first_byte() -> None:
-    """Cross traffic causes a drop even if the window is not growing."""
-    window = make_window(20, 5)
-    run_rounds(window, 1)
-    window.start_round(1.0, 0.0, saturated=True)
-    window.consume(15 * MSS)
-    window.on_ack()
-    window.resume(1.25, last_used=1.1)
-    window.start_round(1.25, 0.0, saturated=False, cross_traffic=5 * MSS)
-    window.consume(1.0)
-    assert window.recovered_at == pytest.approx(1.25 + 0.15)
