@@ -36,6 +36,7 @@ STAR = {
     "horizon": {"time": "500 s", "evaluate_every": "100 s", "target": "99%"},
     "sim": {"model": "flow"},
 }
+SLOW_LINKS = {"network": {"links": {"bandwidth": "4 Mbit/s"}, "tcp": None}, "workload": {"payload": "400 kB"}}
 RING = {"algorithms": ["allreduce"]}
 EARLIER_LOG = [entry for entry in revisions.REVISION_LOG if entry[0] != FLOW_CONGESTION]
 
@@ -75,11 +76,12 @@ def test_equal_transfers_over_one_link_take_equally_long(workers: int, restarts:
         ({"network": {"links": {"queue": "10 MB"}}}, True),
         ({"network": {"tcp": {"streams": 2}}}, True),
         ({"network": {"tcp": None}}, True),
-        ({"network": {"tcp": None, "links": {"bandwidth": "4 Mbit/s"}}}, False),
+        (SLOW_LINKS, False),
         ({"network": {"preset": "two-racks", "links": None, "link": STAR["network"]["links"]}}, True),
         ({"horizon": {"rounds": 5}}, True),
         ({"horizon": {"time": "200 s"}}, True),
         ({"algorithms": ["gssp"]}, True),
+        ({"algorithms": ["ssp"]}, True),
         (RING, True),
         (RING | {"sim": {"model": "packet"}}, False),
         (RING | {"sim": {"slow_start": False}}, False),
@@ -93,7 +95,8 @@ def test_the_component_matches_runs_that_can_change(change: dict, matches: bool)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", revisions._SERVER_ONLY)
 def test_exempt_runs_share_no_link_and_hardly_depend_on_growth(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    run = read(STAR | {"algorithms": [name]})
+    sections = merge(STAR, SLOW_LINKS) if name == "ssp" else STAR  # SSP is exempt only on slow links
+    run = read(sections | {"algorithms": [name]})
     assert FLOW_CONGESTION not in list_components(run)
     tolerance = 0.001 * run.horizon.time
     run = replace(run, horizon=replace(run.horizon, time=200))
