@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Protocol
 
 from testbed.api import Layer, Tensor, Vector
@@ -36,6 +37,9 @@ class ComputeBackend(Protocol):
 
     def get_oldest_round(self) -> int | None:
         """Return the lowest version among the workers' replicas, if there are any."""
+
+    def count_train_jobs(self) -> Counter[int]:
+        """Return the number of training jobs that each worker on this machine has started, by rank."""
 
     def add_busy_time(self, seconds: float) -> None:
         """Count compute time without a job, for the progress display."""

@@ -7,6 +7,7 @@ import json
 import math
 import os
 import struct
+from collections import Counter
 from collections.abc import Sequence
 
 from testbed.api import Layer, Tensor, Vector
@@ -169,6 +170,10 @@ class SlotBackend:
         replicas = (slot.header for slot in self._slots if slot.header[Slot.KIND] == Job.REPLICA)
         return min((int(header[Slot.VERSION]) for header in replicas), default=None)
 
+    def count_train_jobs(self) -> Counter[int]:
+        headers = [slot.header for slot in self._slots[:-1:2] if slot.header[Slot.TRAIN_JOBS]]
+        return Counter({int(header[Slot.RANK]): int(header[Slot.TRAIN_JOBS]) for header in headers})
+
     def add_busy_time(self, seconds: float) -> None:
         self._jobs.slot.floats[Slot.BUSY_TIME] += seconds
 
@@ -178,13 +183,19 @@ class SlotBackend:
         self._jobs.slot.input[:] = model
         header = self._jobs.slot.header
         header[Slot.NUM_PROCESSED], header[Slot.SCHEDULE_END] = self.lr_span or (self.num_processed, 0)
+        header[Slot.IS_COMPUTING] = 1
+        if job is Job.TRAIN:
+            header[Slot.TRAIN_JOBS] += 1
         self._jobs.submit(job, rank=self._rank, offset=offset, steps=steps, batch_size=batch_size, reset=reset, lr=lr)
 
     async def wait(self, due: float | None = None) -> None:
         await self._jobs.wait_async()
 
     def collect(self) -> tuple[Vector, float]:
-        vector = self._jobs.wait().copy()
+        try:
+            vector = self._jobs.wait().copy()
+        finally:
+            self._jobs.slot.header[Slot.IS_COMPUTING] = 0
         return vector, float(self._jobs.slot.floats[Slot.LOSS])
 
     @property

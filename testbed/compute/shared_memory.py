@@ -125,6 +125,10 @@ class Slot:
     """Integer: version of the node's latest model."""
     SCHEDULE_END = 32
     """Integer: position in the learning rate schedule after the job, or 0 if every worker takes the same steps."""
+    IS_COMPUTING = 33
+    """Integer: whether the worker has a job whose result it has not collected."""
+    TRAIN_JOBS = 34
+    """Integer: number of training jobs that the worker has started."""
     PORTS, UTILISATION = slice(16, 19), slice(16, 19)
     """Indices (integers) and utilisation (floats) of the busiest ports, in the observer slot."""
 

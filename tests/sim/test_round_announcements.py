@@ -1,0 +1,146 @@
+"""A custom server's schedule follows the workers that train, however it orders its messages."""
+
+from dataclasses import dataclass
+from itertools import count
+
+import pytest
+
+from algorithms.fedavg import FedAvg
+from testbed.api import Algorithm, FederatedClient, select_clients
+from tests.sim.test_recipes import Outcome, Plain
+from tests.support.edited_project import MINE
+from tests.support.recipes import NETWORK, NUM_WORKERS, STAR, Recipe
+
+STEPS = 3
+ROUNDS = 8
+RECIPE = Recipe({"rounds": ROUNDS}, {"lr_cosine": 1500}, {"fraction": 1, "local_steps": STEPS}, "iid")
+
+
+@dataclass
+class Scripted(Algorithm):
+    """A round is a script such as "model:chosen train:all gather". Only the chosen workers send updates."""
+
+    hyper: Plain
+    script: str
+    roles = ("server",)
+
+    async def server(self, node):
+        self.trainers = []
+        for version in count(1):
+            chosen = select_clients(node, self.hyper)
+            for step in self.script.split():
+                action, _, group = step.partition(":")
+                peers = chosen if group == "chosen" else node.workers
+                if action == "gather":
+                    await node.gather("update", chosen)
+                    node.snapshot(node.initial_model(), version)
+                    continue
+                if action == "train":
+                    self.trainers.append(list(map(node.workers.index, peers)))
+                vector = node.initial_model() if action == "model" else None
+                await node.broadcast(peers, "step", vector, version=version, meta={action: chosen})
+
+    async def worker(self, node):
+        while True:
+            meta = (await node.recv("step")).meta
+            assert len(meta) == 1
+            if "probe" in meta:
+                await node.gradient(node.initial_model())
+            if "train" in meta:
+                model = await node.train(node.initial_model(), STEPS)
+                if node.name in meta["train"]:
+                    await node.send(node.server, "update", model)
+
+
+def run(directory, algorithm, **changes):
+    return Outcome(directory, RECIPE.to_sections() | {"algorithms": [MINE], "network": STAR, **changes}, algorithm)
+
+
+def has_warning(outcome):
+    return any("more workers train" in note["name"] for note in outcome.result.rows.get("notes", ()))
+
+
+@pytest.mark.parametrize("fraction", [0.2, 0.5, 0.9])
+@pytest.mark.parametrize(
+    "script",
+    [
+        "train:all gather model:chosen",
+        "train:all gather model:all",
+        "model:chosen train:chosen gather",
+        "model:all train:chosen gather",
+        "wait:all model:chosen wait:all train:chosen gather wait:all",
+    ],
+)
+def test_rates_are_those_of_a_plain_loop(tmp_path, script, fraction):
+    algorithm = Scripted(Plain(fraction), script)
+    outcome = run(tmp_path, algorithm)
+    outcome.assert_follows(RECIPE, algorithm.trainers)
+    assert not has_warning(outcome)
+
+
+@pytest.mark.parametrize("group", ["all", "chosen"])
+def test_announcement_is_replaced_in_a_round_without_a_leading_model(tmp_path, group):
+    """A worker's first job may precede any announcement."""
+    algorithm = Scripted(Plain(), f"train:chosen gather model:{group}")
+    outcome = run(tmp_path, algorithm)
+    rounds = RECIPE.run_loop(outcome.sizes, algorithm.trainers)
+    for rank, jobs in outcome.rates.items():
+        expected = [pytest.approx(rates[rank]) for rates in rounds if rank in rates]
+        assert jobs[1 : len(expected)] == expected[1:]
+    assert not has_warning(outcome)
+
+
+def test_workers_that_train_without_messages_do_not_lag(tmp_path):
+    class Unprompted(Scripted):
+        async def server(self, node):
+            for version in count(1):
+                chosen = select_clients(node, self.hyper)
+                await node.gather("update", node.workers)
+                await node.broadcast(chosen, "mean", node.initial_model(), version=version)
+                node.snapshot(node.initial_model(), version)
+
+        async def worker(self, node):
+            while True:
+                await node.send(node.server, "update", await node.train(node.initial_model(), STEPS))
+                await node.sleep(0.1)
+
+    run(tmp_path, Unprompted(Plain(0.2), "")).assert_follows(RECIPE, [range(NUM_WORKERS)] * ROUNDS)
+
+
+@pytest.mark.parametrize(
+    ("script", "warns"), [("model:all train:all gather", True), ("model:all probe:all train:chosen gather", False)]
+)
+def test_model_that_precedes_training_keeps_the_declared_pace(tmp_path, script, warns):
+    algorithm = Scripted(Plain(), script)
+    outcome = run(tmp_path, algorithm)
+    rank = algorithm.trainers[0][0]
+    first = script.count("probe")  # a gradient is a step too
+    assert outcome.rates[rank][0] == pytest.approx([RECIPE.get_rate(30 * (first + step)) for step in range(STEPS)])
+    assert has_warning(outcome) == warns
+
+
+@pytest.mark.parametrize("options", [{"over_selection": 2}, {"timeout": 0.1, "quorum": 1}])
+def test_stragglers_of_a_copy_keep_the_rates_of_the_original(tmp_path, options):
+    hyper = {"fraction": 0.4, "local_steps": STEPS, **options}
+    sections = {
+        "network": NETWORK,
+        "compute": {"step": "20 ms", "slowdown": [1, 1, 9, 1, 4, 30]},
+        "horizon": {"rounds": 25, "target": "80%"},
+    }
+    copy = run(tmp_path, FedAvg(FedAvg.Hyper(**hyper)), **sections)
+    assert copy.rates == run(tmp_path, None, algorithms=[{"fedavg": hyper}], **sections).rates
+    assert not has_warning(copy)
+
+
+@pytest.mark.parametrize("local_steps", [(1, 2, 3, 4, 5, 6), dict(enumerate(range(1, 7))), "1234561x"])
+def test_local_steps_may_have_any_type(tmp_path, local_steps):
+    class Uneven(FedAvg):
+        async def worker(self, node):
+            client = FederatedClient(node, self.hyper)
+            while True:
+                model = (await client.recv("model")).vector
+                trained = await node.train(model, int(self.hyper.local_steps[node.rank]))
+                await client.send("trained", trained, origin=model, meta={"samples": 1})
+
+    outcome = run(tmp_path, Uneven(FedAvg.Hyper(local_steps=local_steps)), horizon={"samples": 500, "target": "80%"})
+    assert outcome.versions == {"server": 3}  # a round has 210 samples
