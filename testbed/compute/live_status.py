@@ -29,6 +29,11 @@ class LiveStatus:
         """Whether the guest is paused for a gradient or an evaluation."""
         return any(slot.header[Slot.IS_WAITING] for slot in self._slots)
 
+    @property
+    def is_computing(self) -> bool:
+        """Whether a worker is in a job."""
+        return any(slot.header[Slot.IS_COMPUTING] for slot in self._workers.values())
+
     def poll_clocks(self) -> bool:
         """Return whether virtual time has advanced since the last call."""
         previous = self._clocks

@@ -45,3 +45,5 @@ class Progress:
     """Fraction of the run that is complete, if rounds or samples can end it."""
     warning: str = ""
     """A problem that slows the run without changing its results."""
+    is_computing: bool = False
+    """Whether a worker is in a job, whose samples are counted only at its end."""

@@ -126,7 +126,9 @@ def _estimate_progress(run: RunSpec, progress: Progress) -> float:
     """Return the fraction of a run that is complete."""
     from testbed.engines.runtime_estimate import TARGET_FRACTION
 
-    fraction = progress.fraction or min(1.0, progress.time / run.horizon.time)
+    fraction = progress.fraction or 0.0
+    if not fraction and not run.horizon.open_end:
+        fraction = min(1.0, progress.time / run.horizon.time)
     if run.stops_at_target and not run.algorithm.is_control:
         return max(fraction, min(fraction / TARGET_FRACTION, MAX_PROGRESS_TO_TARGET))
     return fraction

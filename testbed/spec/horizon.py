@@ -83,7 +83,8 @@ class Horizon:
         """Return the fraction of the nearest limit that a run has used, or None if `time` is the only one."""
         if not (self.samples or self.rounds):
             return None
-        fractions = time / self.time, samples / (self.samples or math.inf), rounds / (self.rounds or math.inf)
+        time_fraction = 0.0 if self.open_end else time / self.time
+        fractions = time_fraction, samples / (self.samples or math.inf), rounds / (self.rounds or math.inf)
         return min(1.0, max(fractions))
 
     def retarget(self, metric: str, target: float) -> Horizon:

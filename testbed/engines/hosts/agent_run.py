@@ -105,6 +105,7 @@ class AgentRun:
         """The last replica, if it must wait in memory until the others have left the disk."""
         self._next_progress = HEARTBEAT_INTERVAL
         self._samples = 0
+        self._is_computing = False
         """The worker's count that rank 0 knows."""
         self._bytes_at_start = link.sent_bytes
         self._summary: dict[str, object] | None = None
@@ -274,10 +275,13 @@ class AgentRun:
 
     def _send_samples(self) -> None:
         if self._worker is not None:
-            samples = int(self._context.slots[2 * self._worker.index].header[Slot.SAMPLES])
-            if samples > self._samples:
+            header = self._context.slots[2 * self._worker.index].header
+            samples = int(header[Slot.SAMPLES])
+            is_computing = bool(header[Slot.IS_COMPUTING])
+            if samples > self._samples or is_computing != self._is_computing:
                 self._samples = samples
-                self._send("progress", samples=samples)
+                self._is_computing = is_computing
+                self._send("progress", samples=samples, is_computing=is_computing)
 
     def _queue_records(self) -> None:
         """Queue the new records, which would otherwise be lost with the host."""

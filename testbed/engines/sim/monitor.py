@@ -40,6 +40,10 @@ class MonitoredBackend(InlineBackend):
         self.num_pending = steps * batch_size
         self.on_job()
 
+    @property
+    def is_computing(self) -> bool:
+        return self._get_result is not None
+
     def report_round(self, version: int) -> None:
         self.round = version
 
