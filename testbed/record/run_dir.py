@@ -51,6 +51,7 @@ from testbed.record.output import merge_parts
 from testbed.record.provenance.collect import Provenance, read_provenance, serialise_provenance
 from testbed.record.provenance.environment import get_parser_revision
 from testbed.record.provenance.input_files import stamp_inputs
+from testbed.record.provenance.loaded_versions import EXPECTED_KEY, apply_loaded_versions, describe_expected
 from testbed.record.provenance.opened_files import (
     MORE_INPUTS_FILE,
     OPEN_LOG,
@@ -70,6 +71,7 @@ from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.spec.user_files import build_manifest
 from testbed.usercode.hidden_globals import mask_environment
+from testbed.usercode.loaded_code import VERSION_LOG
 from testbed.usercode.open_log import OpenRecorder
 
 LOCK_FILE = ".lock"
@@ -255,7 +257,11 @@ class RunDir:
         manifest = build_manifest(run)
         if discovery := describe_discovery(run, manifest, self.path):
             metadata[PENDING_KEY] = discovery
+        if expected := describe_expected(run, manifest):
+            metadata[EXPECTED_KEY] = expected
         files = serialise_metadata(run, metadata)
+        if expected:
+            files[VERSION_LOG] = b""
         files |= {name: file.read_bytes() for name, file in list_source_copies(manifest).items()}
         self.clear()
         self.records_dir.mkdir(parents=True)
@@ -270,10 +276,14 @@ class RunDir:
 
     def _complete_manifest(self) -> None:
         environment = read_json(self.path / "env.json")
-        final = complete_manifest(environment, self.path)
+        final = apply_loaded_versions(complete_manifest(environment, self.path), self.path)
         if final != environment:
             write_atomically(self.path / "env.json", json.dumps(final, indent=1) + "\n")
-        (self.path / OPEN_LOG).unlink(missing_ok=True)
+        self._remove_logs()
+
+    def _remove_logs(self) -> None:
+        for name in (OPEN_LOG, VERSION_LOG):
+            (self.path / name).unlink(missing_ok=True)
 
     def finish(self) -> None:
         """Mark the run as done."""
@@ -287,7 +297,7 @@ class RunDir:
             merge_parts(self.records_dir)
             if self._read_env(SELECTION_KEY):  # a trial that diverged is a result, which can become stale
                 self._complete_manifest()
-            (self.path / OPEN_LOG).unlink(missing_ok=True)
+            self._remove_logs()
 
     def remove_records(self) -> None:
         """Remove the JSONL files once they are converted to tables, and keep the printed output."""

@@ -29,6 +29,7 @@ from types import CodeType, FrameType, ModuleType
 from typing import Any
 
 from testbed.usercode.errors import UserCodeError
+from testbed.usercode.loaded_code import note_code
 from testbed.usercode.observation import note_import, note_search_path, note_source
 from testbed.usercode.search import find_user_package, is_known_library, is_library_path, list_locations
 
@@ -312,7 +313,9 @@ class _UserLoader(SourceFileLoader):
 
     def get_code(self, fullname: str) -> CodeType:
         note_source(self.path)
-        return self.source_to_code(self.get_data(self.path), self.path)
+        text = self.get_data(self.path)
+        note_code(self.path, text)
+        return self.source_to_code(text, self.path)
 
     def exec_module(self, module: ModuleType) -> None:
         vars(module)["__builtins__"] = make_builtins(self._package)

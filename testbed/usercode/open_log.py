@@ -116,7 +116,7 @@ class OpenedFiles:
     is_complete: bool = False
     """Whether the kernel reported every open."""
     inputs: dict[str, str] = field(default_factory=dict)
-    """The files that it read and did not change, each with its stamp when it was first opened."""
+    """The files that it read and did not change, each with the stamps that it had when it was opened."""
     outputs: set[str] = field(default_factory=set)
     """The files that it changed, and the directories and links that it put in place."""
     links: set[str] = field(default_factory=set)
@@ -136,7 +136,8 @@ class OpenedFiles:
         for event in events:
             path = os.path.realpath(event.path) if "/../" in event.path else os.path.normpath(event.path)
             if event.kind in (READ, UPDATE) and os.path.isfile(path) and not opened.is_output(path):
-                opened.inputs.setdefault(path, event.stamp)
+                if opened.inputs.setdefault(path, event.stamp) != event.stamp:
+                    opened.inputs[path] += f" {event.stamp}"
             elif event.kind == LINK and os.path.islink(path) and _resolve_parent(path) not in opened.outputs:
                 opened.links.add(path)
         ignored = {event.path for event in events if event.kind == _IGNORED}

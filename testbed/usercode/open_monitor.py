@@ -98,11 +98,14 @@ def get_content_stamp(path: str) -> str:
 
 
 class _EventLog:
-    """Writer of one JSON line, [label, kind, path, stamp], for the first access of each kind to a path."""
+    """Writer of one JSON line, [label, kind, path, stamp], for the first access of each kind to a path.
+
+    A read is logged again if the file has changed.
+    """
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
-        self._seen: set[tuple[str, str, str]] = set()
+        self._seen: dict[tuple[str, str, str], str] = {}
         self._labels: dict[int, str] = {}
 
     def add(self, thread: int, kind: str, path: str) -> None:
@@ -118,10 +121,10 @@ class _EventLog:
             path = f"{directory}/{name.partition('.')[0]}.py"
         label = self._find_label(thread)
         event = (label, kind, path)
-        if label == PAUSED or event in self._seen:
+        if label == PAUSED or (event in self._seen and kind != READ):
             return
         stamp = get_content_stamp(path)
-        if stamp or kind != READ:
+        if kind != READ or stamp not in ("", self._seen.get(event)):
             self._write(event, stamp)
 
     def mark(self, kind: str) -> None:
@@ -130,7 +133,7 @@ class _EventLog:
             self._write(("", kind, ""), "")
 
     def _write(self, event: tuple[str, str, str], stamp: str) -> None:
-        self._seen.add(event)
+        self._seen[event] = stamp
         os.write(self._fd, json.dumps([*event, stamp]).encode() + b"\n")
 
     def _find_label(self, thread: int) -> str:

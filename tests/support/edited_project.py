@@ -65,12 +65,13 @@ class Project:
     def write_algorithm(self, steps: int) -> None:
         (self.directory / MINE).write_text(ALGORITHM.replace("STEPS", str(steps)))
 
-    def run(self, *settings: str, only=(), results: str = "results", **options):
+    def run(self, *settings: str, only=(), results: str = "results", listener=None, **options):
         """Do what `testbed run` does, and return the comparison that it prints."""
         sweep = read_experiment(self.file, only=only, settings=settings, results=self.directory / results)
+        listener = listener or Listener()
         with ExitStack() as stack:
             if not self.draws:
                 stack.enter_context(patch("testbed.runner.experiment.write_report", return_value=()))
-            outcome = run_experiment(sweep, self.directory / results, ExecutionOptions(jobs=1, **options), Listener())
+            outcome = run_experiment(sweep, self.directory / results, ExecutionOptions(jobs=1, **options), listener)
         assert not outcome.num_failed
         return outcome.comparison

@@ -38,10 +38,13 @@ from testbed.node.placement import NodePlacement, place_nodes
 from testbed.record.evaluations import Evaluations
 from testbed.record.progress import Progress, State
 from testbed.record.provenance.environment import collect_environment
+from testbed.record.provenance.loaded_versions import hash_modules
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
+from testbed.spec.user_files import build_manifest
 from testbed.usercode.hidden_globals import mask_environment
+from testbed.usercode.loaded_code import write_versions
 from testbed.workload.backends.base import list_slow_imports
 from testbed.workload.layout import get_layout
 
@@ -72,11 +75,14 @@ class HostsEngine:
         warn_about_results_space(plan_uploads(runs, self._coordinator.default_grids), work[0][1].path)
         torch = runs[0].torch
         gpus = list_gpus(torch.device)
+        versions = hash_modules(file.path for run in runs for file in build_manifest(run).sources)
         with ComputeService(1, list_slow_imports(runs), arithmetic=torch.arithmetic, gpus=gpus) as service:
             select.select(service.sockets, [], [], LOAD_TIMEOUT)  # its imports must not compete with the first run
 
             def create(run: RunSpec, run_dir: RunDir, _: Sequence[HostsRun]) -> HostsRun:
-                return HostsRun(run, run_dir, self._coordinator, service)
+                handle = HostsRun(run, run_dir, self._coordinator, service)
+                handle.agreed_versions = versions
+                return handle
 
             return schedule_runs(work, create, self._on_progress, 1, self._timeout, partial(_wait, service))
 
@@ -122,6 +128,9 @@ class HostsRun(RunHandle):
         self._start = math.inf
         self._is_stopping = False
         self._samples: dict[str, int] = {}
+        self._is_computing: dict[str, bool] = {}
+        self.agreed_versions: dict[str, str] = {}
+        """Digests of the user's modules before the first run. A later edit may not have reached the other hosts."""
         self._last_step = 0.0
         """Time at which a worker last reported new samples."""
         self._longest_pause = run.failure_timeout
@@ -186,6 +195,7 @@ class HostsRun(RunHandle):
     def _execute(self) -> Iterator[None]:
         run = self.run
         self.run_dir.begin(run, {**collect_environment(None, run.algorithm), **describe_inputs(run)})
+        write_versions(self.run_dir.path, self.agreed_versions.items())
         if lost := [member.host for member in self._coordinator.lost]:
             raise RunError(f"not started, as {join_truncated(lost)} was lost; start all hosts again to resume")
         credentials = self._coordinator.credentials
@@ -349,6 +359,7 @@ class HostsRun(RunHandle):
             self._handle_report(message)
         elif kind == "progress":
             self._handle_progress(host, message["samples"])
+            self._is_computing[host] = message.get("is_computing", False)
         elif kind == "limit":
             self._stop(message["time"])
         elif kind == "uploading":
@@ -443,5 +454,6 @@ class HostsRun(RunHandle):
             samples=dict(self._samples),
             dead=sorted(self._observed.losses),
             scored=self._evaluations.score_time,
+            is_computing=any(self._is_computing.values()),
         )
         self.updates.append(progress)

@@ -116,6 +116,14 @@ def test_slow_call_does_not_make_a_later_run_negative(
     assert elapsed == [2, 2]
 
 
+def test_worker_in_a_long_job_is_not_idle(tmp_path: Path, caplog) -> None:
+    handle = FakeRun(make_run_spec("ssgd", 1), RunDir(tmp_path), [])
+    for minute in range(6):
+        state = {"time": 1000 * minute, "machine_seconds": 60 * minute, "is_computing": minute <= 3}
+        handle.check_activity(Progress("ssgd", 1, "training", **state))
+        assert len(caplog.records) == (minute == 5)
+
+
 def test_idle_run_warns_once_and_explains_its_timeout(tmp_path: Path, caplog) -> None:
     handle = FakeRun(make_run_spec("ssgd", 1), RunDir(tmp_path), [])
     for minute, samples in enumerate([8, 16, 24, 24, 24, 24]):

@@ -1,0 +1,104 @@
+"""Whenever a file is edited during a command, the next command gives the results of the files as they then are."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from testbed.record.run_dir import RunDir
+from testbed.record.tables import read_rows
+from testbed.runner.events import Listener
+from testbed.runner.loading import read_experiment
+from tests.support.edited_project import Project
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("private_services")]
+
+FILES = {
+    "value.py": "VALUE = 1.0\n",
+    "slope.py": "SLOPE = 1.0\n",
+    "data.py": """
+import torch
+from value import VALUE
+
+def load():
+    samples = [(torch.full((2,), VALUE), index % 2) for index in range(80)]
+    return {"train": samples[:64], "test": samples[64:]}
+""",
+    "model.py": """
+import torch
+from slope import SLOPE
+
+def build():
+    model = torch.nn.Linear(1, 1, bias=False)
+    torch.nn.init.zeros_(model.weight)
+    return model
+
+def step(model, batch):
+    return 100 - SLOPE * batch[0].mean() * model.weight.sum()
+""",
+}
+
+
+class Editor(Listener):
+    """Replaces a file when the first run starts, or when it is done."""
+
+    def __init__(self, file, text, states):
+        self.file = file
+        self.text = text
+        self.states = states
+
+    @contextmanager
+    def running(self, batch):
+        yield self.save
+
+    def save(self, progress):
+        if progress.state in self.states and self.file.read_text() != self.text:
+            self.file.write_text(self.text)
+
+
+def make_project(directory, engine):
+    for name, text in FILES.items():
+        (directory / name).write_text(text)
+    workload = {"data": "./data.py:load", "model": "./model.py:build", "training_step": "./model.py:step"}
+    horizon = {"rounds": 5, "evaluate_every": "1 s", "target": {"loss": 99.9}}
+    workload |= {"batch_size": 4, "lr": 0.1}
+    return Project(directory, workload=workload, horizon=horizon, algorithms=["ssgd"], seeds=[1, 2], engine=engine)
+
+
+def list_runs(project):
+    return [RunDir.for_run(project.root.parent, run) for run in read_experiment(project.file).runs]
+
+
+def read_gains(project):
+    """Five steps lower the loss by 0.5 (SLOPE VALUE)^2."""
+    return [round(100 - read_rows(run.table_path("metrics"))[-1]["loss"], 3) for run in list_runs(project)]
+
+
+@pytest.mark.parametrize(
+    ("engine", "name", "is_undone"),
+    [
+        ("sim", "value.py", True),
+        ("virtual", "value.py", False),
+        pytest.param("virtual", "slope.py", False, marks=pytest.mark.exhaustive),
+    ],
+)
+def test_edit_between_runs_repeats_only_the_run_with_other_code(tmp_path, engine, name, is_undone):
+    project = make_project(tmp_path, engine)
+    project.run(listener=Editor(tmp_path / name, FILES[name].replace("1.0", "2.0"), ["done"]))
+    assert read_gains(project) == [0.5, 2.0]
+    current = list_runs(project)[0 if is_undone else 1]
+    end_time = current.end_time
+    if is_undone:
+        (tmp_path / name).write_text(FILES[name])
+    project.run()
+    assert read_gains(project) == [0.5 if is_undone else 2.0] * 2
+    assert current.end_time == end_time
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("engine", ["sim", "virtual"])
+def test_edit_as_a_run_starts_is_not_reused_after_it_is_undone(tmp_path, engine):
+    project = make_project(tmp_path, engine)
+    project.run(listener=Editor(tmp_path / "value.py", "VALUE = 2.0\n", ["starting", "booting"]))
+    (tmp_path / "value.py").write_text(FILES["value.py"])
+    project.run()
+    assert read_gains(project) == [0.5, 0.5]
