@@ -52,7 +52,7 @@ def _count_missed_samples(comparison: Checked, label: str) -> int:
     rows = metrics[(metrics["algorithm"] == label) & metrics["seed"].isin(seeds)]
     if rows.empty:
         return 0
-    return round(rows.groupby("seed")["samples"].max().median())
+    return round(float(rows.groupby("seed")["samples"].max().median()))
 
 
 def _is_reported(comparison: Checked, label: str, length: int, samples: int) -> bool:
