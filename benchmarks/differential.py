@@ -1,9 +1,10 @@
 """Compare transfer times of random experiments on the virtual engine with the sim engine and with analytic bounds.
 
-    python benchmarks/differential.py [--cases 200] [--first 0] [--sensitivity]
+    python benchmarks/differential.py [--cases 200] [--first 0] [--sensitivity] [--model flow]
 
 A case that disagrees by more than 2x is repeated with suspected causes removed. The discrepancy is explained if the
-engines then agree. The exit code is 1 if a case fails or remains unexplained.
+engines then agree. The exit code is 1 if a case fails or remains unexplained. With the flow model, which is
+known to differ that much, no case is repeated.
 
 --sensitivity repeats each case that drops packets on the virtual engine, with links that are 0.1% faster. The change in
 its time shows how closely any model can be expected to predict it.
@@ -40,9 +41,10 @@ def list_controls(case: Case, measured: Measurement) -> Iterator[tuple[str, Case
     yield "CUBIC's slow-start exit", replace(case, queue=UNLIMITED_QUEUE, congestion="reno")
 
 
-def measure(checkpoint: Checkpoint, case: Case, label: str) -> Measurement:
+def measure(checkpoint: Checkpoint, case: Case, label: str, model: str) -> Measurement:
     """Measure a case or load its cached result, and print its row."""
-    result = Measurement(**checkpoint.get(repr(case), lambda: asdict(measure_case(case))))
+    key = repr(case) if model == "packet" else f"{case!r} {model}"
+    result = Measurement(**checkpoint.get(key, lambda: asdict(measure_case(case, model))))
     times = "".join(f"{time:11.4g}" for time in (result.virtual, result.sim, result.lower_bound, result.ideal))
     print(f"{label:66}{times}{result.drops:8}  {', '.join(result.list_disagreements())}", flush=True)
     return result
@@ -54,6 +56,7 @@ def main() -> None:
     parser.add_argument("--cases", type=int, default=200)
     parser.add_argument("--first", type=int, default=0, help="seed of the first case")
     parser.add_argument("--sensitivity", action="store_true", help="also compare the virtual engine with itself")
+    parser.add_argument("--model", default="packet", choices=["packet", "flow"], help="the simulator's model")
     args = parser.parse_args()
     checkpoint, verdicts = Checkpoint(args.output, args.budget), Counter[str]()
     errors: dict[str, list[float]] = defaultdict(list)
@@ -64,16 +67,20 @@ def main() -> None:
             f"{case.round_trip * 1e3:g} ms, {case.size / 1e6:g} MB"
         )
         try:
-            result = measure(checkpoint, case, label)
+            result = measure(checkpoint, case, label, args.model)
             for group in ("all cases", "cases with drops" if result.drops else "cases without drops"):
                 errors[f"sim, {group}"].append(abs(result.sim / result.virtual - 1))
             if args.sensitivity and result.drops:
-                faster = measure(checkpoint, replace(case, rate=case.rate * PERTURBATION), "      0.1% faster")
+                perturbed = replace(case, rate=case.rate * PERTURBATION)
+                faster = measure(checkpoint, perturbed, "      0.1% faster", args.model)
                 errors["virtual 0.1% faster, cases with drops"].append(abs(faster.virtual / result.virtual - 1))
+            if args.model == "flow":
+                verdicts["disagree" if result.list_disagreements() else "agree"] += 1
+                continue
             causes = (
                 cause
                 for cause, control in list_controls(case, result)
-                if not measure(checkpoint, control, f"      without {cause}").list_disagreements()
+                if not measure(checkpoint, control, f"      without {cause}", args.model).list_disagreements()
             )
             verdicts[next(causes, "unexplained") if result.list_disagreements() else "agree"] += 1
         except RuntimeError as error:

@@ -24,7 +24,7 @@ from testbed.network.presets import star
 from testbed.record.run_dir import RunDir
 from testbed.spec.engines import ENGINES
 from testbed.spec.horizon import Horizon
-from testbed.spec.run import Compute, FidelityConfig, RunSpec, Workload
+from testbed.spec.run import Compute, FidelityConfig, FlowModel, RunSpec, Workload
 from testbed.tools.calibrate.plan import select_probe
 
 HEADER_SIZE = 48
@@ -43,6 +43,7 @@ def parse_args() -> argparse.Namespace:
     parser.add_argument("--round-trips", type=float, nargs="+", default=[20, 100], help="ms")
     parser.add_argument("--losses", type=float, nargs="+", default=[0.1, 1], help="one-way packet loss in percent")
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--model", default="auto", choices=["auto", "flow"], help="the simulator's model")
     return parser.parse_args()
 
 
@@ -55,6 +56,7 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
         engine, select_probe("one_by_one", "one-by-one", sizes=sizes, messages=list(MESSAGES.values())), args.seed,
         star([(link, link) for link in links]), Tcp(args.congestion), Workload("digits", "softmax", batch=1, lr=0.1),
         Compute(0.01), Horizon(HORIZON, HORIZON, 0.99), engine=engine, fidelity=FidelityConfig(flows=0),
+        sim=FlowModel(model=args.model),
     )  # fmt: skip
 
 

@@ -3,8 +3,9 @@
     python benchmarks/sim_error.py [CASE or GROUP ...] [--output results/sim-error]
 
 The groups are `ordinary` (step times on the networks of sim_error.yaml), and `full-size` and `held-out` (steps per
-second in the cases of sim_error_cases.py). Emulated runs are kept in the output directory, and are repeated only if
-their settings or revisions change. Simulated runs are always repeated.
+second in the cases of sim_error_cases.py). The group `outliers` has times to target, and is not part of the overall
+summary. Emulated runs are kept in the output directory, and are repeated only if their settings or revisions change.
+Simulated runs are always repeated.
 """
 
 import argparse
@@ -20,7 +21,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import yaml
-from sim_error_cases import FULL_SIZE, HELD_OUT, Case
+from sim_error_cases import FULL_SIZE, HELD_OUT, OUTLIERS, Case
 
 import testbed
 from testbed.engines.preflight import require_engines
@@ -34,7 +35,12 @@ from testbed.tools.calibrate.differential_runs import TIMEOUT
 
 CASES_FILE = Path(__file__).with_suffix(".yaml")
 ORDINARY = yaml.safe_load(CASES_FILE.read_text())
-GROUPS: dict[str, dict[str, Any]] = {"ordinary": ORDINARY, "full-size": FULL_SIZE, "held-out": HELD_OUT}
+GROUPS: dict[str, dict[str, Any]] = {
+    "ordinary": ORDINARY,
+    "full-size": FULL_SIZE,
+    "held-out": HELD_OUT,
+    "outliers": OUTLIERS,
+}
 
 
 def execute_runs(sections: dict[str, Any], engine: str, root: Path) -> list[tuple[RunSpec, RunDir]]:
@@ -111,6 +117,17 @@ def compare_step_rates(name: str, case: Case, scratch: Path, cache: Path) -> lis
     return errors
 
 
+def compare_times_to_target(name: str, sections: dict[str, Any], scratch: Path, cache: Path) -> list[float]:
+    """Print both engines' times to target for an experiment's only algorithm, and return the simulator's error."""
+    times = {}
+    for engine, root in (("sim", scratch), ("virtual", cache)):
+        _, run_dir = execute_runs(sections, engine, root)[0]
+        times[engine] = float(testbed.load(run_dir.path.parents[1]).summary["time"].iloc[0])
+    error = times["sim"] / times["virtual"] - 1
+    print(f"{name}: sim {times['sim']:.1f} s, virtual {times['virtual']:.1f} s to the target, {error:+.1%}", flush=True)
+    return [error]
+
+
 def print_summary(label: str, errors: Sequence[float]) -> None:
     """Print the quantiles of the absolute errors."""
     magnitudes = np.abs(errors)
@@ -125,20 +142,22 @@ def main() -> None:
     parser.add_argument("names", nargs="*", default=list(GROUPS), help="cases or groups; all by default")
     parser.add_argument("--output", type=Path, default=Path("results/sim-error"), help="directory for emulated runs")
     args = parser.parse_args()
-    known = [*GROUPS, *ORDINARY, *FULL_SIZE, *HELD_OUT]
+    known = [*GROUPS, *ORDINARY, *FULL_SIZE, *HELD_OUT, *OUTLIERS]
     for name in args.names:
         if name not in known:
             parser.error(f'unknown case "{name}"; use one of {", ".join(known)}')
 
     errors: dict[str, list[float]] = defaultdict(list)
+    comparisons = {"ordinary": compare_step_times, "outliers": compare_times_to_target}
     for group, cases in GROUPS.items():
-        compare = compare_step_times if group == "ordinary" else compare_step_rates
+        compare = comparisons.get(group, compare_step_rates)
         for name, case in cases.items():
             if group in args.names or name in args.names:
                 with TemporaryDirectory() as scratch:
                     errors[group] += compare(name, case, Path(scratch), args.output.resolve() / name)
     for group, values in errors.items():
         print_summary(group, values)
+    errors.pop("outliers", None)
     if len(errors) > 1:
         print_summary("all", [error for values in errors.values() for error in values])
 

@@ -95,3 +95,15 @@ FULL_SIZE = {
 """The cases that were used while changing the packet model."""
 HELD_OUT = {f"drawn-{seed}": draw_case(seed) for seed in (1, 2, 3)}
 """The cases that were first run after its last change. Take new seeds after the next one."""
+OUTLIERS: dict[str, dict[str, Any]] = {
+    "sydney": {
+        "network": {"use": "aws10", "workers": {"london": 1, "sydney": 2, "frankfurt": 1}, "server": "london"},
+        "workload": {"data": "digits", "model": "mlp", "batch_size": 32, "lr": 0.2, "payload": "12 MB"},
+        "compute": {"step": "85 ms", "slowdown": [1, 2, 1, 2], "jitter": {"lognormal": 0.1}},
+        "algorithms": ["ssgd"],
+        "fair": True,
+        "seeds": [1, 2, 3],
+        "horizon": {"time": "200 s", "evaluate_every": "85 ms", "target": "80%", "until_target": True},
+    },
+}
+"""Experiments that were selected for their large errors, and would therefore bias the overall quantiles."""
