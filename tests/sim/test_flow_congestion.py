@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from testbed.analysis.checks.streams import _has_bursty_flows
 from testbed.engines.sim.simulate import simulate
 from testbed.engines.sim.tcp import cwnd
 from testbed.node.algorithm_loader import make_algorithm
@@ -108,6 +109,11 @@ def test_exempt_runs_share_no_link_and_hardly_depend_on_growth(name: str, monkey
     monkeypatch.setattr(cwnd, "CUBIC_INITIAL_GROWTH", 0.0)
     for new, old in zip(messages, read_table(run, "messages"), strict=False):
         assert new["arrived"] == pytest.approx(old["arrived"], abs=tolerance)
+
+
+@pytest.mark.parametrize("engine", ["sim", "virtual", "live", "hosts"])
+def test_only_real_hosts_need_no_lan(engine: str) -> None:
+    assert _has_bursty_flows(replace(read(STAR), engine=engine)) == (engine != "hosts")
 
 
 def test_a_calibration_ends_when_its_runs_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

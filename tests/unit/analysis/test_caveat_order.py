@@ -55,8 +55,8 @@ def test_only_the_part_of_a_warning_that_other_configurations_lack_has_a_scope()
         ("packet", {"fedavg": 20, "ssgd": None}, "note"),
         ("packet", {"fedavg": 110, "ssgd": None}, "warning"),  # the horizon is 120 s
         ("packet", {"fedavg": None, "ssgd": None}, "note"),
-        ("flow", {"fedavg": 20, "ssgd": 56}, "warning"),  # 20 x 1.48 / 0.52 = 56.9
-        ("flow", {"fedavg": 20, "ssgd": 58}, "note"),
+        ("flow", {"fedavg": 20, "ssgd": 46}, "warning"),  # 20 x 1.4 / 0.6 = 46.7
+        ("flow", {"fedavg": 20, "ssgd": 47}, "note"),
     ],
 )
 def test_error_is_a_warning_if_it_could_change_the_winner(tmp_path, model, times, severity):
