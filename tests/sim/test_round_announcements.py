@@ -18,7 +18,10 @@ RECIPE = Recipe({"rounds": ROUNDS}, {"lr_cosine": 1500}, {"fraction": 1, "local_
 
 @dataclass
 class Scripted(Algorithm):
-    """A round is a script such as "model:chosen train:all gather". Only the chosen workers send updates."""
+    """A round is a script such as "model:chosen train:all gather". Only the chosen workers send updates.
+
+    A second script after "|" applies from the third round.
+    """
 
     hyper: Plain
     script: str
@@ -27,10 +30,14 @@ class Scripted(Algorithm):
     async def server(self, node):
         self.trainers = []
         for version in count(1):
-            chosen = select_clients(node, self.hyper)
-            for step in self.script.split():
+            script = self.script.split("|")[0 if version <= 2 else -1]
+            if "unselected" not in script:
+                chosen = select_clients(node, self.hyper)
+            for step in script.split():
                 action, _, group = step.partition(":")
                 peers = chosen if group == "chosen" else node.workers
+                if action == "declare":
+                    node.start_round(peers)
                 if action == "gather":
                     await node.gather("update", chosen)
                     node.snapshot(node.initial_model(), version)
@@ -69,6 +76,7 @@ def has_warning(outcome):
         "model:chosen train:chosen gather",
         "model:all train:chosen gather",
         "wait:all model:chosen wait:all train:chosen gather wait:all",
+        "wait:all model:chosen train:chosen gather | declare:all train:all gather",
     ],
 )
 def test_rates_are_those_of_a_plain_loop(tmp_path, script, fraction):
@@ -88,6 +96,15 @@ def test_announcement_is_replaced_in_a_round_without_a_leading_model(tmp_path, g
         expected = [pytest.approx(rates[rank]) for rates in rounds if rank in rates]
         assert jobs[1 : len(expected)] == expected[1:]
     assert not has_warning(outcome)
+
+
+def test_selection_lapses_with_a_warning_if_the_server_stops_selecting(tmp_path):
+    algorithm = Scripted(Plain(), "model:chosen train:chosen gather | unselected train:all gather")
+    outcome = run(tmp_path, algorithm)
+    rounds = RECIPE.run_loop(outcome.sizes, algorithm.trainers)
+    for rank, expected in rounds[-1].items():
+        assert outcome.rates[rank][sum(rank in rates for rates in rounds) - 1] == pytest.approx(expected)
+    assert has_warning(outcome)
 
 
 def test_workers_that_train_without_messages_do_not_lag(tmp_path):
