@@ -231,7 +231,8 @@ class Recorder:
             create(net, *args, **options)
 
         def build_from_topo(net: Any, topo: Any = None) -> None:
-            self.added += [*self.nodes, *map(str, topo.g.nodes())]
+            if hasattr(topo, "g"):  # Mininet accepts any object with the methods of a `Topo`
+                self.added += [*self.nodes, *map(str, topo.g.nodes())]
             build(net, topo)
 
         def start_network(net: Any) -> None:
