@@ -172,7 +172,7 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
     if event == "exec":  # runpy and spec_from_file_location bypass the loader
         file = getattr(args[0], "co_filename", "")
         if file.endswith(".py") and file not in _stamps:
-            _note_file("read", os.path.abspath(file))
+            _note_file("read", os.path.abspath(file), is_code=True)
         return
     if event not in _ACCESS_EVENTS or not isinstance(args[0], (str, bytes, os.PathLike, type(None))):
         return
@@ -188,11 +188,11 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
         _note_file("read", os.path.abspath(path))
 
 
-def _note_file(kind: Kind, path: str) -> None:
+def _note_file(kind: Kind, path: str, is_code: bool = False) -> None:
     if path.startswith(_IGNORED_DIRS) or is_library_path(path):
         return
     frame = _find_responsible_frame()
-    if frame is None or (_observer.reads_data and frame.f_code.co_name != "<module>"):
+    if frame is None or (_observer.reads_data and not is_code and frame.f_code.co_name != "<module>"):
         return
     if kind == "read":
         _stamps.setdefault(path, _stamp(path))

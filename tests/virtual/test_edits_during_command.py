@@ -8,6 +8,7 @@ from testbed.record.run_dir import RunDir
 from testbed.record.tables import read_rows
 from testbed.runner.events import Listener
 from testbed.runner.loading import read_experiment
+from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset, refresh_edited_dataset
 from tests.support.edited_project import Project
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("private_services")]
@@ -102,3 +103,33 @@ def test_edit_as_a_run_starts_is_not_reused_after_it_is_undone(tmp_path, engine)
     (tmp_path / "value.py").write_text(FILES["value.py"])
     project.run()
     assert read_gains(project) == [0.5, 0.5]
+
+
+LOADER = """
+import runpy
+from pathlib import Path
+
+import torch
+
+HERE = Path(__file__).parent
+CALLS = (HERE / "calls.txt").read_text()
+
+def load():
+    (HERE / "calls.txt").write_text(CALLS + "x")
+    value = runpy.run_path(str(HERE / "VALUE.PY".lower()))["VALUE"]
+    return [(torch.full((2,), value), index % 2) for index in range(80)]
+"""
+
+
+def test_loader_is_called_again_for_code_that_it_executes_but_not_for_its_own_writes(tmp_path):
+    for file, text in {"data.py": LOADER, "value.py": "VALUE = 1.0", "calls.txt": ""}.items():
+        (tmp_path / file).write_text(text)
+    name = f"{tmp_path}/data.py:load"
+    refresh_dataset(name)
+    digest = get_dataset_digest(name)
+    (tmp_path / "calls.txt").write_text("by a run")
+    refresh_edited_dataset(name)
+    assert (tmp_path / "calls.txt").read_text() == "by a run"
+    (tmp_path / "value.py").write_text("VALUE = 2.0")
+    refresh_edited_dataset(name)
+    assert get_dataset_digest(name) != digest
