@@ -1,0 +1,60 @@
+"""Evaluation uses smaller batches only where they are faster and give the same scores."""
+
+import numpy as np
+import pytest
+import torch
+
+from testbed.spec.run import Workload
+from testbed.workload.backends.pytorch import TorchBackend
+from testbed.workload.batch_reader import BatchReader
+from testbed.workload.datasets.base import Dataset
+from testbed.workload.datasets.registry import get_dataset_info
+
+SOURCE = """
+import torch
+from torch import nn
+
+class Apply(nn.Module):
+    def __init__(self, function):
+        super().__init__()
+        self.forward = function
+
+def stack(layer):
+    head = nn.Linear(32, 10)
+    nn.init.zeros_(head.weight)  # the initial outputs reveal nothing
+    return nn.Sequential(nn.Conv2d(3, 2, 8, 8), layer, nn.Flatten(), head)
+
+def loss(outputs, labels):
+    return nn.functional.cross_entropy(outputs - outputs.mean(0), labels)
+
+def build():
+    return {}
+"""
+INPUTS = np.random.default_rng(0).random((32, 3, 32, 32), np.float32)
+LABELS = np.arange(32) % 10
+
+
+@pytest.mark.parametrize(
+    ("model", "has_loss", "size"),
+    [
+        ("stack(nn.ReLU())", False, 100),
+        ("stack(nn.Dropout())", False, 100),
+        ("stack(nn.BatchNorm2d(2))", False, 100),
+        ("stack(nn.ReLU())", True, 1000),
+        ("stack(nn.BatchNorm2d(2, track_running_stats=False))", False, 1000),
+        ("stack(Apply(lambda x: x / x.abs().max()))", False, 1000),
+        ("stack(Apply(lambda x: x + 0.01 * x.mean(0)))", False, 1000),
+        ("stack(Apply(nn.functional.dropout))", False, 1000),
+        ("nn.Sequential(nn.Flatten(), nn.Linear(3072, 10))", False, 1000),
+    ],
+)
+def test_size_of_evaluation_batches(model, has_loss, size, tmp_path):
+    file = tmp_path / "net.py"
+    file.write_text(SOURCE.format(model))
+    workload = Workload("cifar10", f"{file}:build", 4, 0.1, loss=f"{file}:loss" if has_loss else "")
+    info = get_dataset_info("cifar10")
+    reader = BatchReader(workload, info, Dataset(INPUTS, LABELS, INPUTS, LABELS))
+    backend = TorchBackend.from_workload(workload, info, reader)
+    state = torch.get_rng_state()
+    assert backend.get_eval_batch_size(1000) == size
+    assert backend.module.training and torch.equal(state, torch.get_rng_state())
