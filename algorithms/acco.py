@@ -65,6 +65,7 @@ class ACCO(Algorithm[NoHyper]):
             uses_rings=True,
             ordered_structure="ring",
             needs_lr_agreement=False,
+            trains_while_waiting=True,
         )
 
 

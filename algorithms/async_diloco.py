@@ -111,4 +111,10 @@ class AsyncDiLoCo(Algorithm[Hyper]):
             model, version, steps = reply.vector, reply.version, reply.meta.get("steps", steps)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=True,
+            supplies_average=True,
+            needs_lr_agreement=False,
+            updates_per_round=1,
+        )

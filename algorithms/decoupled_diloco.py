@@ -188,6 +188,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
             compression=("quantisation",) if self.hyper.bits else (),
             shape_dependence="sizes",
             needs_lr_agreement=False,
+            updates_per_worker=1 / self.hyper.fragments,
         )
 
 

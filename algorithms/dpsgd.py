@@ -138,4 +138,10 @@ class DPSGD(Algorithm[Hyper]):
             node.snapshot(x, step)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, scored_model="replicas", graph=self.hyper.graph_name, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            scored_model="replicas",
+            graph=self.hyper.graph_name,
+            needs_lr_agreement=False,
+            updates_per_worker=1 / self.hyper.local_steps,
+        )

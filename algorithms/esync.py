@@ -150,4 +150,10 @@ class ESync(Algorithm[Hyper]):
         await node.send(node.members("state_server")[0], "state", version=round, meta=meta)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, resets_optimiser=True, follows_weighting=True, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            resets_optimiser=True,
+            follows_weighting=True,
+            needs_lr_agreement=False,
+            trains_while_waiting=True,
+        )

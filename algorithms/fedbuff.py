@@ -88,5 +88,11 @@ class FedBuff(Algorithm[Hyper]):
 
     def get_traits(self) -> Traits:
         return replace(
-            PLAIN_SGD, resets_optimiser=True, has_stale_updates=True, supplies_average=True, needs_lr_agreement=False
+            PLAIN_SGD,
+            resets_optimiser=True,
+            has_stale_updates=True,
+            supplies_average=True,
+            needs_lr_agreement=False,
+            updates_per_round=getattr(self.hyper, "buffer", None) or 0,  # a subclass may replace `Hyper`
+            updates_per_worker=0.5,
         )

@@ -71,4 +71,5 @@ class GroupsInTurn(Algorithm[Hyper]):
             groups_by_site=self.hyper.groups is None,
             ordered_structure="turns",
             needs_lr_agreement=False,
+            updates_per_worker=1 / self.hyper.groups if self.hyper.groups else 0,
         )

@@ -117,4 +117,10 @@ class HALoS(Algorithm[Hyper]):
             model, steps = reply.vector, reply.meta["steps"]
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, has_stale_updates=True, groups_by_site=True, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            has_stale_updates=True,
+            groups_by_site=True,
+            needs_lr_agreement=False,
+            updates_per_round=self.hyper.merge_after,
+        )

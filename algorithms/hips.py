@@ -115,4 +115,5 @@ class HiPS(Algorithm[Hyper]):
             supplies_average=self.hyper.asynchronous,
             groups_by_site=True,
             needs_lr_agreement=False,
+            updates_per_worker=self.hyper.local_rounds,
         )

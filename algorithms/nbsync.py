@@ -148,4 +148,5 @@ class NBSync(Algorithm[Hyper]):
             has_stale_updates=True,
             supplies_average=True,
             needs_lr_agreement=False,
+            trains_while_waiting=True,
         )

@@ -103,4 +103,5 @@ class StreamingDiLoCo(Algorithm[Hyper]):
             compression=("quantisation",) if self.hyper.bits else (),
             rounds="periodic",
             needs_lr_agreement=False,
+            updates_per_worker=1 / self.hyper.parts,
         )

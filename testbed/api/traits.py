@@ -42,6 +42,12 @@ class Traits:
     """The hyperparameter that makes its first rounds unlike the rest; an empty string if there is no warm-up."""
     rounds: Literal["periodic", "irregular", "data_dependent"] | None = None
     """Whether its rounds are all alike, may differ, or depend on the data. Subclasses do not inherit `periodic`."""
+    updates_per_round: float = 0.0
+    """Updates of `local_steps` in a round, from all workers together; 0 to use `updates_per_worker`."""
+    updates_per_worker: float = 0.0
+    """The same for each worker that trains. If both are 0, it is one, or one in all if `asynchronous`."""
+    trains_while_waiting: bool = False
+    """Whether workers take further steps during an exchange. These three traits affect only estimates of time."""
     needs_lr_agreement: bool = True
     """Whether collectives must carry the position in a learning rate schedule. Subclasses do not inherit `False`."""
     is_control: bool = False

@@ -151,8 +151,9 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     from testbed.analysis.quantities import format_duration
     from testbed.runner.executor import LocalExecutor
     from testbed.runner.experiment import plan_experiment
-    from testbed.runner.forecast import build_forecast, format_timeout_warning
+    from testbed.runner.forecast import format_timeout_warning
     from testbed.runner.replacement import ReplacementPlan
+    from testbed.runner.timed_forecast import TimedPredictor
     from testbed.runner.tuner.search import count_trials
     from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats
 
@@ -164,7 +165,7 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
         require_supported(sweep)
         echo(describe_ranks(sweep.runs[0].network))
         announce_uploads(plan_uploads(sweep.runs, list_default_grids(sweep)))
-    plan = plan_experiment(sweep, results, options)
+    plan = plan_experiment(sweep, results, options, check_workload=False)  # the estimate names what is missing
     log_caveats(sweep, find_settings_caveats(sweep))
     runs = plan.specs
     if isinstance(plan, ReplacementPlan):
@@ -177,7 +178,7 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
     if runs and sweep.has_auto_seeds:
         echo("the estimate covers only the next seeds; more follow until the result is settled")
 
-    forecast = build_forecast(plan.sweep.runs, results)
+    forecast = TimedPredictor(runs, plan.sweep.runs, results)
     runs.sort(key=forecast.predict, reverse=True)
     for run in runs:
         echo_unwrapped(f"{format_duration(forecast.predict(run)):>8}  {run.title} seed {run.seed}")
@@ -191,12 +192,11 @@ def _list_runs(sweep: Sweep, results: Path, options: ExecutionOptions) -> None:
         jobs = min(options.jobs or slots, slots)
     total = format_duration(forecast.predict_makespan(runs, jobs))
     summary = f"{format_count(len(runs), 'run')}, about {total} with {jobs} in parallel"
-    summary += "; the estimate is for one CPU core per run"
-    if forecast.calibrated:
-        summary += ", scaled by the times of finished runs"
+    if all(run.torch.device == "cpu" and run.torch.threads == 1 for run in runs):
+        summary += "; the estimate is for one CPU core per run"
     else:
-        summary += "; a rough estimate, as no similar run has finished yet"
-    echo(summary)
+        summary += "; the estimate is for one compute process per run"
+    echo(summary + forecast.describe(runs))
     if warning := format_timeout_warning(runs, forecast, options.timeout):
         echo(warning)
     if options.cluster and not uses_job:

@@ -115,8 +115,10 @@ class Outcome:
     """Comparison of the finished runs; None if there are none."""
 
 
-def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> ExperimentPlan:
-    """Return the validated plan of an experiment.
+def plan_experiment(
+    sweep: Sweep, results: Path, options: ExecutionOptions, *, check_workload: bool = True
+) -> ExperimentPlan:
+    """Return the validated plan of an experiment. Without `check_workload`, its data and device may be missing.
 
     Raises:
         UserError: If the runs cannot be executed with these options, or conflict with existing results.
@@ -126,7 +128,8 @@ def plan_experiment(sweep: Sweep, results: Path, options: ExecutionOptions) -> E
 
     if options.pdb and (options.cluster or any(run.engine != "sim" for run in sweep.runs)):
         raise UserError(f"--pdb needs a local run on the sim engine. {format_debug_hint(sweep.arguments)}")
-    require_workload(sweep.runs, check_device=not options.cluster)  # a cluster's workers check their own
+    if check_workload:
+        require_workload(sweep.runs, check_device=not options.cluster)  # a cluster's workers check their own
     require_programs(sweep.runs)
     plan = build_plan(sweep, results, options.rerun_stale, options.replace)
     try:

@@ -65,6 +65,11 @@ def call_model_code(names: Sequence[str], call: Callable[[], T], timeout: float)
     """Like `call_workload_code`, for a function that imports PyTorch, which would make later forks expensive."""
     if "torch" in sys.modules and not any(map(is_code, names)):
         return call()
+    return call_with_timeout(names, call, timeout)
+
+
+def call_with_timeout(names: Sequence[str], call: Callable[[], T], timeout: float) -> T:
+    """Like `call_workload_code`, but in the child even if all names are built in."""
     return call_outside(_delegate, names, call, timeout)
 
 

@@ -199,7 +199,9 @@ def test_each_trait_decides_a_caveat(trait, tmp_path):
 
 
 def test_the_other_traits_refuse_or_change_a_run(tmp_path):
-    assert {field.name for field in fields(Traits)} - EFFECTS.keys() == {"warm_up", "rounds", "needs_lr_agreement"}
+    estimated = {"updates_per_round", "updates_per_worker", "trains_while_waiting"}  # see test_work_estimate.py
+    others = {field.name for field in fields(Traits)} - EFFECTS.keys() - estimated
+    assert others == {"warm_up", "rounds", "needs_lr_agreement"}
     assert "burn_in would be timed" in find_refusal(declare(tmp_path / "aa.py", "warm_up='burn_in'"))
     assert "depend on the data" in find_refusal(declare(tmp_path / "bb.py", "rounds='data_dependent'"))
     regular = declare(tmp_path / "c.py", "rounds='periodic', needs_lr_agreement=False")

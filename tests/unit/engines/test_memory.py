@@ -9,7 +9,7 @@ import torch
 
 from testbed.engines import scheduler
 from testbed.engines.host import resources
-from testbed.engines.memory import estimate_sim_run
+from testbed.engines.memory import estimate_activations, estimate_sim_run
 from testbed.engines.sim import engine
 from testbed.engines.virtual import capacity
 from testbed.network.model import Channel
@@ -107,3 +107,30 @@ def test_built_in_footprint_matches_the_model(model):
 def test_activation_may_have_the_size_of_a_weight():
     net = torch.nn.Sequential(torch.nn.Linear(4, 1000), torch.nn.Linear(1000, 6))
     assert measure_footprint(net, lambda size: net(torch.ones(size, 4)).sum().backward()).largest_activation == 4000
+
+
+def test_largest_activation_may_be_in_a_frozen_layer():
+    backbone = torch.nn.Sequential(torch.nn.Linear(5, 900), torch.nn.Linear(900, 3)).requires_grad_(False)
+    net = torch.nn.Sequential(backbone, torch.nn.Linear(3, 1))
+    assert measure_footprint(net, lambda size: net(torch.ones(size, 5)).sum().backward()).largest_activation == 4 * 900
+
+
+def test_estimate_follows_the_size_of_evaluation_batches():
+    split = replace(SMALL, workload=Workload("cifar10", "cnn", 2, 0.1))
+    on_gpu = replace(split, torch=TorchConfig("cuda"))
+    with_custom_loss = replace(split, workload=replace(split.workload, loss="loss.py:contrast"))
+    first_layer = 4 * 32 * 32 * 32
+    for whole in (on_gpu, with_custom_loss):
+        assert estimate_activations(whole) - estimate_activations(split) == (1000 - 100) * 3 * first_layer
+
+
+@pytest.mark.parametrize(
+    "stat", ["active_file 7500\ninactive_file 100", "active_file 1\ntotal_active_file 7500\ntotal_inactive_file 100"]
+)
+def test_page_cache_of_a_cgroup_is_free(stat, tmp_path, monkeypatch):
+    files = {"memory.max": "8000", "memory.current": "7900", "memory.stat": stat, "meminfo": "MemAvailable: 99 kB"}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.setattr(resources, "_CGROUP", tmp_path)
+    monkeypatch.setattr(resources, "_MEMINFO", tmp_path / "meminfo")
+    assert resources.get_free_memory() == 7700

@@ -1,0 +1,97 @@
+"""The work that the estimates count, against arithmetic and against simulated runs."""
+
+from dataclasses import replace
+
+import pytest
+
+from testbed.compute.workload_timing import WorkloadTiming
+from testbed.engines.memory import estimate_sim_run
+from testbed.engines.runtime_estimate import estimate_full_runtime, estimate_runtime
+from testbed.engines.sim.simulate import simulate
+from testbed.engines.work_estimate import count_work
+from testbed.network.model import Channel
+from testbed.node.algorithm_loader import make_algorithm
+from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
+from testbed.spec.horizon import Horizon
+from testbed.spec.run import Compute, Workload
+from testbed.spec.serialisation import serialise
+from testbed.workload.objective import Objective
+from tests.support.heterogeneous import SETTINGS
+from tests.support.quadratic import load_builtin
+from tests.support.small_runs import make_small_run, star
+
+
+def make_run(name, hyper=None, **horizon):
+    """Return a run with four workers, which share 1,438 samples."""
+    return make_small_run(
+        name, hyper=hyper, network=star(*[Channel(20e6, 0.01)] * 3, Channel(10e6, 0.03)), engine="sim",
+        compute=Compute(0.05), workload=Workload("digits", "softmax", 10, 0.01, payload=100_000),
+        horizon=replace(Horizon(1e6, 1, 0.9), **horizon),
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("name", "hyper", "steps"),
+    [
+        ("ssgd", {}, 4),
+        ("diloco", {}, 4 * 50),
+        ("fedavg", {"local_epochs": 2}, 4 * 72),
+        ("fedavg", {"fraction": 0.6}, 2 * 10),
+        ("fedavg", {"fraction": 0.01}, 10),
+        ("fedavg", {"fraction": 0.5, "over_selection": 1.5}, 3 * 10),
+        ("fedasync", {}, 10),
+        ("fedbuff", {"buffer": 3}, 3 * 10),
+        ("hips", {"local_steps": 2, "local_rounds": 3}, 4 * 2 * 3),
+    ],
+)
+def test_steps_of_a_round(name, hyper, steps):
+    work = count_work(make_run(name, hyper, rounds=100))
+    assert work.steps == 100 * steps
+    assert not work.is_upper_bound
+
+
+def test_writing_out_the_defaults_changes_no_estimate():
+    for name in BUILTIN_ALGORITHMS:
+        implicit = make_run(name, rounds=100)
+        explicit = make_run(name, serialise(load_builtin(name).Hyper()), rounds=100)
+        assert estimate_runtime(implicit) == estimate_runtime(explicit), name
+        assert estimate_sim_run(implicit) == estimate_sim_run(explicit), name
+
+
+def test_steps_are_an_upper_bound_where_waiting_decides_them():
+    assert count_work(make_run("ssgd", time=10)).steps == 4 * 10 / 0.05
+    assert count_work(make_run("ssgd", time=10)).is_upper_bound
+    assert count_work(make_run("ssgd", time=10, rounds=150)).is_upper_bound  # only the steps fit in the time
+    assert count_work(make_run("nbsync", rounds=10)).is_upper_bound
+    assert not count_work(make_run("nbsync", samples=1000)).is_upper_bound
+
+
+@pytest.mark.parametrize(
+    ("name", "horizon", "count"),
+    [
+        ("ssgd", {}, 1 + 10),
+        ("ssgd", {"rounds": 3, "evaluate_every": 0.001}, 1 + 3),
+        ("nbsync", {"score": "average"}, 1 + 2 * 10),
+        ("adpsgd", {}, 1 + 10 + 2 * 4),
+        ("adpsgd", {"score": "workers"}, 1 + 10 + 10 * 4),
+    ],
+)
+def test_every_evaluated_model_is_charged(name, horizon, count):
+    run = make_run(name, time=10, **horizon)
+    free, costly = (estimate_full_runtime(run, WorkloadTiming(0, 0, seconds, 0)) for seconds in (0, 1))
+    assert costly - free == pytest.approx(count)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", BUILTIN_ALGORITHMS)
+def test_steps_are_near_those_of_a_run(name):
+    run = make_run(name, SETTINGS.get(name), rounds=12)
+    if run.algorithm.traits.rounds == "data_dependent":
+        return  # the estimate is called rough
+    result = simulate(run, lambda: make_algorithm(run.algorithm), Objective.from_run(run), lambda snapshot: None)
+    work = count_work(run)
+    ratio = work.steps * run.workload.batch_size / result.num_samples
+    if work.is_upper_bound:
+        assert ratio > 0.95
+    else:
+        assert 0.5 < ratio < 2
