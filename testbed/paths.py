@@ -30,12 +30,17 @@ SETUP_COMMAND = "testbed kernel build"
 def format_command(*arguments: str, program: str = "testbed") -> str:
     """Return a command for the user's shell. If `testbed` was started by its path, the program has that directory.
 
-    A command that is stored or published must not depend on the installation, and does not use this.
+    A command that is stored or published must not depend on the installation, so it needs `strip_installation`.
     """
     started = sys.argv[0] if sys.argv else ""
     if os.path.basename(started) == "testbed" and started not in ("testbed", shutil.which("testbed")):
         program = shutil.which(os.path.join(os.path.dirname(started), program)) or program
     return shlex.join([program, *arguments])
+
+
+def strip_installation(command: str) -> str:
+    """Return a command from `format_command` with plain `testbed`, for text that is stored or shared."""
+    return command.replace(format_command(), "testbed", 1)
 
 
 def list_templates() -> dict[str, Path]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from testbed.analysis.algorithm_names import describe_builtin, get_display_names, mark_derived
+from testbed.analysis.algorithm_names import PUBLISHED_NAMES, describe_builtin, get_display_names, mark_derived
 from testbed.analysis.text.tuning import format_choices, read_searched_values
 from testbed.record.annotations.descriptions import AlgorithmDescription, read_descriptions
 from testbed.record.results import Results
@@ -55,12 +55,17 @@ def describe_entries(configs: Sequence[Results]) -> list[EntryText]:
             settings.setdefault(label, []).append(_get_settings(results.specs_by_label[label], description))
             ranges = [f"{key} {values}" for key, values in spaces.get(label, {}).items()]
             searched.setdefault(label, {}).update(dict.fromkeys(ranges))
-            sources[label] = _describe_source(description)
+            sources[label] = _describe_source(results.specs_by_label[label], description)
     names = get_display_names(*configs)
     return [
         EntryText(names[label], _format_settings(settings[label]), "; ".join(searched[label]), sources[label])
         for label in sorted(settings, key=lambda label: names[label].casefold())
     ]
+
+
+def has_cosine_hyperparameter(run: RunSpec, description: AlgorithmDescription) -> bool:
+    """Return whether `lr_cosine` in an algorithm's entry is a hyperparameter, rather than the schedule's length."""
+    return "lr_cosine" in {*run.algorithm.hyper, *description.defaults}
 
 
 def _get_settings(run: RunSpec, description: AlgorithmDescription) -> dict[str, Any]:
@@ -70,8 +75,9 @@ def _get_settings(run: RunSpec, description: AlgorithmDescription) -> dict[str, 
     if run.workload.momentum:
         settings[MOMENTUM] = run.workload.momentum
     if run.workload.lr_cosine:
-        settings["lr_cosine"] = f"{run.workload.lr_cosine:,} samples"
-    settings |= description.defaults
+        name = "workload.lr_cosine" if has_cosine_hyperparameter(run, description) else "lr_cosine"
+        settings[name] = f"{run.workload.lr_cosine:,} samples"
+    settings |= {key: value for key, value in description.defaults.items() if value is not None}
     if run.algorithm.hyper.get("local_epochs"):  # the same quantity in another unit
         settings.pop("local_steps", None)
     if run.algorithm.traits.graph:
@@ -88,7 +94,11 @@ def _format_settings(variants: Sequence[Mapping[str, Any]]) -> str:
     return ", ".join(parts)
 
 
-def _describe_source(description: AlgorithmDescription) -> str:
+def _describe_source(run: RunSpec, description: AlgorithmDescription) -> str:
+    # Earlier versions stored a subclass with its parent's reference.
+    if run.algorithm.file and description.reference and not description.reference.startswith("Derived from"):
+        for original in PUBLISHED_NAMES:
+            description = mark_derived(description, original)
     if not description.is_reconstructed:
         return description.reference
     if description.reference:

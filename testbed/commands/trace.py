@@ -10,6 +10,7 @@ import typer
 
 from testbed.commands.options import Engine, EngineOption, ResultsDir, reject_engine_option
 from testbed.errors import UserError
+from testbed.paths import format_command
 from testbed.terminal.console import echo, echo_unwrapped
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ def _find_runs(source: Path, engine: Engine | None, results: Path) -> list[RunDi
         return sorted(runs, key=lambda run: (run.path.parent.name, _parse_seed(run)))
     alternatives = sorted({path.parents[2] for path in root.parent.glob(f"{root.name}-*/*/seed=*/DONE")})
     alternatives += sorted({path.parents[2] for path in root.glob("*/*/seed=*/DONE")})
-    hint = f"try {alternatives[0]}" if alternatives else "run the experiment first: testbed run FILE"
+    hint = f"try {alternatives[0]}" if alternatives else f"run the experiment first: {format_command()} run FILE"
     raise UserError(f"{root} contains no finished runs; {hint}")
 
 

@@ -40,7 +40,8 @@ def render_algorithms(algorithms: Iterable[AlgorithmDescription]) -> RenderableT
         marker, style = ("*", "bold") if name in core else (" ", "")
         label = f"{marker} {name:<{width}}  ", style
         lines.append(Text.assemble(label, infos[name].summary, no_wrap=True, overflow="ellipsis"))
-    lines.append(Text("\n* Core algorithms. For hyperparameters and pseudocode: testbed algorithms NAME", "dim"))
+    command = format_command("algorithms", "NAME")
+    lines.append(Text(f"\n* Core algorithms. For hyperparameters and pseudocode: {command}", "dim"))
     return Group(*lines, *(_render_summary(info) for name, info in infos.items() if is_path(name)))
 
 

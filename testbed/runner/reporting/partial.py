@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from testbed.paths import format_command
+from testbed.paths import format_command, strip_installation
 from testbed.record.caveat import PARTIAL, Caveat
 from testbed.runner.loading import match_stored_axes, select_configs
 from testbed.runner.run_command import RunCommand, shorten_path
@@ -30,7 +30,7 @@ def describe_partial(sweep: Sweep, results: Path) -> tuple[Caveat, ...]:
     else:
         return ()
     text = f"The report and its figures are partial, with {scope}"
-    return (Caveat(PARTIAL, "note", text, action=f'"{command}" restores the whole'),)
+    return (Caveat(PARTIAL, "note", text, action=f'"{strip_installation(command)}" restores the whole'),)
 
 
 def _describe_only(sweep: Sweep) -> str:

@@ -14,8 +14,8 @@ import hashlib
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
-from itertools import count, product
+from functools import cache, cached_property, partial
+from itertools import count, product, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -37,7 +37,15 @@ from testbed.runner.tuner.tuning_trials import (
 )
 from testbed.spec.loader.sweep import count_trial_runs
 from testbed.spec.sections.seeds import MAX_SEED
-from testbed.spec.sections.tuning import LR, NUM_REPEATS, Search, TuneSection, apply_point, count_repeats
+from testbed.spec.sections.tuning import (
+    LR,
+    NUM_REPEATS,
+    VARIANT_REVISION,
+    Search,
+    TuneSection,
+    apply_point,
+    count_repeats,
+)
 
 if TYPE_CHECKING:
     from testbed.runner.executor import WorkItems
@@ -341,27 +349,43 @@ def _name_point(
 
 def _select_revision(state: SearchState) -> Mapping[str, Search]:
     """Return the current searches, unless the stored trials began with earlier ones, which then continue."""
+    configs = {config.label: config for config in state.algorithms}
+
+    @cache
+    def read_limits() -> set[float]:
+        return {trial.runs[0].horizon.time for trial in _iter_stored_points(state)}
+
+    def is_stored(label: str, search: Search, limits: Collection[float], point: Mapping[str, Any]) -> bool:
+        names = (_name_point(state, configs[label], search, point, limit) for limit in limits)
+        return any(has_result(RunDir(path)) for name in names for path in (state.results / name / label).glob("seed=*"))
 
     def has_begun(searches: Mapping[str, Search]) -> bool:
+        # With `tune.keep`, even the first trials of the other algorithms have a shorter limit.
+        limits = read_limits() if state.tune.keep else {state.experiment.horizon.time}
         return any(
-            has_result(RunDir(path))
-            for config in state.algorithms
-            if config.label in searches
-            for point in searches[config.label].points[:FIRST_BATCH]
-            for name in [_name_point(state, config, searches[config.label], point, state.experiment.horizon.time)]
-            for path in (state.results / name / config.label).glob("seed=*")
+            is_stored(label, search, limits, point)
+            for label, search in searches.items()
+            if label in configs
+            for point in search.points[:FIRST_BATCH]
         )
 
+    def count_stored(label: str, search: Search) -> int:
+        return len(list(takewhile(partial(is_stored, label, search, read_limits()), search.points)))
+
     def resume(label: str, search: Search) -> Search:
-        stored = next((item for item in _iter_fallbacks(search) if has_begun({label: item})), search)
+        stored = next((item for item in _iter_fallbacks(search) if has_begun({label: item})), None)
+        if stored is None:
+            return search
+        if stored.revision == VARIANT_REVISION:  # these searches begin alike, whichever entry they follow
+            candidates = (item for item in _iter_fallbacks(stored) if item.revision == VARIANT_REVISION)
+            stored = max(candidates, key=partial(count_stored, label))
         if stored.points == search.points:
             return stored
         if state.rerun_stale:
             return search
-        difference = "varied other hyperparameters"
+        problem = f"keeping the search of {label} by an earlier version, which varied other hyperparameters"
         if stored.space == search.space:
-            difference = "tried other values than for the algorithm that it derives from"
-        problem = f"keeping the search of {label} by an earlier version, which {difference}"
+            problem = f"keeping the stored search of {label}, which tried values that differ from its parent's"
         warn_once(f"{state.results / state.tuning_dir}: {problem}; use --rerun-stale to search again")
         return stored
 

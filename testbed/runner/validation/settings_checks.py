@@ -119,9 +119,11 @@ def check_training(sweep: Sweep) -> Iterator[Caveat]:
         yield from find_workload_caveats(run)
     catalogue = build_catalogue()
     yield from find_option_caveats(sweep.runs, catalogue)
-    cosines = {config.experiment.name: config.experiment.workload.lr_cosine for config in sweep.configs}
+    configs = [*sweep.configs, *(sweep.whole or sweep).configs]  # with the entries that --only omits
+    experiments = {config.experiment.name: config.experiment for config in configs}
     for run in {run.title: run for run in sweep.runs}.values():
-        yield from check_over_selection(run, catalogue, cosines[run.experiment])
+        experiment = experiments[run.experiment]
+        yield from check_over_selection(run, catalogue, experiment.workload.lr_cosine, experiment.algorithms)
 
 
 SETTINGS_CHECKS: tuple[Callable[[Sweep], Iterable[Caveat]], ...] = (

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.errors import UserError, convert_write_errors
-from testbed.paths import EXPERIMENTS, format_command
+from testbed.paths import EXPERIMENTS, format_command, strip_installation
 from testbed.runner.experiment import ExecutionOptions, run_experiment
 from testbed.runner.loading import (
     find_builtin_experiment,
@@ -123,7 +123,7 @@ def write_atlas(file: Path, results: Path, page: Path, engine: str | None = None
     with convert_write_errors():
         profile_file, _ = save_figure(plot_performance_profile(comparison.sweep), figure_file.parent, "profile")
     command = format_run_command(display_path, engine, Path("results"), suite.only)  # always the default directory
-    command = "testbed" + command.removeprefix(format_command())  # the page is read on other machines
+    command = strip_installation(command)  # the page is read on other machines
     limits = file.with_suffix(".limits.md")
     limitations = read_text(limits) if limits.is_file() else ""
     sections = render_atlas(comparison.sweep, suite, figure, command, limitations, profile)

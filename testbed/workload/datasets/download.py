@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from testbed.paths import format_command
+from testbed.paths import format_command, strip_installation
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.cache import (
     check_cache,
@@ -62,7 +62,7 @@ class DatasetInstaller:
 
     def load(self) -> dict[str, Array]:
         """Memory-map the installed arrays."""
-        return load_arrays(self.name, self._hint)
+        return load_arrays(self.name, strip_installation(self._hint))  # a run stores its error
 
     def install(self, num_samples: int, path: Path | None = None) -> None:
         """Install the dataset in the cache.

@@ -6,12 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from algorithms.fedavg import FedAvg
+from testbed.analysis.entries import describe_entries
 from testbed.errors import UserError
-from testbed.record.annotations.descriptions import AlgorithmDescription, read_descriptions
+from testbed.record.annotations.descriptions import AlgorithmDescription, read_descriptions, write_descriptions
 from testbed.runner.loading import read_experiment
 from testbed.runner.reporting.finished_runs import update_descriptions
 from testbed.spec.loader.sweep import Sweep
 from testbed.templates.generate import copy_algorithm
+from tests.support.edited_project import MINE, Project
 
 BASE = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
@@ -75,3 +78,11 @@ def test_copy_lists_the_defaults_that_it_adds_or_changes(tmp_path: Path) -> None
 def test_subclass_is_credited_only_to_its_own_authors(body: str, reference: str, tmp_path: Path) -> None:
     (tmp_path / "mine.py").write_text(f"from algorithms import netmax\nclass Mine(netmax.NetMax): {body}")
     assert describe_mine(tmp_path).reference == reference
+
+
+@pytest.mark.slow
+def test_stored_reference_of_a_parent_is_not_credited(tmp_path: Path) -> None:
+    project = Project(tmp_path, algorithms=["fedavg", MINE])
+    results = project.run().results
+    write_descriptions(project.root, {"mine": AlgorithmDescription(FedAvg.reference)})
+    assert [entry.source for entry in describe_entries([results])] == [FedAvg.reference, "Derived from FedAvg"]

@@ -7,7 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from testbed.runner.loading import read_experiment
+from testbed.runner.reporting.partial import describe_partial
 from testbed.runner.run_command import RunCommand
+from tests.support.edited_project import Project
 
 
 def test_command_names_the_program_as_the_shell_finds_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,3 +24,11 @@ def test_command_names_the_program_as_the_shell_finds_it(tmp_path: Path, monkeyp
     monkeypatch.setenv("PATH", str(program.parent))
     monkeypatch.setattr(sys, "argv", [str(program)])
     assert str(RunCommand(("x.yaml",))) == "testbed run x.yaml"
+
+
+def test_note_in_a_report_names_no_installation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    program = tmp_path / "testbed"
+    program.touch(0o755)
+    monkeypatch.setattr(sys, "argv", [str(program)])
+    (note,) = describe_partial(read_experiment(Project(tmp_path).file, only=["ssgd"]), tmp_path / "results")
+    assert note.action.startswith('"testbed run ')

@@ -12,7 +12,7 @@ from testbed.runner.loading import read_experiment
 from testbed.runner.tuner.search import read_searches
 from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.spec.loader.sweep import Sweep
-from testbed.spec.sections.tuning import Search
+from testbed.spec.sections.tuning import VARIANT_REVISION, Search
 from testbed.templates.generate import copy_algorithm
 from tests.support.cli import run_without_report
 from tests.support.timeout import TIMEOUT
@@ -46,6 +46,21 @@ def write_subclass(tmp_path: Path, parent: str = "FedAvg") -> None:
 def read(tmp_path: Path, entries: str, tune: str = "", trials: int = 12) -> Sweep:
     (tmp_path / "x.yaml").write_text(f"{BASE}algorithms: [{entries}]\ntune: {{trials: {trials}, {tune}}}\n")
     return read_experiment(tmp_path / "x.yaml")
+
+
+def plan_without_parent(search: Search) -> Search:
+    while search.revision == VARIANT_REVISION:
+        search = search.plan_fallback()
+    return search
+
+
+def finish_search(sweep: Sweep, results: Path) -> set[str]:
+    """Run the pending trials, and return their labels."""
+    labels = set()
+    while pending := read_searches(sweep, results)["x"].pending:
+        labels |= {run.algorithm.label for run, _ in pending}
+        run_trials(pending, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
+    return labels
 
 
 def assert_follows(variant: Search, parent: Search) -> None:
@@ -111,7 +126,7 @@ def test_search_that_began_without_a_parent_continues(tmp_path: Path) -> None:
     write_subclass(tmp_path)
     sweep = read(tmp_path, "./mine.py")
     current = sweep.first.searches["mine"]
-    earlier = current.plan_fallback()
+    earlier = plan_without_parent(current)
     sweep.first.searches["mine"] = earlier
     (trial, *_) = read_searches(sweep, tmp_path)["x"].pending
     run_trials([trial], LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
@@ -132,3 +147,33 @@ def test_advice_names_the_key_that_set_the_rate(tune: str, key: str, tmp_path: P
     read(tmp_path, "ssgd", tune, trials=2)
     result = run_without_report(tmp_path, "x.yaml")
     assert f"divide {key} by 10" in " ".join((result.stdout + result.stderr).lower().split())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("./mine.py", "./mine.py, fedavg: {local_steps: 5}"),
+        ("./mine.py, fedavg: {local_steps: 5}", "./mine.py"),
+        ("./mine.py: {local_steps: 5}, fedavg", "./mine.py: {local_steps: 5}"),
+    ],
+)
+def test_finished_search_stays_if_the_parent_is_added_or_removed(before: str, after: str, tmp_path: Path) -> None:
+    write_subclass(tmp_path)
+    first = read(tmp_path, before, trials=6)
+    assert "mine" in finish_search(first, tmp_path)
+    second = read(tmp_path, after, trials=6)
+    assert second.first.searches["mine"].points != first.first.searches["mine"].points
+    assert "mine" not in finish_search(second, tmp_path)
+
+
+@pytest.mark.slow
+def test_stored_search_with_shortened_first_trials_stays(tmp_path: Path) -> None:
+    write_subclass(tmp_path)
+    read(tmp_path, "./mine.py, fedavg, ssgd", "finalists: 1, keep: [fedavg]", trials=2)
+    sweep = read_experiment(tmp_path / "x.yaml", settings=["workload.lr=0.1", "horizon.target=30%", "horizon.time=4 s"])
+    current = sweep.first.searches["mine"]
+    sweep.first.searches["mine"] = plan_without_parent(current)
+    assert "mine" in finish_search(sweep, tmp_path)
+    sweep.first.searches["mine"] = current
+    assert not finish_search(sweep, tmp_path)
