@@ -7,8 +7,9 @@ from collections.abc import Iterator
 
 from testbed.analysis.checks.checked import Checked
 from testbed.analysis.checks.evaluations import check_schedules
+from testbed.analysis.checks.learning import check_learning
 from testbed.analysis.checks.settings import MIN_SCHEDULE_STEPS
-from testbed.analysis.entries import find_descriptions
+from testbed.analysis.entries import find_descriptions, has_cosine_hyperparameter
 from testbed.analysis.measures.failures.resilience import Incidents
 from testbed.analysis.measures.validity.delivery import find_undelivered
 from testbed.listing import join_names
@@ -34,8 +35,9 @@ def check_cosines(comparison: Checked) -> Iterator[Caveat]:
         if not samples or is_suitable or _is_reported(comparison, label, length, samples):
             continue
         counts[label] = samples
-        findings.append(f"{comparison.display_names[label]} ran for {_format_ratio(samples / length)} its length")
-    if counts:
+        ratio = _format_ratio(samples / length)
+        findings.append(f"{comparison.display_names[label]} ran for {ratio} the schedule's length")
+    if counts and not any(caveat.kind == "learning" for caveat in check_learning(comparison)):
         text = f"lr_cosine may be why the target was missed: {join_names(findings)}"
         yield Caveat("cosine", "warning", text, tuple(counts), _advise_lengths(results, counts))
 
@@ -84,14 +86,20 @@ def _advise_lengths(results: Results, counts: dict[str, int]) -> str:
     """Say how to end each algorithm's decay with its run, given its samples by label."""
     descriptions = find_descriptions(results)
     lengths = {label: round(float(f"{samples:.3g}")) for label, samples in counts.items()}
+    runs = results.specs_by_label
+    sharing = {label for label in descriptions if runs[label].algorithm.lr_cosine is None}
+    shadowed = {label for label in lengths if has_cosine_hyperparameter(runs[label], descriptions[label])}
     edits = []
     for label, length in lengths.items():
-        place = f"the entry of {label}"
-        hyperparameters = {*results.specs_by_label[label].algorithm.hyper, *descriptions[label].defaults}
-        if "lr_cosine" in hyperparameters:  # in this entry, the key has another meaning
-            place = f"workload (for {label})"
+        place = f"workload (for {label})" if label in shadowed else f"the entry of {label}"
         edits.append(f'"lr_cosine: {length}" in {place}')
     shortest = min(lengths.values())
-    if any(run.workload.lr_warm_up >= shortest for run in results.specs_by_label.values()):
+    if any(run.workload.lr_warm_up >= shortest for run in runs.values()):
         edits.append(f"workload.lr_warm_up to well below {shortest}")
-    return f"set {join_names(edits)}, and run with --replace"
+    advice = f"set {join_names(edits)}"
+    if sharing and sharing <= lengths.keys() - shadowed:
+        advice += ", remove workload.lr_cosine unless another entry uses it"  # the results may lack some entries
+    advice += ", and run with --replace"
+    if any("/" in run.experiment for run in runs.values()):  # part of a sweep
+        advice += ". Each configuration needs its own lengths"
+    return advice
