@@ -39,6 +39,7 @@ from testbed.api import (
     count_quantised_bytes,
     dequantise,
     gather_quorum,
+    get_count,
     outer_step,
     quantise,
     serve_model,
@@ -188,7 +189,7 @@ class DecoupledDiLoCo(Algorithm[Hyper]):
             compression=("quantisation",) if self.hyper.bits else (),
             shape_dependence="sizes",
             needs_lr_agreement=False,
-            updates_per_worker=1 / self.hyper.fragments,
+            updates_per_worker=1 / get_count(self.hyper, "fragments"),
         )
 
 

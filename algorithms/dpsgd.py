@@ -42,6 +42,7 @@ from testbed.api import (
     Traits,
     UpdateRuleOptions,
     Vector,
+    get_count,
     mixing_weights,
 )
 
@@ -143,5 +144,5 @@ class DPSGD(Algorithm[Hyper]):
             scored_model="replicas",
             graph=self.hyper.graph_name,
             needs_lr_agreement=False,
-            updates_per_worker=1 / self.hyper.local_steps,
+            updates_per_worker=1 / get_count(self.hyper, "local_steps"),
         )

@@ -27,6 +27,7 @@ from testbed.api import (
     SamplingOptions,
     Traits,
     Vector,
+    get_count,
     weighted_mean,
 )
 
@@ -93,6 +94,6 @@ class FedBuff(Algorithm[Hyper]):
             has_stale_updates=True,
             supplies_average=True,
             needs_lr_agreement=False,
-            updates_per_round=getattr(self.hyper, "buffer", None) or 0,  # a subclass may replace `Hyper`
+            updates_per_round=get_count(self.hyper, "buffer", 0),
             updates_per_worker=0.5,
         )

@@ -17,7 +17,7 @@ from typing import Annotated
 
 from annotated_types import Ge, Le
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, split_evenly, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, get_count, split_evenly, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -71,5 +71,5 @@ class GroupsInTurn(Algorithm[Hyper]):
             groups_by_site=self.hyper.groups is None,
             ordered_structure="turns",
             needs_lr_agreement=False,
-            updates_per_worker=1 / self.hyper.groups if self.hyper.groups else 0,
+            updates_per_worker=1 / get_count(self.hyper, "groups") if self.hyper.groups else 0,
         )

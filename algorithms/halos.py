@@ -19,7 +19,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import PLAIN_SGD, Algorithm, DelayedNesterov, EpochOptions, Node, Range, Traits
+from testbed.api import PLAIN_SGD, Algorithm, DelayedNesterov, EpochOptions, Node, Range, Traits, get_count
 
 
 @dataclass(frozen=True)
@@ -122,5 +122,5 @@ class HALoS(Algorithm[Hyper]):
             has_stale_updates=True,
             groups_by_site=True,
             needs_lr_agreement=False,
-            updates_per_round=self.hyper.merge_after,
+            updates_per_round=get_count(self.hyper, "merge_after"),
         )

@@ -26,7 +26,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, get_count, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -115,5 +115,5 @@ class HiPS(Algorithm[Hyper]):
             supplies_average=self.hyper.asynchronous,
             groups_by_site=True,
             needs_lr_agreement=False,
-            updates_per_worker=self.hyper.local_rounds,
+            updates_per_worker=get_count(self.hyper, "local_rounds"),
         )

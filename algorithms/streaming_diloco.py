@@ -20,7 +20,18 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
-from testbed.api import PLAIN_SGD, Algorithm, EpochOptions, Node, Range, Traits, fake_quantise, outer_step, split_evenly
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    EpochOptions,
+    Node,
+    Range,
+    Traits,
+    fake_quantise,
+    get_count,
+    outer_step,
+    split_evenly,
+)
 
 
 @dataclass(frozen=True)
@@ -103,5 +114,5 @@ class StreamingDiLoCo(Algorithm[Hyper]):
             compression=("quantisation",) if self.hyper.bits else (),
             rounds="periodic",
             needs_lr_agreement=False,
-            updates_per_worker=1 / self.hyper.parts,
+            updates_per_worker=1 / get_count(self.hyper, "parts"),
         )

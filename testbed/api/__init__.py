@@ -66,7 +66,7 @@ from testbed.api.selection import ClientPool, SamplingOptions, SelectionOptions,
 from testbed.api.server_optimisers import ServerOptimiser, ServerOptimiserOptions
 from testbed.api.sparse import count_sparse_bytes, count_top_k, decode_sparse, sparse_mean, sparse_vector, top_k
 from testbed.api.staleness import Clocks
-from testbed.api.traits import PLAIN_SGD, Traits
+from testbed.api.traits import PLAIN_SGD, Traits, get_count
 from testbed.api.update_rule import UpdateRuleOptions
 from testbed.api.vectors import (
     add_difference,
@@ -174,6 +174,7 @@ __all__ = [
     "find_tied_stages",
     "fragments",
     "gather_quorum",
+    "get_count",
     "graph_of",
     "largest",
     "measure_links",

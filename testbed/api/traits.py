@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, replace
+from numbers import Real
 from typing import Literal
 
 
@@ -45,7 +47,7 @@ class Traits:
     updates_per_round: float = 0.0
     """Updates of `local_steps` in a round, from all workers together; 0 to use `updates_per_worker`."""
     updates_per_worker: float = 0.0
-    """The same for each worker that trains. If both are 0, it is one, or one in all if `asynchronous`."""
+    """The same for each worker. By default, each sends one, but an `asynchronous` round has only one update."""
     trains_while_waiting: bool = False
     """Whether workers take further steps during an exchange. These three traits affect only estimates of time."""
     needs_lr_agreement: bool = True
@@ -71,6 +73,20 @@ PLAIN_SGD = Traits(
     rounds="irregular",
 )
 """The traits of a server that averages fresh, uncompressed updates with equal weights."""
+
+
+def get_count(hyper: object, name: str, default: float = 1.0) -> float:
+    """Return a hyperparameter if it is a positive number, or else `default`. A subclass may remove or redefine it.
+
+    Args:
+        hyper: Hyperparameters.
+        name: Name of the hyperparameter.
+        default: Value to use otherwise.
+    """
+    value = getattr(hyper, name, None)
+    if isinstance(value, Real) and 0 < float(value) < math.inf:
+        return float(value)
+    return default
 
 
 def inherit_traits(traits: Traits) -> Traits:

@@ -1,6 +1,6 @@
 """The work that the estimates count, against arithmetic and against simulated runs."""
 
-from dataclasses import replace
+from dataclasses import make_dataclass, replace
 
 import pytest
 
@@ -15,6 +15,7 @@ from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload
 from testbed.spec.serialisation import serialise
+from testbed.spec.traits import evaluate_traits
 from testbed.workload.objective import Objective
 from tests.support.heterogeneous import SETTINGS
 from tests.support.quadratic import load_builtin
@@ -48,6 +49,17 @@ def test_steps_of_a_round(name, hyper, steps):
     work = count_work(make_run(name, hyper, rounds=100))
     assert work.steps == 100 * steps
     assert not work.is_upper_bound
+
+
+@pytest.mark.parametrize("value", ["auto", (1, 2), None, 0])
+@pytest.mark.parametrize(
+    ("name", "key"), [("fedbuff", "buffer"), ("hips", "local_rounds"), ("decoupled_diloco", "fragments")]
+)
+def test_subclass_may_redefine_a_count(name, key, value):
+    parent = load_builtin(name)
+    hyper = make_dataclass("Hyper", [(key, object, value)], bases=(parent.Hyper,), frozen=True)
+    traits = evaluate_traits(type("Mine", (parent,), {"Hyper": hyper}), hyper())
+    assert traits.updates_per_worker == (0.5 if name == "fedbuff" else 1)
 
 
 def test_writing_out_the_defaults_changes_no_estimate():
