@@ -10,7 +10,9 @@ from torch import nn
 
 from testbed.api import Vector
 
-PROBE_SIZE = 16
+PROBE_SIZE = 32
+OUTLIER_GAIN = 16.0
+"""Factor for the last sample of a second probe. Images often have equal maxima, which would hide `x / x.max()`."""
 FIRST_PART_SIZE = 3
 NOISE = 0.02
 """Standard deviation of the change in each parameter. A layer that starts at zero would hide those before it."""

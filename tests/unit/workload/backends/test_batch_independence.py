@@ -44,6 +44,7 @@ LABELS = np.arange(32) % 10
         ("stack(nn.BatchNorm2d(2, track_running_stats=False))", False, 1000),
         ("stack(Apply(lambda x: x / x.abs().max()))", False, 1000),
         ("stack(Apply(lambda x: x + 0.01 * x.mean(0)))", False, 1000),
+        ("nn.Sequential(Apply(lambda x: x / x.max().ceil()), stack(nn.ReLU()))", False, 1000),
         ("stack(Apply(nn.functional.dropout))", False, 1000),
         ("nn.Sequential(nn.Flatten(), nn.Linear(3072, 10))", False, 1000),
     ],
