@@ -82,7 +82,7 @@ def mark_derived(description: AlgorithmDescription, original: str) -> AlgorithmD
     name = PUBLISHED_NAMES[original]
     if inherited.is_reconstructed:
         name = f"a reconstruction of {name}"
-    return replace(description, reference=f"Derived from {name}", is_reconstructed=False)
+    return replace(description, reference=f"Derived from {name}", is_derived=True)
 
 
 def _list_extensions(config: AlgorithmConfig) -> list[str]:

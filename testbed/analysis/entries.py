@@ -99,7 +99,7 @@ def _describe_source(run: RunSpec, description: AlgorithmDescription) -> str:
     if run.algorithm.file and description.reference and not description.reference.startswith("Derived from"):
         for original in PUBLISHED_NAMES:
             description = mark_derived(description, original)
-    if not description.is_reconstructed:
+    if description.is_derived or not description.is_reconstructed:
         return description.reference
     if description.reference:
         return f"Reconstructed from {description.reference}"
