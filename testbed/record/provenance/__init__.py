@@ -1,0 +1,1 @@
+"""What produced a run: its code, data, libraries and machine. Start reading at `collect.py`."""
