@@ -17,6 +17,7 @@ from testbed.compute.determinism import enable_determinism
 from testbed.compute.device import check_torch_device
 from testbed.compute.snapshot import EVAL_CHUNK_SIZE
 from testbed.compute.threads import use_threads
+from testbed.confinement.execution import call_confined
 from testbed.errors import UserError
 from testbed.spec.run import RunSpec
 from testbed.usercode.workload_calls import call_with_timeout
@@ -56,7 +57,8 @@ def time_workload(run: RunSpec, timeout: float) -> WorkloadTiming:
     try:
         enable_determinism(run.torch.arithmetic)
         with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
-            return call_with_timeout(list_workload_code(run.workload), partial(_try_timing, run), timeout)
+            measure = partial(call_confined, _try_timing, run)  # a model may save checkpoints as it trains
+            return call_with_timeout(list_workload_code(run.workload), measure, timeout)
     finally:
         stop_child()
         os.environ.clear()

@@ -104,7 +104,11 @@ def _has_unknown_rounds(run: RunSpec) -> bool:
         return False
     traits = run.algorithm.traits
     is_stated = traits.local_steps or traits.local_epochs or traits.updates_per_round or traits.updates_per_worker
-    return traits.rounds == "data_dependent" or not (is_stated or traits.scored_model)
+    if traits.groups_by_site and traits.has_stale_updates:  # a round may be the update of one site
+        return True
+    if traits.graph and traits.local_epochs and traits.updates_per_worker:  # stated in terms of `local_steps`
+        return True
+    return traits.rounds == "data_dependent" or (run.algorithm.is_custom and not is_stated)
 
 
 def _trains_workload(run: RunSpec) -> bool:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from testbed.confinement.execution import find_refusal
 from testbed.runner.loading import read_experiment
 from testbed.runner.timed_forecast import TimedPredictor
 from tests.support.cli import run_without_report
@@ -52,6 +53,15 @@ def predict(project, statement, timeout=TIMEOUT):
     ).runs
     predictor = TimedPredictor(runs, runs, project, timeout)
     return predictor.predict(runs[0]), predictor.describe(runs)
+
+
+def test_timed_steps_change_no_file(project):
+    if refusal := find_refusal():
+        pytest.skip(refusal)
+    checkpoint = project / "checkpoint"
+    checkpoint.write_text("trained")
+    assert predict(project, f"open({str(checkpoint)!r}, 'w').close()")[1] == "; from a timed step"
+    assert checkpoint.read_text() == "trained"
 
 
 def test_estimate_includes_the_waits_of_a_step(project, capsys):
