@@ -107,6 +107,25 @@ def test_selection_lapses_with_a_warning_if_the_server_stops_selecting(tmp_path)
     assert has_warning(outcome)
 
 
+@pytest.mark.parametrize("period", [1, 2])
+def test_server_may_declare_once_and_rotate_its_clients(tmp_path, period):
+    turns = [[2 * turn % NUM_WORKERS, (2 * turn + 1) % NUM_WORKERS] for turn in range(2 * ROUNDS)]
+
+    class Rotating(Scripted):
+        async def server(self, node):
+            node.start_round(node.workers[:2])
+            for version, ranks in enumerate(turns, 1):
+                clients = [node.workers[rank] for rank in ranks]
+                await node.broadcast(clients, "step", node.initial_model(), version=version, meta={"train": clients})
+                await node.gather("update", clients)
+                if version % period == 0:
+                    node.snapshot(node.initial_model(), version)
+
+    outcome = run(tmp_path, Rotating(Plain(), ""))
+    outcome.assert_follows(RECIPE, turns)
+    assert not has_warning(outcome)
+
+
 def test_workers_that_train_without_messages_do_not_lag(tmp_path):
     class Unprompted(Scripted):
         async def server(self, node):
