@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 import numpy as np
 import torch
@@ -26,6 +27,23 @@ def has_convolutions(net: nn.Module) -> bool:
     if any(isinstance(module, nn.Conv1d | nn.ConvTranspose1d) for module in net.modules()):
         return True
     return any(parameter.ndim >= 4 for parameter in net.parameters())
+
+
+@contextmanager
+def preserve_state(net: nn.Module) -> Iterator[None]:
+    """Restore attributes and buffers after a block. A model may remember its inputs, as in a running maximum."""
+    spaces = [space for module in net.modules() for space in (vars(module), module._buffers) if isinstance(space, dict)]
+    saved = [dict(space) for space in spaces]
+    tensors = [(value, value.clone()) for space in saved for value in space.values() if type(value) is torch.Tensor]
+    try:
+        yield
+    finally:
+        for space, values in zip(spaces, saved, strict=True):
+            space.clear()
+            space.update(values)
+        for tensor, value in tensors:
+            if tensor.shape == value.shape and not torch.equal(tensor, value):
+                tensor.detach().copy_(value)
 
 
 def is_batch_independent(initial: Vector, predict: Callable[[Vector, slice], torch.Tensor]) -> bool:

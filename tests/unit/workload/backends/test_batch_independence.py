@@ -19,6 +19,13 @@ class Apply(nn.Module):
         super().__init__()
         self.forward = function
 
+class RunningMaximum(nn.Module):
+    peak = 0.0
+
+    def forward(self, x):
+        self.peak = max(self.peak, x.abs().max().item())
+        return x / self.peak
+
 def stack(layer):
     head = nn.Linear(32, 10)
     nn.init.zeros_(head.weight)  # the initial outputs reveal nothing
@@ -45,6 +52,7 @@ LABELS = np.arange(32) % 10
         ("stack(Apply(lambda x: x / x.abs().max()))", False, 1000),
         ("stack(Apply(lambda x: x + 0.01 * x.mean(0)))", False, 1000),
         ("nn.Sequential(Apply(lambda x: x / x.max().ceil()), stack(nn.ReLU()))", False, 1000),
+        ("stack(RunningMaximum())", False, 1000),
         ("stack(Apply(nn.functional.dropout))", False, 1000),
         ("nn.Sequential(nn.Flatten(), nn.Linear(3072, 10))", False, 1000),
     ],
