@@ -1,0 +1,38 @@
+# Which algorithm trains ResNet-8 best on CIFAR-10 in 20 minutes?
+#
+#   testbed data get cifar10
+#
+# Each seed takes hours on two cores. See docs/transfer.md.
+
+network: aws4-measured    # eight workers in four regions, links of 344 to 1,050 Mbit/s
+
+workers: {container: installed}
+
+workload:
+  data: ./augmented_cifar.py:load    # all 50,000 images, with random crops and flips
+  model: ./resnet8.py:build
+  payload: resnet18                  # sent as 45 MB
+  batch_size: 128                    # per worker
+  lr: 0.1
+  weight_decay: 0.0005
+
+compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
+
+fair: true    # every algorithm is scored by the average of its workers' models
+
+# Each lr_cosine is what the algorithm processes in 1,200 s. Measure it again if you change the network or the workers.
+# The other settings were tuned for the step schedule of the template `cifar`. All-reduce has those of SSGD.
+algorithms:
+  - nbsync: {lr_cosine: 58 epochs, lr: 0.4, sgd_momentum: 0.5, tuned: true}
+  - netmax:
+      {lr_cosine: 45 epochs, lr: 0.7, sgd_momentum: 0.9, consensus_fraction: 0.025, period: 10, graph: bipartite, tuned: true}
+  - fedavg: {lr_cosine: 17.9 epochs, lr: 0.6, sgd_momentum: 0.9, local_steps: 5, tuned: true}
+  - adpsgd: {lr_cosine: 36 epochs, lr: 0.14, sgd_momentum: 0.9, graph: bipartite, tuned: true}
+  - ssgd: {lr_cosine: 5.4 epochs, lr: 0.378, sgd_momentum: 0.9, tuned: true}
+  - allreduce: {lr_cosine: 10.4 epochs, lr: 0.378, sgd_momentum: 0.9, tuned: true}
+
+seeds: 1..3
+
+horizon: {time: 1200 s, evaluate_every: 20 s, target: 75%, sustain: 3}
+
+engine: virtual
