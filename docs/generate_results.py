@@ -28,7 +28,7 @@ from testbed.errors import UserError
 from testbed.tools.studies import published
 from testbed.tools.studies.manual import atlas_tables, link_speed_tables, published_tables
 from testbed.tools.studies.manual.cifar import CifarStudy
-from testbed.tools.studies.manual.cifar_page import format_cifar, format_cifar_headline
+from testbed.tools.studies.manual.cifar_page import format_cifar, format_cifar_headline, format_equal_time
 from testbed.tools.studies.manual.highlights import (
     format_closest_rival,
     format_highlights,
@@ -55,12 +55,14 @@ PAGES = [
 REAL_NETWORKS = "real-networks"
 LEARNING = "learning"
 CIFAR = "cifar"
+CIFAR_EQUAL_TIME = "cifar-equal-time"
 """Names of the summaries that come from a benchmark instead of an experiment."""
 TABLES: dict[str, Callable[..., str]] = {
     **published_tables.TABLES,
     **atlas_tables.TABLES,
     **link_speed_tables.TABLES,
     "cifar": format_cifar,
+    "cifar-equal-time": format_equal_time,
     "closest-rival": format_closest_rival,
     "highlights": lambda cifar, *others: f"{format_highlights(*others)}\n* {format_cifar_headline(cifar)}",
     "nbsync-rivals": format_nbsync_rivals,
@@ -76,7 +78,12 @@ BLOCK = re.compile(r"^(<!-- table: (\S+) ([^\n]+) -->\n).*?^<!-- end -->$", re.M
 
 @cache
 def load(name: str) -> published.Publication | Predictions | LearningResults | CifarStudy:
-    readers = {REAL_NETWORKS: Predictions.read, LEARNING: LearningResults.read, CIFAR: CifarStudy.read}
+    readers = {
+        REAL_NETWORKS: Predictions.read,
+        LEARNING: LearningResults.read,
+        CIFAR: CifarStudy.read,
+        CIFAR_EQUAL_TIME: CifarStudy.read,
+    }
     read = readers.get(name, published.read_publication)
     return read(SUMMARIES / f"{name}.json")
 
@@ -137,6 +144,8 @@ def rerun(name: str, results: Path) -> None:
         arguments = ["benchmarks/learning.py", "--results", str(results / name), "--save", str(summary)]
     elif isinstance(old, CifarStudy):
         arguments = ["benchmarks/cifar.py", "--results", str(results), "--save", str(summary)]
+        if name == CIFAR_EQUAL_TIME:
+            arguments.append("--equal-time")
     elif isinstance(old, Predictions):
         checkpoint = results / f"{name}.jsonl"
         arguments = ["benchmarks/real_networks.py", "--output", str(checkpoint), "--save", str(summary)]

@@ -20,15 +20,18 @@ _MAIN_TEMPLATES = {
     "cross-silo": "Federated learning with a CSV file at each site.",
     "lora": "Fine-tuning of a pretrained Hugging Face model.",
     "cifar": "The five algorithms with ResNet-8 on CIFAR-10, overnight.",
+    "cifar-equal-time": "The same and all-reduce, for 20 virtual minutes each.",
     "resnet18": "The five algorithms with ResNet-18 on CIFAR-10, for 64 epochs.",
     "sweep": "A sweep over bandwidth and worker speed, with tuning.",
     "churn": "Workers that fail and restart.",
 }
 _ADVICE = {
     "lora": "This downloads a pretrained model; see docs/fine-tuning.md.",
-    "cifar": "This takes a night on two cores; see docs/transfer.md.",
+    "cifar": "This takes a night on two cores.",
+    "cifar-equal-time": "This takes a night on two cores.",
     "resnet18": "Without a GPU, each algorithm takes days; read docs/resnet18.md first.",
 }
+_CIFAR_TEMPLATES = ("cifar", "cifar-equal-time", "resnet18")
 
 new = typer.Typer(no_args_is_help=True, help="Create an experiment, an algorithm or a notebook.")
 
@@ -82,6 +85,8 @@ def new_experiment(
         echo_unwrapped(f"wrote {path}")
     if template in _ADVICE:
         echo_unwrapped(_ADVICE[template])
+    if template in _CIFAR_TEMPLATES:
+        echo_unwrapped(f"get data: {format_command('data', 'get', 'cifar10')}")
     command = format_command("run", str(written[0]))
     echo_unwrapped(f"simulate: {command} --engine sim")
     echo_unwrapped(f"emulate:  {command}")

@@ -163,13 +163,14 @@ def test_template_is_copied_with_its_data(tmp_path: Path) -> None:
     assert {"oslo.csv", "lima.csv", "pune.csv"} <= {path.name for path in (tmp_path / "sites").iterdir()}
 
 
-@pytest.mark.parametrize("template", ["template", "cross-silo", "resnet18", "cifar"])
+@pytest.mark.parametrize("template", ["template", "cross-silo", "resnet18", "cifar", "cifar-equal-time"])
 def test_new_experiment_names_every_written_file(template: str, tmp_path: Path) -> None:
     output = run_cli(tmp_path, "new", "experiment", "mine.yaml", "--template", template).stdout
     named = {tmp_path / line.removeprefix("wrote ") for line in output.splitlines() if line.startswith("wrote ")}
     assert named == {path for path in tmp_path.rglob("*") if path.is_file()}
     assert "fast" not in output
     assert ("docs/resnet18.md" in output) == (template == "resnet18")
+    assert ("testbed data get cifar10" in output) == (tmp_path / "augmented_cifar.py").exists()
 
 
 def test_template_does_not_overwrite_code(tmp_path: Path) -> None:

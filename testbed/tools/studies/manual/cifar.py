@@ -1,6 +1,6 @@
-"""The stored study on CIFAR-10, which `benchmarks/cifar.py` computes.
+"""The stored studies on CIFAR-10, at equal epochs and at equal time, which `benchmarks/cifar.py` computes.
 
-It takes a night and needs a download. It therefore names the version that ran it, and is never out of date.
+Each takes a night and needs a download. It therefore names the version that ran it, and is never out of date.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -27,6 +27,7 @@ from testbed.tools.studies.manual.summary_file import read_summary
 
 LOWER_TARGET = 0.65
 EXTENSIONS = {"nbsync-extended": "NBSync + server lr (extension)"}
+ONE_WORKER = "one-worker-untuned"
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,9 @@ class CifarRun:
     epochs: Sequence[float]
     accuracies: Sequence[float]
     """Test accuracy of the averaged model at each of `times` and `epochs`."""
+    cosine_epochs: float = 0.0
+    """Length of the cosine schedule, or 0 if there is none."""
+    processor: str = ""
 
 
 @dataclass(frozen=True)
@@ -59,7 +63,7 @@ class CifarStudy:
     """Display names by label, in the order of the ranking."""
     caveats: Sequence[str]
     plain: Sequence[float]
-    """Test accuracy of the plain loop after each epoch."""
+    """Test accuracy of the plain loop after each epoch; empty at equal time."""
     runs: Sequence[CifarRun]
 
     @classmethod
@@ -79,6 +83,15 @@ class CifarStudy:
         """Return no changes, since the study describes the version that ran it."""
         return []
 
+    def merge(self, other: CifarStudy) -> CifarStudy:
+        """Add the runs of `other`, which replace those with the same label and seed. Rank by final accuracy."""
+        runs = {(run.label, run.seed): run for run in [*self.runs, *other.runs]}
+        merged = replace(self, runs=[runs[key] for key in sorted(runs)])
+        names = {**self.names, **other.names}
+        ranking = sorted(names, key=merged.compute_accuracy, reverse=True)
+        caveats = sorted({*self.caveats, *other.caveats})
+        return replace(merged, names={label: names[label] for label in ranking}, caveats=caveats)
+
     def get_runs(self, label: str) -> list[CifarRun]:
         return [run for run in self.runs if run.label == label]
 
@@ -91,12 +104,12 @@ class CifarStudy:
         return median(run.accuracies[-1] for run in self.get_runs(label))
 
 
-def summarise_cifar(results: Results, plain: Sequence[float]) -> CifarStudy:
+def summarise_cifar(results: Results, plain: Sequence[float] = ()) -> CifarStudy:
     """Summarise the finished runs."""
     keys = list(zip(results.done["algorithm"], results.done["seed"], strict=True))
     comparison = Comparison(results.only(keys))
     targets = [results.horizon.target, LOWER_TARGET]
-    names = {**comparison.display_names, **EXTENSIONS}
+    names = {**comparison.display_names, **EXTENSIONS, ONE_WORKER: "One worker (untuned)"}
     return CifarStudy(
         targets=targets,
         names={label: names.get(label, label) for label in comparison.ranking},
@@ -113,15 +126,20 @@ def _summarise_run(results: Results, targets: Sequence[float]) -> CifarRun:
     curve = add_progress(compute_target_scores(results), results.metrics)
     own_curve = compute_scores(results.metrics, score=WORKERS)
     messages = select_inter_site(get_network_messages(results), spec.network)
+    env = read_json(directory / "env.json")
+    epoch_size = get_epoch_sizes(results).item()
+    cosine = spec.algorithm.lr_cosine or spec.workload.lr_cosine or 0
     return CifarRun(
         label=spec.algorithm.label,
         seed=spec.seed,
-        version=read_json(directory / "env.json")["testbed"],
+        version=env["testbed"],
         wall_seconds=round(report.progress.machine_seconds) if report else math.nan,
         target_times=milestones(results, targets)["time"].round(1).tolist(),
         own_accuracy=round(float(own_curve["score"].iloc[-1]), 4),
         bytes_between_sites=int(messages["bytes"].sum()),
         times=curve["time"].round(1).tolist(),
-        epochs=(curve["samples"] / get_epoch_sizes(results).item()).round(2).tolist(),
+        epochs=(curve["samples"] / epoch_size).round(2).tolist(),
         accuracies=curve["score"].round(4).tolist(),
+        cosine_epochs=round(cosine / epoch_size, 2),
+        processor=env.get("machine", {}).get("processor", ""),
     )

@@ -1,4 +1,4 @@
-"""The table, the headline and the figure of the study on CIFAR-10."""
+"""The tables, the headlines and the figures of the studies on CIFAR-10."""
 
 from __future__ import annotations
 
@@ -11,13 +11,16 @@ from matplotlib.ticker import PercentFormatter
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, assign_styles
 from testbed.analysis.text.formatting import format_markdown_table
-from testbed.tools.studies.manual.cifar import CifarStudy
+from testbed.listing import join_names
+from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarStudy
 from testbed.tools.studies.published import Publication
 
 RIVALS = ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd")
 PLAIN_LOOP = "Plain PyTorch loop"
 ACCURACY_RANGE = (0.3, 0.85)
 MIN_TIME = 20
+MIN_GAP = 0.02
+"""Smallest lead in accuracy that is claimed. Other settings moved a miniature of the study by this much."""
 
 
 def format_cifar(study: CifarStudy, default: Publication) -> str:
@@ -56,8 +59,54 @@ def format_cifar_headline(study: CifarStudy) -> str:
     )
     reached = [label for label in RIVALS if math.isfinite(median(study.get_times(label, target)))]
     if reached == ["ssgd"]:
-        text += f"Only SSGD reaches {target:.0%} in {len(study.plain)} epochs, which the others finish much sooner. "
+        text += f"Only SSGD reaches {target:.0%} in {len(study.plain)} epochs, but its run is much the longest. "
     return f"{text}Our images are a JPEG copy, so the originals give other numbers."
+
+
+def format_equal_time(study: CifarStudy) -> str:
+    """Format the medians of the study at equal time, and name the version that ran it."""
+    header = ["Algorithm", "Seeds", "Final accuracy", "Own model"]
+    header += [f"Time to {target:.0%}" for target in study.targets]
+    header += ["Epochs", "Sent between sites"]
+    rows = []
+    for label, name in study.names.items():
+        runs = study.get_runs(label)
+        accuracy = f"{study.compute_accuracy(label):.1%}"
+        spread = _format_range([run.accuracies[-1] for run in runs], ".1%")
+        row = [name, str(len(runs)), accuracy if spread == accuracy else f"{accuracy} ({spread})"]
+        row.append(f"{median(run.own_accuracy for run in runs):.1%}")
+        row += [_format_times(study.get_times(label, target), _get_deadline(study)) for target in study.targets]
+        row.append(f"{median(run.epochs[-1] for run in runs):.1f}")
+        row.append(f"{median(run.bytes_between_sites for run in runs) / 1e9:,.0f} GB")
+        rows.append(row)
+    caption = _format_caption(study, "python benchmarks/cifar.py --equal-time")
+    return f"{format_markdown_table(header, rows).strip()}\n\n*{caption}*"
+
+
+def format_equal_time_headline(study: CifarStudy) -> str:
+    """State the final accuracies of the leaders, NBSync, NetMax, all-reduce and the single worker."""
+    accuracies = {label: study.compute_accuracy(label) for label in study.names}
+    alone = accuracies.pop(ONE_WORKER)
+    best = max(accuracies.values())
+    leaders = [label for label, accuracy in accuracies.items() if best - accuracy < MIN_GAP]
+    others = [label for label in accuracies if label in ("nbsync", "netmax", "allreduce") and label not in leaders]
+
+    def list_accuracies(labels: list[str]) -> str:
+        return join_names([f"{study.names[label]} ({accuracies[label]:.1%})" for label in labels])
+
+    verb = "leads" if len(leaders) == 1 else "share the lead"
+    behind = f", ahead of {list_accuracies(others)}" if others else ""
+    return (
+        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {list_accuracies(leaders)} {verb} in accuracy** "
+        f"in [our emulated study](docs/transfer.md){behind}. "
+        f"One untuned worker reaches {alone:.1%}, but needs all the data at one site. "
+        "ResNet-8's messages are padded from 0.3 MB to 45 MB, and the images are a JPEG copy."
+    )
+
+
+def _get_deadline(study: CifarStudy) -> float:
+    """Return the latest evaluation of any run. A server's last one is at the end of its last complete round."""
+    return max(run.times[-1] for run in study.runs)
 
 
 def _format_range(values: list[float], spec: str) -> str:
@@ -75,11 +124,11 @@ def _format_times(times: list[float], end: float) -> str:
     return middle if low == high else f"{middle} ({low} to {high})"
 
 
-def _format_caption(study: CifarStudy) -> str:
+def _format_caption(study: CifarStudy, command: str = "python benchmarks/cifar.py") -> str:
     versions = " and ".join(sorted({run.version for run in study.runs}))
     minutes = [run.wall_seconds / 60 for run in study.runs]
     return (
-        f"`python benchmarks/cifar.py` with version {versions}. The {len(minutes)} runs took "
+        f"`{command}` with version {versions}. The {len(minutes)} runs took "
         f"{min(minutes):.0f} to {max(minutes):.0f} minutes each, and {sum(minutes) / 60:.1f} hours in all."
     )
 
@@ -110,4 +159,28 @@ def plot_cifar(study: CifarStudy) -> Figure:
     by_time.set_ylabel("Test accuracy of the averaged model", size=paper.LABEL_SIZE)
     by_epoch.set_xlabel("Epochs", size=paper.LABEL_SIZE)
     paper.add_legend(figure, handles, math.ceil(len(handles) / 2))
+    return figure
+
+
+def plot_equal_time(study: CifarStudy) -> Figure:
+    """Plot the accuracy of every run against time. The legend is in the order of the final accuracies."""
+    styles = assign_styles(list(study.names), [ONE_WORKER], study.names)
+    figure = Figure(figsize=(paper.PAGE_WIDTH, 3.4), layout="constrained")
+    (axes,) = paper.add_panels(figure, 1, 1)
+    for label, name in study.names.items():
+        style = styles[label]
+        for run in study.get_runs(label):
+            axes.plot(run.times, run.accuracies, color=style.colour, linestyle=style.dash, linewidth=0.8)
+        axes.plot(
+            [], [], color=style.colour, linestyle=style.dash, label=f"{name}: {study.compute_accuracy(label):.1%}"
+        )
+    deadline = _get_deadline(study)
+    axes.hlines(study.targets, 0, deadline, color=GREY, linestyle=":", linewidth=0.7, label="Targets")
+
+    axes.set(xlim=(0, deadline), ylim=ACCURACY_RANGE)
+    axes.xaxis.set_major_formatter("{x:,.0f}")
+    axes.yaxis.set_major_formatter(PercentFormatter(1, decimals=0))
+    axes.set_xlabel("Time (s)", size=paper.LABEL_SIZE)
+    axes.set_ylabel("Test accuracy of the averaged model", size=paper.LABEL_SIZE)
+    axes.legend(loc="upper left", bbox_to_anchor=(1, 1), frameon=False, fontsize=paper.LABEL_SIZE)
     return figure

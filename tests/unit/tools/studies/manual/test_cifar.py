@@ -1,14 +1,22 @@
-"""Tests for the stored study on CIFAR-10."""
+"""Tests for the stored studies on CIFAR-10."""
 
 import math
 from dataclasses import replace
 
 import pytest
+import yaml
 
 from testbed.errors import UserError
-from testbed.paths import PROJECT
-from testbed.tools.studies.manual.cifar import CifarRun, CifarStudy
-from testbed.tools.studies.manual.cifar_page import format_cifar, format_cifar_headline, plot_cifar
+from testbed.paths import PROJECT, list_custom_templates
+from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarRun, CifarStudy
+from testbed.tools.studies.manual.cifar_page import (
+    format_cifar,
+    format_cifar_headline,
+    format_equal_time,
+    format_equal_time_headline,
+    plot_cifar,
+    plot_equal_time,
+)
 from testbed.tools.studies.published import read_publication
 
 RUN = CifarRun("mine", 1, "0.2.7", 1800, [300, 100], 0.7, 4 * 10**9, [0, 100, 1500], [0, 8, 24], [0.1, 0.7, 0.76])
@@ -58,3 +66,49 @@ def test_invalid_summary_is_refused(tmp_path):
 def test_published_ssgd_agrees_with_the_plain_loop():
     study = CifarStudy.read(PROJECT / "results/published/cifar.json")
     assert study.compute_accuracy("ssgd") == pytest.approx(study.plain[-1], abs=0.015)
+
+
+def make_study(accuracies):
+    runs = [replace(RUN, label=label, accuracies=[0.1, 0.7, accuracy]) for label, accuracy in accuracies.items()]
+    return replace(STUDY, names={label: label.upper() for label in accuracies}, runs=runs)
+
+
+def test_merge_replaces_only_repeated_runs_and_ranks_by_median_accuracy():
+    merged = STUDY.merge(make_study({"mine": 0.5, "low": 0.70, "high": 0.72}))
+    assert [run.accuracies[-1] for run in merged.get_runs("mine")] == [0.5, 0.71, 0.78]
+    assert list(merged.names) == ["high", "mine", "low"]
+
+
+def test_table_and_figure_at_equal_time_have_every_seed():
+    row = "| Mine | 3 | 76.0% (71.0% to 78.0%) | 70.0% | 1,200 s (300 s to > 1,500 s) | 100 s | 24.0 | 4 GB |"
+    assert row in format_equal_time(STUDY)
+    (axes,) = plot_equal_time(STUDY).axes
+    ends = [line.get_xydata()[-1].tolist() for line in axes.lines if len(line.get_xydata())]
+    assert ends == [[1500, 0.76], [1500, 0.71], [1500, 0.78]]
+
+
+@pytest.mark.parametrize(
+    ("netmax", "leaders"),
+    [(0.739, "ADPSGD (76.0%) leads"), (0.741, "ADPSGD (76.0%) and NETMAX (74.1%) share the lead")],
+)
+def test_headline_at_equal_time_claims_no_lead_below_two_points(netmax, leaders):
+    study = make_study({ONE_WORKER: 0.8, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
+    text = format_equal_time_headline(study)
+    assert f"After 25 minutes on CIFAR-10, {leaders}" in text
+    assert all(text.count(f"{run.accuracies[-1]:.1%}") == 1 for run in study.runs)
+    assert "JPEG" in text
+
+
+def test_template_at_equal_time_has_the_settings_and_the_pace_of_the_published_study():
+    def read_entries(template):
+        entries = yaml.safe_load(list_custom_templates()[template].read_text())["algorithms"]
+        return {settings.get("label", name): settings for entry in entries for name, settings in entry.items()}
+
+    old, new = read_entries("cifar"), read_entries("cifar-equal-time")
+    epochs = {label: float(settings.pop("lr_cosine").removesuffix(" epochs")) for label, settings in new.items()}
+    assert new.pop("allreduce") == old["ssgd"]
+    study = CifarStudy.read(PROJECT / "results/published/cifar.json")
+    for label, settings in new.items():
+        assert settings == old[label]
+        for run in study.get_runs(label):
+            assert epochs[label] * run.times[-1] / run.epochs[-1] == pytest.approx(1200, rel=0.1)
