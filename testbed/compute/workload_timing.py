@@ -67,7 +67,7 @@ def time_workload(run: RunSpec, timeout: float) -> WorkloadTiming:
 
 @skip_breakpoints()
 def _try_timing(run: RunSpec) -> WorkloadTiming:
-    sys.stdin = io.StringIO()  # nobody would see a prompt
+    sys.stdin = io.StringIO()  # prompts are not displayed
     try:
         return _measure(run)
     except UserError:

@@ -77,7 +77,7 @@ start_ticker() {
         waited=0
         while sleep 1 >/dev/null 2>&1 && kill -0 $$ 2>/dev/null; do
             waited=$((waited + 1))
-            [ $((waited % 15)) -ne 0 ] || printf '%-12s ... %d s\n' "$step" "$waited"
+            [ $((waited % 15)) -ne 0 ] || printf '%-12s ... %d s\n' "$step" $(($(date +%s) - start_time))
         done
     ) &
     ticker=$!
