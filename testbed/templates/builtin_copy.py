@@ -40,7 +40,7 @@ def test_matches_the_original() -> None:
 '''
 _EXPERIMENT = """\
 # Compares {name}.py with {published}. Their curves are identical until you edit it.
-network: {{preset: star, workers: {workers}, links: {{bandwidth: 20 Mbit/s, rtt: 100 ms}}}}
+network: {{preset: {preset}, workers: {workers}, {link_key}: {{bandwidth: 20 Mbit/s, rtt: 100 ms}}}}
 workload: {{data: digits, model: mlp, batch_size: 16, lr: 0.1}}
 compute: {{step: 20 ms}}
 algorithms:
@@ -131,4 +131,8 @@ def render_experiment(name: str, template: str) -> str:
     """Return an experiment that compares the copy `name` with its template."""
     workers = _MAX_WORKERS.get(template, _NUM_WORKERS)
     published = BUILTIN_ALGORITHMS[template].published_name if template in BUILTIN_ALGORITHMS else template
-    return _EXPERIMENT.format(name=name, template=template, published=published, workers=workers)
+    # NetMax's policy needs links of unequal speeds.
+    preset, link_key = ("two-racks", "link") if template == "netmax" else ("star", "links")
+    return _EXPERIMENT.format(
+        name=name, template=template, published=published, workers=workers, preset=preset, link_key=link_key
+    )
