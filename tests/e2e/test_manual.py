@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+import testbed as tb
 from tests.support.cli import VENV_PATH, run_cli, run_without_report
 from tests.support.manual import PAGES, apply_diff, iter_blocks
 from tests.support.orphans import ROOT
@@ -24,10 +25,10 @@ RUNNABLE_PAGES = [
 def test_guides_are_run() -> None:
     guides = (ROOT / "docs" / "index.md").read_text().split("## Guides\n")[1].split("\n## ")[0]
     pages = set(re.findall(r"\(([\w-]+\.md)\)", guides))
-    not_run = {"measuring.md", "real-hosts.md", "targets.md", "what-if.md"}  # these need other machines, or many runs
+    not_run = {"measuring.md", "real-hosts.md"}  # these need other machines
     not_run.add("check-the-answer.md")  # a checklist, without an example
     not_run.add("slurm.md")  # test_slurm.py runs it
-    assert len(pages - not_run) == 8
+    assert len(pages - not_run) == 10
     assert pages - not_run <= {page.name for page in RUNNABLE_PAGES}
 
 
@@ -57,10 +58,38 @@ def run_page(page: Path, tmp_path: Path) -> None:
             assert result.returncode == 0, f"{block}\n{result.stdout}\n{result.stderr}"
     quotes = [re.sub(r"\n> ", " ", text) for text in re.findall(r"^> (.+(?:\n> .+)*)", page.read_text(), re.MULTILINE)]
     assert [text for text in quotes if text not in output] == []
+    if page.name in RECIPE_CHECKS:
+        RECIPE_CHECKS[page.name](page, tmp_path / "results")
     if page == TUTORIAL:
         assert "stalled TCP" not in output
     if page == ROOT / "README.md":
         assert "Warning" not in output
+
+
+def check_ablation(page: Path, results: Path) -> None:
+    curves = tb.load(results / "ablation-sim").scores.groupby("algorithm")["score"].apply(tuple)
+    assert curves["undamped"] == curves["nbsync"]
+    assert len(set(curves)) == 3
+
+
+def check_further_site(page: Path, results: Path) -> None:
+    times = tb.load(results / "pune-sim").summary.set_index(["offices", "algorithm"])["outcome"]
+    text = " ".join(page.read_text().split())
+    for row in ("without pune", "with pune"):
+        assert f"{row} {times[row, 'nbsync']} {times[row, 'fedavg']}" in text
+
+
+def check_equal_time(page: Path, results: Path) -> None:
+    lengths = re.findall(r"(\w+): \{lr_cosine: (\S+) epochs", page.read_text())
+    epoch_times = tb.load(results / "deadline").summary.set_index("algorithm")["epoch"]
+    assert [float(epochs) * epoch_times[label] for label, epochs in lengths] == pytest.approx([10, 10], rel=0.02)
+
+
+RECIPE_CHECKS = {
+    "write-an-algorithm.md": check_ablation,
+    "what-if.md": check_further_site,
+    "targets.md": check_equal_time,
+}
 
 
 def reads_report(page: Path) -> bool:

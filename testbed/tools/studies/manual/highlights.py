@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from testbed.analysis.measures.inference.significance import compute_speedup
 from testbed.analysis.measures.inference.speedup import Speedup
@@ -46,22 +46,29 @@ def format_nbsync_rivals(publication: Publication) -> str:
     """State the range of NBSync's speedups over FedAvg and FedAsync in its tuned study."""
     summaries = [summary for _, summary in publication.sweep.configs]
     fedavg, fedasync = (
-        format_speedup_range(_compute_speedup(summary, "nbsync", rival) for summary in summaries)
-        for rival in ("fedavg", "fedasync")
+        [_compute_speedup(summary, "nbsync", rival) for summary in summaries] for rival in ("fedavg", "fedasync")
     )
     return (
-        f"We tuned every algorithm and scored the server's model. NBSync is {fedavg} times as fast as FedAvg, "
-        "depending on the bandwidth and on the slowest worker. "
-        f"It is {fedasync} times as fast as FedAsync, an asynchronous form of FedAvg."
+        "We tuned every algorithm and scored the server's model. "
+        f"Depending on the bandwidth and the slowest worker, NBSync is {compare_speed(fedavg, 'FedAvg')}. "
+        f"It is {compare_speed(fedasync, 'FedAsync (asynchronous FedAvg)')}."
     )
 
 
 def format_netmax_control(*publications: Publication) -> str:
     """State the range of NetMax's speedups over its control, in a study and in the checks that repeat it."""
-    speedups = format_speedup_range(_list_control_speedups(publications))
-    return (
-        f"NetMax is {speedups} times as fast as gossip that ignores link speeds but sends as much data between sites."
-    )
+    control = "gossip that ignores link speeds but sends as much data between sites"
+    return f"NetMax is {compare_speed(_list_control_speedups(publications), control)}."
+
+
+def compare_speed(speedups: Sequence[Speedup | None], rival: str) -> str:
+    """Return a phrase such as "1.50 times as fast as FedAvg", which says "slower" if a ratio is below 1."""
+    ratios = format_speedup_range(speedups)
+    is_slower = [speedup.factor < 1 for speedup in speedups if speedup is not None]
+    if not any(is_slower):
+        return f"{ratios} times as fast as {rival}"
+    relation = "slower" if all(is_slower) else "slower or faster"
+    return f"{relation} than {rival}, at {ratios} times its speed"
 
 
 def _name_study(publication: Publication) -> str:

@@ -10,7 +10,12 @@ from testbed.analysis.measures.inference.speedup import Speedup
 from testbed.engines.virtual.kernel import recipe
 from testbed.record import revisions
 from testbed.tools.studies.manual import real_networks
-from testbed.tools.studies.manual.highlights import _format_fidelity, format_highlights, format_speedup_range
+from testbed.tools.studies.manual.highlights import (
+    _format_fidelity,
+    compare_speed,
+    format_highlights,
+    format_speedup_range,
+)
 from testbed.tools.studies.manual.learning import LearningCurve, LearningResults, format_frameworks, format_mnist
 from testbed.tools.studies.manual.real_networks import (
     MeasurementSet,
@@ -120,6 +125,18 @@ def test_range_is_open_where_a_time_is_censored(speedups, text):
 
 
 @pytest.mark.parametrize(
+    ("factors", "text"),
+    [
+        ([0.5, 0.9], "slower than X, at 0.50 to 0.90 times its speed"),
+        ([3, 0.5], "slower or faster than X, at 0.50 to 3.00 times its speed"),
+        ([1, 2], "1.00 to 2.00 times as fast as X"),
+    ],
+)
+def test_ratio_below_one_is_called_slower(factors, text):
+    assert compare_speed([None, *map(Speedup, factors)], "X") == text
+
+
+@pytest.mark.parametrize(
     ("engines", "words"),
     [
         (["virtual", "sim", "sim", "virtual"], ["emulated", "simulated", "simulated"]),
@@ -136,14 +153,15 @@ def test_headline_names_the_engine_of_its_study(engines, words):
     assert re.findall(r"our (\S+) study", text) == words
 
 
-def test_artefact_page_expects_the_values_of_each_headline():
+def test_artefact_page_links_to_the_values_of_each_headline():
+    """`test_headline_figures_match_manual` checks that the linked page has those values."""
     readme, artefact = (
         (ROOT / page).read_text().split("## Headline figures\n")[1].split("\n## ")[0]
         for page in ("README.md", "docs/artefact.md")
     )
     headlines = re.findall(r"^\* .+", readme, re.MULTILINE)
     rows = re.findall(r"^\| \[.+", artefact, re.MULTILINE)
-    number = re.compile(r"\d+(?:\.\d+)?")
     assert headlines
     for headline, row in zip(headlines, rows, strict=True):
-        assert set(number.findall(headline)) <= set(number.findall(row)), headline
+        (link,) = re.findall(r"\(docs/([^)]+)\)", headline)
+        assert f"]({link})" in row, headline
