@@ -33,6 +33,9 @@ def check_control(comparison: Ranked) -> Iterator[Caveat]:
     results = comparison.results
     if not results.controls or results.lacks_dataset:
         return
+    has_peers = any(len(spec.network.workers) > 1 for spec in results.specs.values())
+    if not has_peers and all(row.is_control for row in comparison.ranking.values()):
+        return  # a single worker is a reference for other experiments
     rows = []
     for label, row in comparison.ranking.items():
         name = comparison.display_names.get(label, label)

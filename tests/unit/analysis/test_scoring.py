@@ -12,6 +12,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.exports import comparison_frame
 from testbed.analysis.figures.drawing.styles import assign_styles
 from testbed.analysis.measures.curves import compute_scores, compute_time_to_target
+from testbed.record import load
 from testbed.record.evaluations import Evaluations
 from testbed.spec.horizon import Horizon
 from testbed.spec.parsing.diagnostics import SpecError
@@ -60,6 +61,15 @@ def test_replicas_have_two_scores(score, expected):
         make_row(1, "w2", 0.6, 1.0),
     ]
     assert list(compute_scores(pd.DataFrame(rows).assign(algorithm="a", seed=1), score=score)["score"]) == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [1, 2])
+def test_control_without_rivals_is_a_problem_only_if_it_could_communicate(workers, tmp_path):
+    results = run(tmp_path, network=EASY["network"] | {"workers": workers}, algorithms=["local"])
+    assert results.summary["reached"].item() == 1
+    caveats = Comparison(load(tmp_path / "easy")).caveats
+    assert any(caveat.kind == "control" for caveat in caveats) == (workers > 1)
 
 
 @pytest.mark.slow
