@@ -89,7 +89,7 @@ dist: environment
 run-experiment:
 	@testbed/setup/build.sh $(EXPERIMENT)
 	@$(BIN)/testbed run $(EXPERIMENT)
-	@[ ! -e .venv/wan-testbed.deferred ] || TESTBED_EXTRAS= testbed/setup/environment.sh >/dev/null
+	@[ ! -e .venv/wan-testbed.deferred ] || TESTBED_EXTRAS= testbed/setup/environment.sh
 	@echo 'Next, $(NEXT_STEP)'
 
 # If torchrun, mpi4py or Flower is already in the active environment, `testbed run` is sufficient.

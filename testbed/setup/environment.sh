@@ -140,9 +140,10 @@ read_stamp
 merge_extras
 if [ -x "$VENV/bin/testbed" ] && [ "$old_key" = "$key" ] && [ "$extras" = "$old_extras" ]; then
     if [ -e "$DEFERRED" ] && [ "$option" != --defer-torch ]; then
-        compile_bytecode
+        compile_bytecode    # follows an experiment's result, so it reports no status
+    else
+        report_status "up to date"
     fi
-    report_status "up to date"
     exit 0
 fi
 prepare_venv

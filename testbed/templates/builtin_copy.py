@@ -40,7 +40,7 @@ def test_matches_the_original() -> None:
 '''
 _EXPERIMENT = """\
 # Compares {name}.py with {published}. Their curves are identical until you edit it.
-network: {{preset: {preset}, workers: {workers}, {link_key}: {{bandwidth: 20 Mbit/s, rtt: 100 ms}}}}
+network: {{preset: star, workers: {workers}, links: {links}}}
 workload: {{data: digits, model: mlp, batch_size: 16, lr: 0.1}}
 compute: {{step: 20 ms}}
 algorithms:
@@ -51,6 +51,10 @@ fair: true
 seeds: 1..3
 horizon: {{time: 20 s, evaluate_every: 0.1 s, target: 90%}}
 """
+_LINK = "{bandwidth: 20 Mbit/s, rtt: 100 ms}"
+_FAST_LINK = "{bandwidth: 100 Mbit/s, rtt: 5 ms}"
+_UNEQUAL_LINKS = f"[\n  {_FAST_LINK}, {_FAST_LINK},\n  {_LINK}, {_LINK}]"
+"""For NetMax, whose policy needs fast links to favour."""
 _NUM_WORKERS = 4
 _MAX_WORKERS = {"pipeline": 2}
 """Algorithms that need fewer workers with the experiment's model, which has two layers."""
@@ -131,8 +135,5 @@ def render_experiment(name: str, template: str) -> str:
     """Return an experiment that compares the copy `name` with its template."""
     workers = _MAX_WORKERS.get(template, _NUM_WORKERS)
     published = BUILTIN_ALGORITHMS[template].published_name if template in BUILTIN_ALGORITHMS else template
-    # NetMax's policy needs links of unequal speeds.
-    preset, link_key = ("two-racks", "link") if template == "netmax" else ("star", "links")
-    return _EXPERIMENT.format(
-        name=name, template=template, published=published, workers=workers, preset=preset, link_key=link_key
-    )
+    links = _UNEQUAL_LINKS if template == "netmax" else _LINK
+    return _EXPERIMENT.format(name=name, template=template, published=published, workers=workers, links=links)

@@ -49,6 +49,15 @@ def test_helper_modules_are_copied_and_the_generated_test_passes(tmp_path: Path)
     runpy.run_path(str(scaffold.test))["test_matches_the_original"]()
 
 
+@pytest.mark.parametrize("settings", [[], ["network.links.rtt=100 ms", "network.links.bandwidth=20 Mbit/s"]])
+def test_copy_of_netmax_has_a_fast_link_to_favour(settings: list[str], tmp_path: Path) -> None:
+    copy_algorithm("mine", "netmax", tmp_path)
+    run = read_experiment(tmp_path / "mine.yaml", "sim", settings=settings).runs[-1]
+    rows = simulate(run, partial(make_algorithm, run.algorithm), Objective.from_run(run), lambda _: None).rows
+    senders = [row["source"] for row in rows["messages"] if row["target"] == "w1" and row["bytes"] > 10_000]
+    assert (senders.count("w2") / len(senders) > 0.5) == (not settings)  # a third by chance
+
+
 def test_nothing_is_written_after_an_error(tmp_path: Path) -> None:
     (tmp_path / "mine.yaml").write_text("mine")
     with pytest.raises(UserError, match=r'--template: .*"nbsync"'):
