@@ -81,7 +81,10 @@ def check_further_site(page: Path, results: Path) -> None:
 
 def check_equal_time(page: Path, results: Path) -> None:
     lengths = re.findall(r"(\w+): \{lr_cosine: (\S+) epochs", page.read_text())
-    epoch_times = tb.load(results / "deadline").summary.set_index("algorithm")["epoch"]
+    constant, cosine = (tb.load(results / name).summary.set_index("algorithm") for name in ("deadline", "cosine"))
+    gains = cosine["final"] - constant["final"]
+    assert gains["ssgd"] > 0 >= gains["nbsync"]
+    epoch_times = cosine["epoch"]
     assert [float(epochs) * epoch_times[label] for label, epochs in lengths] == pytest.approx([10, 10], rel=0.02)
 
 
