@@ -21,7 +21,7 @@ _MAIN_TEMPLATES = {
     "lora": "Fine-tuning of a pretrained Hugging Face model.",
     "cifar": "The five algorithms with ResNet-8 on CIFAR-10, overnight.",
     "cifar-equal-time": "The same and all-reduce, for 20 virtual minutes each.",
-    "resnet18": "The five algorithms with ResNet-18 on CIFAR-10, for 64 epochs.",
+    "resnet18": "The five algorithms with ResNet-18 on CIFAR-10, for days.",
     "sweep": "A sweep over bandwidth and worker speed, with tuning.",
     "churn": "Workers that fail and restart.",
 }
