@@ -1,5 +1,6 @@
 """A custom server's schedule follows the workers that train, however it orders its messages."""
 
+from collections import Counter
 from dataclasses import dataclass
 from itertools import count
 
@@ -7,6 +8,7 @@ import pytest
 
 from algorithms.fedavg import FedAvg
 from testbed.api import Algorithm, FederatedClient, select_clients
+from testbed.spec.engines import ENGINES
 from tests.sim.test_recipes import Outcome, Plain
 from tests.support.edited_project import MINE
 from tests.support.recipes import NETWORK, NUM_WORKERS, STAR, Recipe
@@ -63,8 +65,8 @@ def run(directory, algorithm, **changes):
     return Outcome(directory, RECIPE.to_sections() | {"algorithms": [MINE], "network": STAR, **changes}, algorithm)
 
 
-def has_warning(outcome):
-    return any("more workers train" in note["name"] for note in outcome.result.rows.get("notes", ()))
+def has_warning(outcome, text="schedule"):
+    return any(text in note["name"] for note in outcome.result.rows.get("notes", ()))
 
 
 @pytest.mark.parametrize("fraction", [0.2, 0.5, 0.9])
@@ -95,7 +97,28 @@ def test_announcement_is_replaced_in_a_round_without_a_leading_model(tmp_path, g
     for rank, jobs in outcome.rates.items():
         expected = [pytest.approx(rates[rank]) for rates in rounds if rank in rates]
         assert jobs[1 : len(expected)] == expected[1:]
-    assert not has_warning(outcome)
+    assert has_warning(outcome, "starts too fast")
+    assert not has_warning(outcome, "more workers train")
+
+
+@pytest.mark.parametrize(
+    ("script", "warns"),
+    [
+        ("train:all gather model:chosen", True),
+        ("model:all train:all gather", True),
+        ("declare:all train:all gather model:chosen", False),
+        ("declare:all model:all train:all gather", False),
+        ("wait:all model:chosen train:chosen gather", False),
+    ],
+)
+def test_server_that_cannot_observe_its_workers_warns_unless_the_rates_are_right(tmp_path, monkeypatch, script, warns):
+    monkeypatch.setattr("testbed.node.round_plan.ENGINES", {"sim": ENGINES["hosts"]})
+    monkeypatch.setattr("testbed.compute.inline.InlineBackend.count_train_jobs", lambda self: Counter())
+    algorithm = Scripted(Plain(), script)
+    outcome = run(tmp_path, algorithm)
+    assert has_warning(outcome, "on real hosts") == warns
+    if not warns:
+        outcome.assert_follows(RECIPE, algorithm.trainers)
 
 
 def test_selection_lapses_with_a_warning_if_the_server_stops_selecting(tmp_path):
@@ -104,7 +127,7 @@ def test_selection_lapses_with_a_warning_if_the_server_stops_selecting(tmp_path)
     rounds = RECIPE.run_loop(outcome.sizes, algorithm.trainers)
     for rank, expected in rounds[-1].items():
         assert outcome.rates[rank][sum(rank in rates for rates in rounds) - 1] == pytest.approx(expected)
-    assert has_warning(outcome)
+    assert has_warning(outcome, "more workers train")
 
 
 @pytest.mark.parametrize("period", [1, 2])
