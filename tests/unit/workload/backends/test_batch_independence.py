@@ -39,6 +39,46 @@ def build():
 """
 INPUTS = np.random.default_rng(0).random((32, 3, 32, 32), np.float32)
 LABELS = np.arange(32) % 10
+NOISY = """
+import random
+import numpy as np
+
+class Noise(nn.Module):
+    def __init__(self):
+        super().__init__()
+        global rng
+        {owner}rng = {create}
+
+    def forward(self, x):
+        generator = {owner}rng
+        return x + {draw}
+"""
+
+
+def make_backend(directory, source, has_loss=False):
+    file = directory / "net.py"
+    file.write_text(source)
+    workload = Workload("cifar10", f"{file}:build", 4, 0.1, loss=f"{file}:loss" if has_loss else "")
+    info = get_dataset_info("cifar10")
+    reader = BatchReader(workload, info, Dataset(INPUTS, LABELS, INPUTS, LABELS))
+    return TorchBackend.from_workload(workload, info, reader)
+
+
+@pytest.mark.parametrize("owner", ["self.", ""])
+@pytest.mark.parametrize(
+    ("create", "draw"),
+    [
+        ("torch.Generator().manual_seed(1)", "torch.rand(1, generator=generator)"),
+        ("np.random.default_rng(1)", "generator.random()"),
+        ("random.Random(1)", "generator.random()"),
+    ],
+)
+def test_choice_of_size_does_not_advance_a_models_generator(owner, create, draw, tmp_path):
+    source = SOURCE.format("stack(Noise())") + NOISY.format(owner=owner, create=create, draw=draw)
+    expected = make_backend(tmp_path, source).module[1](0)
+    backend = make_backend(tmp_path, source)
+    assert backend.get_eval_batch_size(1000) == 1000
+    assert backend.module[1](0) == expected
 
 
 @pytest.mark.parametrize(
@@ -58,12 +98,7 @@ LABELS = np.arange(32) % 10
     ],
 )
 def test_size_of_evaluation_batches(model, has_loss, size, tmp_path):
-    file = tmp_path / "net.py"
-    file.write_text(SOURCE.format(model))
-    workload = Workload("cifar10", f"{file}:build", 4, 0.1, loss=f"{file}:loss" if has_loss else "")
-    info = get_dataset_info("cifar10")
-    reader = BatchReader(workload, info, Dataset(INPUTS, LABELS, INPUTS, LABELS))
-    backend = TorchBackend.from_workload(workload, info, reader)
+    backend = make_backend(tmp_path, SOURCE.format(model), has_loss)
     state = torch.get_rng_state()
     assert backend.get_eval_batch_size(1000) == size
     assert backend.module.training and torch.equal(state, torch.get_rng_state())
