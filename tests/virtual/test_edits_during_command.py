@@ -105,6 +105,18 @@ def test_edit_as_a_run_starts_is_not_reused_after_it_is_undone(tmp_path, engine)
     assert read_gains(project) == [0.5, 0.5]
 
 
+@pytest.mark.parametrize("states", [[], ["done"]])
+def test_edit_of_a_data_file_gets_a_warning(tmp_path, caplog, states):
+    project = make_project(tmp_path, "sim")
+    file = tmp_path / "value.txt"
+    file.write_text("1.0")
+    read = f"def load():\n    VALUE = float(open({str(file)!r}).read())"
+    (tmp_path / "data.py").write_text(FILES["data.py"].replace("def load():", read))
+    project.run(listener=Editor(file, "2.0", states))
+    assert read_gains(project) == [0.5, 2.0 if states else 0.5]
+    assert caplog.text.count("value.txt changed while runs were using it") == len(states)
+
+
 LOADER = """
 import runpy
 from pathlib import Path
