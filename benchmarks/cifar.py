@@ -88,8 +88,10 @@ def save_equal_time(directories: list[Path], summary: Path, merge: bool) -> int:
     parts = [summarise_cifar(results) for results in stored if not results.done.empty]
     if not parts:
         raise UserError(f"{directories[0]} has no finished runs; omit `save` to run the study")
-    first = CifarStudy.read(summary) if merge and summary.exists() else parts[0]
-    study = reduce(CifarStudy.merge, parts, first)
+    old = CifarStudy.read(summary) if summary.exists() else parts[0]
+    study = reduce(CifarStudy.merge, parts, old if merge else parts[0])
+    if {(run.label, run.seed) for run in old.runs} - {(run.label, run.seed) for run in study.runs}:
+        raise UserError(f"{summary} has runs that these results lack; add --merge to keep them, or use --save FILE")
     study.write(summary)
 
     for label, name in study.names.items():

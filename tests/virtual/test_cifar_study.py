@@ -5,6 +5,7 @@ import runpy
 
 import pytest
 
+from testbed.errors import UserError
 from testbed.paths import PROJECT
 from testbed.record import load
 from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarStudy, summarise_cifar
@@ -53,6 +54,8 @@ def test_study_at_equal_time_on_generated_images(kernel, tmp_path, monkeypatch, 
             result = run_without_report(tmp_path, file, f"--name={name}", *(f"--set={item}" for item in short))
             assert result.returncode == 0, result.stderr
             assert script["save_equal_time"]([tmp_path / "results" / name], summary, merge=True) == 1
+        with pytest.raises(UserError, match="add --merge"):
+            script["save_equal_time"]([tmp_path / "results" / "one"], summary, merge=False)
 
     runs = {run.label: run for run in CifarStudy.read(summary).runs}
     assert runs.keys() == {"nbsync", "netmax", "fedavg", "adpsgd", "ssgd", "allreduce", ONE_WORKER}

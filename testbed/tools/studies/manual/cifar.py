@@ -5,8 +5,10 @@ Each takes a night and needs a download. It therefore names the version that ran
 
 from __future__ import annotations
 
+import hashlib
 import json
 import math
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -19,10 +21,13 @@ from testbed.analysis.measures.epochs import get_epoch_sizes
 from testbed.analysis.measures.milestones import milestones
 from testbed.analysis.measures.network_bytes import get_network_messages, select_inter_site
 from testbed.atomic_write import write_atomically
+from testbed.errors import UserError
 from testbed.record.json_file import read_json
+from testbed.record.legacy import omit_new_defaults
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.results import Results
 from testbed.spec.horizon import WORKERS
+from testbed.spec.run import RunSpec
 from testbed.tools.studies.manual.summary_file import read_summary
 
 LOWER_TARGET = 0.65
@@ -51,6 +56,8 @@ class CifarRun:
     cosine_epochs: float = 0.0
     """Length of the cosine schedule, or 0 if there is none."""
     processor: str = ""
+    settings: str = ""
+    """Digest of the settings that the seeds of an algorithm share; empty if unknown."""
 
 
 @dataclass(frozen=True)
@@ -88,6 +95,11 @@ class CifarStudy:
         runs = {(run.label, run.seed): run for run in [*self.runs, *other.runs]}
         merged = replace(self, runs=[runs[key] for key in sorted(runs)])
         names = {**self.names, **other.names}
+        if list(self.targets) != list(other.targets):
+            raise UserError("the parts of the study have different targets; give them the same horizon.target")
+        for label in names:
+            if len({run.settings for run in merged.get_runs(label) if run.settings}) > 1:
+                raise UserError(f"the seeds of {label} have different settings; run them from the same file")
         ranking = sorted(names, key=merged.compute_accuracy, reverse=True)
         caveats = sorted({*self.caveats, *other.caveats})
         return replace(merged, names={label: names[label] for label in ranking}, caveats=caveats)
@@ -142,4 +154,11 @@ def _summarise_run(results: Results, targets: Sequence[float]) -> CifarRun:
         accuracies=curve["score"].round(4).tolist(),
         cosine_epochs=round(cosine / epoch_size, 2),
         processor=env.get("machine", {}).get("processor", ""),
+        settings=_hash_settings(spec),
     )
+
+
+def _hash_settings(spec: RunSpec) -> str:
+    """Hash a run's settings without its name, its seed and the directories of its files."""
+    text = json.dumps(omit_new_defaults(replace(spec, experiment="", seed=0)), sort_keys=True)
+    return hashlib.sha256(re.sub(r'"/[^"]*/', '"', text).encode()).hexdigest()[:12]
