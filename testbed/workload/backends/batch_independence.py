@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -28,14 +27,6 @@ def has_convolutions(net: nn.Module) -> bool:
     if any(isinstance(module, nn.Conv1d | nn.ConvTranspose1d) for module in net.modules()):
         return True
     return any(parameter.ndim >= 4 for parameter in net.parameters())
-
-
-def has_own_rng(net: nn.Module) -> bool:
-    """Return whether a model or its source file holds a random generator, which a probe would advance."""
-    kinds = torch.Generator, np.random.Generator, np.random.RandomState, random.Random
-    spaces = [vars(module) for module in net.modules()]
-    spaces += [getattr(getattr(module, "forward", None), "__globals__", {}) for module in net.modules()]
-    return any(issubclass(type(value), kinds) for space in spaces for value in space.values())
 
 
 @contextmanager

@@ -43,6 +43,8 @@ NOISY = """
 import random
 import numpy as np
 
+TABLE = {{0: nn.Identity()}}
+
 class Noise(nn.Module):
     def __init__(self):
         super().__init__()
@@ -64,12 +66,13 @@ def make_backend(directory, source, has_loss=False):
     return TorchBackend.from_workload(workload, info, reader)
 
 
-@pytest.mark.parametrize("owner", ["self.", ""])
+@pytest.mark.parametrize("owner", ["self.", "", "Noise.", "TABLE[0]."])
 @pytest.mark.parametrize(
     ("create", "draw"),
     [
         ("torch.Generator().manual_seed(1)", "torch.rand(1, generator=generator)"),
         ("np.random.default_rng(1)", "generator.random()"),
+        ("np.random.RandomState(1)", "generator.randn()"),
         ("random.Random(1)", "generator.random()"),
     ],
 )
@@ -79,6 +82,12 @@ def test_choice_of_size_does_not_advance_a_models_generator(owner, create, draw,
     backend = make_backend(tmp_path, source)
     assert backend.get_eval_batch_size(1000) == 1000
     assert backend.module[1](0) == expected
+
+
+def test_generator_that_only_training_uses_allows_smaller_batches(tmp_path):
+    rngs = "torch.Generator(), np.random.default_rng(), np.random.RandomState(), random.Random(), random.SystemRandom()"
+    noise = NOISY.format(owner="self.", create=rngs, draw="(generator[1].random() if self.training else 0)")
+    assert make_backend(tmp_path, SOURCE.format("stack(Noise())") + noise).get_eval_batch_size(1000) == 100
 
 
 @pytest.mark.parametrize(
