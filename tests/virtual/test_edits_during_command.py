@@ -1,6 +1,7 @@
 """Whenever a file is edited during a command, the next command gives the results of the files as they then are."""
 
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -115,6 +116,20 @@ def test_edit_of_a_data_file_gets_a_warning(tmp_path, caplog, states):
     project.run(listener=Editor(file, "2.0", states))
     assert read_gains(project) == [0.5, 2.0 if states else 0.5]
     assert caplog.text.count("value.txt changed while runs were using it") == len(states)
+
+
+def test_files_that_the_project_writes_itself_get_no_warning(tmp_path, caplog):
+    project = make_project(tmp_path, "sim")
+    original, copy, log = (str(tmp_path / name) for name in ("original.txt", "copy.txt", "train.log"))
+    for path in (original, copy, log):
+        Path(path).touch()
+    read = f"import shutil\nLOG = {log!r}\ndef load():\n    open(shutil.copy2({original!r}, {copy!r})).read()"
+    write = f"def build():\n    print(1, file=open({log!r}, 'a'), flush=True)"
+    (tmp_path / "data.py").write_text(FILES["data.py"].replace("def load():", read))
+    (tmp_path / "model.py").write_text(FILES["model.py"].replace("def build():", write))
+    project.run()
+    assert Path(log).read_text()
+    assert "changed while" not in caplog.text
 
 
 LOADER = """
