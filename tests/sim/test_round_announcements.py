@@ -109,6 +109,7 @@ def test_announcement_is_replaced_in_a_round_without_a_leading_model(tmp_path, g
         ("declare:all train:all gather model:chosen", False),
         ("declare:all model:all train:all gather", False),
         ("wait:all model:chosen train:chosen gather", False),
+        ("model:chosen train:chosen gather model:all", False),
     ],
 )
 def test_server_that_cannot_observe_its_workers_warns_unless_the_rates_are_right(tmp_path, monkeypatch, script, warns):
