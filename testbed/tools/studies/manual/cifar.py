@@ -58,6 +58,7 @@ class CifarRun:
     processor: str = ""
     settings: str = ""
     """Digest of the settings that the seeds of an algorithm share; empty if unknown."""
+    deadline: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -97,6 +98,8 @@ class CifarStudy:
         names = {**self.names, **other.names}
         if list(self.targets) != list(other.targets):
             raise UserError("the parts of the study have different targets; give them the same horizon.target")
+        if len({run.deadline for run in merged.runs if run.deadline}) > 1:
+            raise UserError("the parts of the study have different deadlines; give them the same horizon.time")
         for label in names:
             if len({run.settings for run in merged.get_runs(label) if run.settings}) > 1:
                 raise UserError(f"the seeds of {label} have different settings; run them from the same file")
@@ -155,6 +158,7 @@ def _summarise_run(results: Results, targets: Sequence[float]) -> CifarRun:
         cosine_epochs=round(cosine / epoch_size, 2),
         processor=env.get("machine", {}).get("processor", ""),
         settings=_hash_settings(spec),
+        deadline=spec.horizon.time,
     )
 
 
