@@ -1,4 +1,4 @@
-"""Draw the figures of link-speed.md, claims.md and transfer.md from the summaries in results/published.
+"""Draw the figures of link-speed.md, claims.md and the studies on CIFAR-10 from the summaries in results/published.
 
 Summaries have no curves, so the figure of own models in default-experiment.md is redrawn only if its runs are in
 results/. `generate_results.py rerun default-horizon` puts them there.
@@ -15,7 +15,7 @@ from testbed.analysis.figures.sweeps.link_speed import draw_panels
 from testbed.record import load_results
 from testbed.tools.studies.claims_figure import plot_claim
 from testbed.tools.studies.manual.cifar import CifarStudy
-from testbed.tools.studies.manual.cifar_page import plot_cifar
+from testbed.tools.studies.manual.cifar_page import plot_cifar, plot_equal_time
 from testbed.tools.studies.manual.held_models import plot_held_models
 from testbed.tools.studies.manual.link_speed_tables import group_by_path
 from testbed.tools.studies.manual.published_tables import find_claim, get_columns
@@ -46,6 +46,11 @@ def save_claims() -> None:
     figure.savefig(DOCS / "claims" / "netmax.png", dpi=DPI)
 
 
+def save_cifar() -> None:
+    for name, plot in {"cifar": plot_cifar, "cifar-equal-time": plot_equal_time}.items():
+        plot(CifarStudy.read(SUMMARIES / f"{name}.json")).savefig(DOCS / "gallery" / f"{name}.png", dpi=DPI)
+
+
 def save_held_models() -> None:
     if (SUMMARIES.parent / "default-horizon").is_dir():
         figure = plot_held_models(load_results(SUMMARIES.parent, "default-horizon"))
@@ -54,6 +59,6 @@ def save_held_models() -> None:
 
 if __name__ == "__main__":
     plot_link_speed().savefig(DOCS / "link-speed" / "link-speed.png", dpi=DPI)
-    plot_cifar(CifarStudy.read(SUMMARIES / "cifar.json")).savefig(DOCS / "gallery" / "cifar.png", dpi=DPI)
+    save_cifar()
     save_claims()
     save_held_models()

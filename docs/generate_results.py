@@ -28,7 +28,12 @@ from testbed.errors import UserError
 from testbed.tools.studies import published
 from testbed.tools.studies.manual import atlas_tables, link_speed_tables, published_tables
 from testbed.tools.studies.manual.cifar import CifarStudy
-from testbed.tools.studies.manual.cifar_page import format_cifar, format_cifar_headline, format_equal_time
+from testbed.tools.studies.manual.cifar_page import (
+    format_cifar,
+    format_cifar_headline,
+    format_equal_time,
+    format_equal_time_headline,
+)
 from testbed.tools.studies.manual.highlights import (
     format_closest_rival,
     format_highlights,
@@ -63,8 +68,9 @@ TABLES: dict[str, Callable[..., str]] = {
     **link_speed_tables.TABLES,
     "cifar": format_cifar,
     "cifar-equal-time": format_equal_time,
+    "cifar-headline": format_cifar_headline,
     "closest-rival": format_closest_rival,
-    "highlights": lambda cifar, *others: f"{format_highlights(*others)}\n* {format_cifar_headline(cifar)}",
+    "highlights": lambda cifar, *others: f"{format_highlights(*others)}\n* {format_equal_time_headline(cifar)}",
     "nbsync-rivals": format_nbsync_rivals,
     "netmax-control": format_netmax_control,
     "predictions": format_predictions,

@@ -2,7 +2,7 @@
 #
 #   testbed data get cifar10
 #
-# Each seed takes hours on two cores. See docs/transfer.md.
+# Each seed takes hours on two cores. The manual's page "CIFAR-10" has our results.
 
 network: aws4-measured    # eight workers in four regions, links of 344 to 1,050 Mbit/s
 

@@ -2,7 +2,7 @@
 #
 #   testbed data get cifar10
 #
-# The runs take a night on two cores. See docs/transfer.md.
+# The runs take a night on two cores. The repository's experiments/protocol/README.md has our results.
 
 network: aws4-measured    # eight workers in four regions, links of 344 to 1,050 Mbit/s
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from statistics import median
 
 from matplotlib.figure import Figure
@@ -49,11 +50,9 @@ def format_cifar_headline(study: CifarStudy) -> str:
     target, lower = study.targets
     times = {label: median(study.get_times(label, lower)) for label in RIVALS}
     speedups = _format_range([times["ssgd"] / times[label] for label in ("adpsgd", "netmax")], ".1f")
-    num_seeds = _format_range([len(study.get_runs(label)) for label in RIVALS], "d")
-    seeds = "one seed" if num_seeds == "1" else f"{num_seeds} seeds"
     text = (
         f"**On CIFAR-10, AD-PSGD and NetMax train ResNet-8 to {lower:.0%} accuracy {speedups} times as "
-        f"fast as SSGD** in [our emulated study](docs/transfer.md), with {seeds}. "
+        f"fast as SSGD,** with {_format_seeds(study, RIVALS)}. "
         "Messages are enlarged to 45 MB, and SSGD sends them through one parameter server. "
         "We estimate that all-reduce would halve that lead. "
     )
@@ -90,15 +89,12 @@ def format_equal_time_headline(study: CifarStudy) -> str:
     best = max(accuracies.values())
     leaders = [label for label, accuracy in accuracies.items() if best - accuracy < MIN_GAP]
     others = [label for label in accuracies if label in ("nbsync", "netmax", "allreduce") and label not in leaders]
-
-    def list_accuracies(labels: list[str]) -> str:
-        return join_names([f"{study.names[label]} ({accuracies[label]:.1%})" for label in labels])
-
-    verb = "leads" if len(leaders) == 1 else "share the lead"
-    behind = f", ahead of {list_accuracies(others)}" if others else ""
+    subject = join_names([f"{study.names[label]} ({accuracies[label]:.1%})" for label in leaders])
+    claim = "is the most accurate algorithm" if len(leaders) == 1 else "are the most accurate algorithms"
+    rest = "".join(f"{study.names[label]} reaches {accuracies[label]:.1%}. " for label in others)
     return (
-        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {list_accuracies(leaders)} {verb} in accuracy** "
-        f"in [our emulated study](docs/transfer.md){behind}. "
+        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {subject} {claim} for eight workers** "
+        f"in [our emulated study](docs/transfer.md), with {_format_seeds(study, study.names)}. {rest}"
         f"One untuned worker reaches {alone:.1%}, but needs all the data at one site. "
         "ResNet-8's messages are padded from 0.3 MB to 45 MB, and the images are a JPEG copy."
     )
@@ -107,6 +103,11 @@ def format_equal_time_headline(study: CifarStudy) -> str:
 def _get_deadline(study: CifarStudy) -> float:
     """Return the latest evaluation of any run. A server's last one is at the end of its last complete round."""
     return max(run.times[-1] for run in study.runs)
+
+
+def _format_seeds(study: CifarStudy, labels: Iterable[str]) -> str:
+    count = _format_range([len(study.get_runs(label)) for label in labels], "d")
+    return "one seed" if count == "1" else f"{count} seeds"
 
 
 def _format_range(values: list[float], spec: str) -> str:

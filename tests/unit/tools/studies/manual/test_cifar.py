@@ -79,6 +79,22 @@ def test_merge_replaces_only_repeated_runs_and_ranks_by_median_accuracy():
     assert list(merged.names) == ["high", "mine", "low"]
 
 
+def test_merge_refuses_other_targets_and_seeds_with_other_settings():
+    with pytest.raises(UserError, match="different targets"):
+        STUDY.merge(replace(STUDY, targets=[0.8, 0.65]))
+    first = replace(STUDY, runs=[replace(RUN, settings="a", deadline=1500)])
+    with pytest.raises(UserError, match="different deadlines"):
+        first.merge(replace(STUDY, names={"short": "Short"}, runs=[replace(RUN, label="short", deadline=150)]))
+    with pytest.raises(UserError, match="seeds of mine have different settings"):
+        first.merge(replace(STUDY, runs=[replace(RUN, seed=2, settings="b")]))
+    assert first.merge(replace(STUDY, runs=[replace(RUN, settings="b")])).runs[0].settings == "b"
+
+
+def test_published_schedules_end_at_the_deadline():
+    for run in CifarStudy.read(PROJECT / "results/published/cifar-equal-time.json").runs:
+        assert run.cosine_epochs * run.times[-1] / run.epochs[-1] == pytest.approx(1200, rel=0.1)
+
+
 def test_table_and_figure_at_equal_time_have_every_seed():
     row = "| Mine | 3 | 76.0% (71.0% to 78.0%) | 70.0% | 1,200 s (300 s to > 1,500 s) | 100 s | 24.0 | 4 GB |"
     assert row in format_equal_time(STUDY)
@@ -89,7 +105,7 @@ def test_table_and_figure_at_equal_time_have_every_seed():
 
 @pytest.mark.parametrize(
     ("netmax", "leaders"),
-    [(0.739, "ADPSGD (76.0%) leads"), (0.741, "ADPSGD (76.0%) and NETMAX (74.1%) share the lead")],
+    [(0.739, "ADPSGD (76.0%) is the most"), (0.741, "ADPSGD (76.0%) and NETMAX (74.1%) are the most")],
 )
 def test_headline_at_equal_time_claims_no_lead_below_two_points(netmax, leaders):
     study = make_study({ONE_WORKER: 0.8, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
