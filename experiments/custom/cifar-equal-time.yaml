@@ -20,7 +20,7 @@ compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 
 fair: true    # every algorithm is scored by the average of its workers' models
 
-# Each lr_cosine is what the algorithm processes in 1,200 s. Measure it again if you change the network or the workers.
+# Each lr_cosine is about what the algorithm processes in 1,200 s. Measure it again for another network or other workers.
 # The other settings were tuned for the step schedule of the template `cifar`. All-reduce has those of SSGD.
 algorithms:
   - nbsync: {lr_cosine: 58 epochs, lr: 0.4, sgd_momentum: 0.5, tuned: true}

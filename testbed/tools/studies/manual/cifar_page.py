@@ -83,17 +83,19 @@ def format_equal_time(study: CifarStudy) -> str:
 
 
 def format_equal_time_headline(study: CifarStudy) -> str:
-    """State the final accuracies of the leaders, NBSync, NetMax, all-reduce and the single worker."""
+    """State the final accuracies of the leaders, the runner-up, NBSync, NetMax, all-reduce and the single worker."""
     accuracies = {label: study.compute_accuracy(label) for label in study.names}
     alone = accuracies.pop(ONE_WORKER)
     best = max(accuracies.values())
     leaders = [label for label, accuracy in accuracies.items() if best - accuracy < MIN_GAP]
-    others = [label for label in accuracies if label in ("nbsync", "netmax", "allreduce") and label not in leaders]
+    named = {*list(accuracies)[:2], "nbsync", "netmax", "allreduce"}
+    others = [label for label in accuracies if label in named and label not in leaders]
     subject = join_names([f"{study.names[label]} ({accuracies[label]:.1%})" for label in leaders])
-    claim = "is the most accurate algorithm" if len(leaders) == 1 else "are the most accurate algorithms"
+    verb = "is" if len(leaders) == 1 else "are"
     rest = "".join(f"{study.names[label]} reaches {accuracies[label]:.1%}. " for label in others)
     return (
-        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {subject} {claim} for eight workers** "
+        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, "
+        f"{subject} {verb} the most accurate of {len(accuracies)} distributed algorithms** "
         f"in [our emulated study](docs/transfer.md), with {_format_seeds(study, study.names)}. {rest}"
         f"One untuned worker reaches {alone:.1%}, but needs all the data at one site. "
         "ResNet-8's messages are padded from 0.3 MB to 45 MB, and the images are a JPEG copy."
