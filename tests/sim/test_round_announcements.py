@@ -65,6 +65,12 @@ def run(directory, algorithm, **changes):
     return Outcome(directory, RECIPE.to_sections() | {"algorithms": [MINE], "network": STAR, **changes}, algorithm)
 
 
+def hide_workers(monkeypatch):
+    """Let the server see only what it would on real hosts."""
+    monkeypatch.setattr("testbed.node.round_plan.ENGINES", {"sim": ENGINES["hosts"]})
+    monkeypatch.setattr("testbed.compute.inline.InlineBackend.count_train_jobs", lambda self: Counter())
+
+
 def has_warning(outcome, text="schedule"):
     return any(text in note["name"] for note in outcome.result.rows.get("notes", ()))
 
@@ -106,6 +112,8 @@ def test_announcement_is_replaced_in_a_round_without_a_leading_model(tmp_path, g
     [
         ("train:all gather model:chosen", True),
         ("model:all train:all gather", True),
+        ("model:chosen train:all gather", True),
+        ("model:all train:chosen gather", False),
         ("declare:all train:all gather model:chosen", False),
         ("declare:all model:all train:all gather", False),
         ("wait:all model:chosen train:chosen gather", False),
@@ -113,8 +121,7 @@ def test_announcement_is_replaced_in_a_round_without_a_leading_model(tmp_path, g
     ],
 )
 def test_server_that_cannot_observe_its_workers_warns_unless_the_rates_are_right(tmp_path, monkeypatch, script, warns):
-    monkeypatch.setattr("testbed.node.round_plan.ENGINES", {"sim": ENGINES["hosts"]})
-    monkeypatch.setattr("testbed.compute.inline.InlineBackend.count_train_jobs", lambda self: Counter())
+    hide_workers(monkeypatch)
     algorithm = Scripted(Plain(), script)
     outcome = run(tmp_path, algorithm)
     assert has_warning(outcome, "on real hosts") == warns
@@ -132,7 +139,10 @@ def test_selection_lapses_with_a_warning_if_the_server_stops_selecting(tmp_path)
 
 
 @pytest.mark.parametrize("period", [1, 2])
-def test_server_may_declare_once_and_rotate_its_clients(tmp_path, period):
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_server_may_declare_once_and_rotate_its_clients(tmp_path, monkeypatch, period, is_remote):
+    if is_remote:
+        hide_workers(monkeypatch)
     turns = [[2 * turn % NUM_WORKERS, (2 * turn + 1) % NUM_WORKERS] for turn in range(2 * ROUNDS)]
 
     class Rotating(Scripted):
@@ -180,7 +190,7 @@ def test_model_that_precedes_training_keeps_the_declared_pace(tmp_path, script, 
 
 
 @pytest.mark.parametrize("options", [{"over_selection": 2}, {"timeout": 0.1, "quorum": 1}])
-def test_stragglers_of_a_copy_keep_the_rates_of_the_original(tmp_path, options):
+def test_stragglers_of_a_copy_keep_the_rates_of_the_original(tmp_path, monkeypatch, options):
     hyper = {"fraction": 0.4, "local_steps": STEPS, **options}
     sections = {
         "network": NETWORK,
@@ -190,6 +200,8 @@ def test_stragglers_of_a_copy_keep_the_rates_of_the_original(tmp_path, options):
     copy = run(tmp_path, FedAvg(FedAvg.Hyper(**hyper)), **sections)
     assert copy.rates == run(tmp_path, None, algorithms=[{"fedavg": hyper}], **sections).rates
     assert not has_warning(copy)
+    hide_workers(monkeypatch)
+    assert not has_warning(run(tmp_path, FedAvg(FedAvg.Hyper(**hyper)), **sections))
 
 
 @pytest.mark.parametrize("local_steps", [(1, 2, 3, 4, 5, 6), dict(enumerate(range(1, 7))), "1234561x"])
