@@ -69,6 +69,7 @@ KINDS = {
     "analysis": CaveatKind(Consequence.TIMES, affects_training=True),  # a failed check could have found anything
     "algorithm": CaveatKind(Consequence.MINOR, asks_for_action=True, is_countable=True, affects_training=True),
     "cpu": CaveatKind(Consequence.MINOR, Merge.BY_ACTION, is_captioned=False),
+    "correction": CaveatKind(Consequence.MINOR, asks_for_action=True, is_captioned=False),
     "saved": CaveatKind(Consequence.MINOR),
     "selection": CaveatKind(Consequence.MINOR, Merge.RECOMPUTED, is_captioned=False),
     "partial": CaveatKind(Consequence.MINOR, Merge.RECOMPUTED, is_result=True, is_captioned=False),

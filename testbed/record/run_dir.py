@@ -6,6 +6,7 @@
         algorithm.py, data.py, model.py    copies of user code, if any
         sources/ROLE/                      copies of the other source files that it opened
         inputs.json        the rest of the manifest, if it opened hundreds of files
+        data_files.json    versions of the files of a lazy dataset
         fidelity.json      the network as measured before training
         profile.json       breakdown of wall-clock time
         progress.json      latest progress, as shown by `testbed watch`

@@ -26,7 +26,9 @@ from testbed.record.provenance.collect import (
     find_changed_keys,
     hash_built_in_algorithms,
 )
+from testbed.record.provenance.corrections import may_have_lagged
 from testbed.record.provenance.cpu_types import align_cpu_type, get_cpu_type, is_from_current_cluster, log_cpu_types
+from testbed.record.provenance.data_files import DataComparer
 from testbed.record.provenance.environment import collect_environment
 from testbed.record.provenance.pooling import can_keep
 from testbed.record.run_dir import RunDir
@@ -207,6 +209,7 @@ class _StalenessChecker:
         self._may_keep = may_keep or (lambda label: True)
         self._user_changes: dict[Path, _Decision | None] = {}
         self._cache: dict[tuple[object, int], Provenance] = {}
+        self._data = DataComparer()
         self.cpu_types: set[str] = set()
         """The CPU types of the runs that were kept although this machine has another, and this machine's."""
 
@@ -247,7 +250,17 @@ class _StalenessChecker:
                 return _Decision(rerun=True, cause=cause)
             hint = "if the edit changes results, use --rerun-stale or increment it in testbed/record/revisions.py"
             return _Decision(rerun=False, cause=cause, hint=hint)
+        if cause := self._describe_doubt(run, run_dir):
+            return _Decision(rerun=rerun_stale, cause=cause, hint="" if rerun_stale else "use --rerun-stale to rerun")
         return self._decide_by_cpu_type(run, run_dir, stored, rerun_stale)
+
+    def _describe_doubt(self, run: RunSpec, run_dir: RunDir) -> str:
+        """Describe a change that need not alter the results, and so repeats no run by itself; empty if none."""
+        if edited := self._data.find_edit(run_dir.path, run.workload.data):
+            return f"an earlier version of {edited}"
+        if may_have_lagged(run, run_dir.path):
+            return "a version whose learning rate schedule lagged if a worker began a round without a new model"
+        return ""
 
     def _decide_by_cpu_type(self, run: RunSpec, run_dir: RunDir, stored: Provenance, rerun_stale: bool) -> _Decision:
         old = get_cpu_type(stored, run)

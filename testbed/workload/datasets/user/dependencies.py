@@ -18,15 +18,17 @@ MAX_HASHED_BYTES = 2**24
 
 
 @contextmanager
-def track_dependencies(name: str) -> Iterator[dict[str, str]]:
+def track_dependencies(name: str, opened: set[str] | None = None) -> Iterator[dict[str, str]]:
     """Track the paths that a dataset loader uses. The yielded dict is filled with their version stamps on exit.
 
-    These are the files of its manifest, and all files and directories that it reads.
+    These are the files of its manifest, and all files and directories that it reads. `opened` receives the latter.
     """
     stamps: dict[str, str] = {}
     unload()  # modules may read or cache data when they are imported
     with observe() as accessed, ignore_data_files():
         yield stamps
+    if opened is not None:
+        opened.update(accessed)
     manifest = Manifest.from_references({"data": name})
     for source in manifest.sources:  # native readers may also open files in the working directory
         accessed.update(filter(os.path.isfile, list_literals(source.name, source.path.read_bytes())))

@@ -1,0 +1,45 @@
+"""Corrections that may affect a stored run, although its revisions are current."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from pathlib import Path
+
+from testbed.record.json_file import read_json
+from testbed.record.revisions import FEATURES, FLOW_CONGESTION
+from testbed.spec.run import RunSpec
+
+_LASTING_SELECTIONS = range(1852, 1967)
+"""The versions in which a worker followed a selection until its next model."""
+_EARLIER_CONGESTION = range(637, 1965)
+"""The versions with revisions, but without `FLOW_CONGESTION`."""
+_SELECTS = re.compile(rb"\b(select_clients|start_round|ClientPool|choose)\(")
+
+
+def may_have_lagged(run: RunSpec, run_dir: Path) -> bool:
+    """Return whether a custom worker may have kept the schedule's pace of an earlier selection of clients."""
+    if not (run.algorithm.is_custom and run.workload.has_lr_schedule):
+        return False
+    if _read_version(run_dir) not in _LASTING_SELECTIONS:
+        return False
+    code = b""
+    for copy in (run_dir / "algorithm.py", *run_dir.glob("sources/algorithm/**/*.py")):
+        with suppress(OSError):
+            code += copy.read_bytes()
+    return b"def worker(" in code and bool(_SELECTS.search(code))
+
+
+def has_earlier_congestion(run: RunSpec, run_dir: Path) -> bool:
+    """Return whether a run used the flow model's earlier TCP, on a network where that matters little."""
+    if not FEATURES["engine.sim.flows"](run) or not run.sim.slow_start:
+        return False
+    if run.tcp.congestion == "bbr" or run.algorithm.is_control:
+        return False
+    return _read_version(run_dir) in _EARLIER_CONGESTION and not FEATURES[FLOW_CONGESTION](run)
+
+
+def _read_version(run_dir: Path) -> int:
+    """Return the last number of the version that produced a run, or 0 if it is unknown."""
+    match = re.match(r"0\.2\.(\d+)", str(read_json(run_dir / "env.json").get("testbed")))
+    return int(match[1]) if match else 0

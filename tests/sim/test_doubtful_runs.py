@@ -1,0 +1,112 @@
+"""Stored runs get a warning about changes that neither their revisions nor their dataset's digest show."""
+
+import json
+
+import pytest
+
+from testbed.record.provenance import data_files
+from tests.support.edited_project import MINE, Project
+
+LOADER = """
+from pathlib import Path
+
+import torch
+
+HERE = Path(__file__).parent
+OUTPUT = HERE / "summary.csv"
+
+class Samples:
+    def __len__(self):
+        return 6000
+
+    def __getitem__(self, index):
+        value = float((HERE / "samples" / f"{index}.txt").read_text())
+        return torch.tensor([value, index % 2]), index % 2
+
+def load():
+    return Samples()
+"""
+SELECTING = """
+from algorithms.fedavg import FedAvg
+
+class Mine(FedAvg):
+    async def server(self, node):
+        node.start_round(node.workers)
+        await super().server(node)
+
+    async def worker(self, node):
+        await super().worker(node)
+"""
+
+
+def set_version(project, version):
+    for file in project.root.rglob("env.json"):
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"testbed": version}))
+
+
+@pytest.mark.slow
+def test_edit_of_one_sample_gets_a_warning(tmp_path, caplog):
+    samples = tmp_path / "samples"
+    samples.mkdir()
+    for index in range(6000):
+        (samples / f"{index}.txt").write_text(str(index / 6000))
+    (tmp_path / "data.py").write_text(LOADER)
+    (tmp_path / "summary.csv").write_text("a" * 9000)
+    workload = {"data": "./data.py:load", "model": "softmax", "batch_size": 4, "lr": 0.1}
+    project = Project(tmp_path, workload=workload, algorithms=["ssgd"])
+    project.run()
+    (tmp_path / "summary.csv").write_text("b" * 9000)
+    (samples / "3000.txt").write_text("0.5")  # the same content
+    project.run()
+    assert "earlier version" not in caplog.text
+    (samples / "3000.txt").write_text("0.9")
+    project.run()
+    assert f"keeping 1 run produced by an earlier version of {samples}/*.txt; use --rerun-stale" in caplog.text
+    for _ in range(2):
+        project.run(rerun_stale=True)
+    assert len(list(project.root.glob("ssgd/superseded/*"))) == 1
+    assert (project.root / "ssgd" / "seed=1" / data_files.VERSIONS_FILE).exists()
+
+
+@pytest.mark.parametrize("limit", [0, 10**6])
+def test_only_existing_data_of_the_same_dataset_is_compared(tmp_path, monkeypatch, limit):
+    def find_edit(dataset="data"):
+        return data_files.DataComparer().find_edit(tmp_path, dataset)
+
+    monkeypatch.setattr(data_files, "MAX_HASHED_BYTES", limit)
+    table, settings = tmp_path / "rows [1].csv", tmp_path / "settings.json"
+    table.write_text("1\n" * 5000)
+    settings.write_text("{}")
+    data_files.write_data_versions(tmp_path, "data", data_files.find_patterns([str(table), str(settings)]))
+    settings.write_text("{ }")
+    assert find_edit() == ""
+    table.write_text("1\n" * 4999 + "22\n")
+    assert find_edit() == str(table)
+    assert find_edit("a copy elsewhere") == ""
+    table.unlink()
+    assert find_edit() == ""
+
+
+@pytest.mark.parametrize("selects", [False, True])
+def test_schedule_that_may_have_lagged_gets_a_warning(tmp_path, caplog, selects):
+    project = Project(tmp_path, algorithms=[MINE])
+    project.edit(workload=project.content["workload"] | {"lr_cosine": 2000})
+    if selects:
+        (tmp_path / MINE).write_text(SELECTING)
+    project.run()
+    for version, warns in [("0.2.1848", False), ("0.2.2000", False), ("0.2.1951", selects)]:
+        set_version(project, version)
+        project.run()
+        assert ("schedule lagged" in caplog.text) == warns
+    assert not list(project.root.rglob("superseded"))
+
+
+@pytest.mark.parametrize("model", ["flow", "packet"])
+def test_run_of_the_earlier_flow_model_gets_a_note(tmp_path, model):
+    def has_note():
+        return any("earlier flow model" in caveat.text for caveat in project.run().analysis.caveats)
+
+    project = Project(tmp_path, algorithms=["ssgd"], sim={"model": model})
+    assert not has_note()
+    set_version(project, "0.2.1951")
+    assert has_note() == (model == "flow")
