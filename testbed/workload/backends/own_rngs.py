@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import pickle
 import random
-from collections.abc import Iterator
 from types import FunctionType, ModuleType
 from typing import Any
 
@@ -23,7 +22,9 @@ class OwnRngs:
     """The saved states of a model's generators."""
 
     def __init__(self, net: torch.nn.Module) -> None:
-        self._states = [(rng, _get_state(rng)) for rng in _find_rngs(net)]
+        rngs = _find_rngs(net)
+        self.is_complete = rngs is not None
+        self._states = [(rng, _get_state(rng)) for rng in rngs or ()]
 
     def restore(self) -> bool:
         """Restore the states, and return whether any had changed."""
@@ -33,16 +34,21 @@ class OwnRngs:
         return bool(changed)
 
 
-def _find_rngs(root: object) -> Iterator[Any]:
-    queue = [root]
+def _find_rngs(root: object) -> list[Any] | None:
+    """Return the generators that an object can reach, or None if there are too many objects to search."""
+    rngs = []
+    queue: list[Any] = [root]
     seen = {id(root)}
     for value in queue:
         if issubclass(type(value), _TYPES) and not isinstance(value, random.SystemRandom):
-            yield value
-        elif len(queue) < MAX_OBJECTS and not _is_library_code(value):
+            rngs.append(value)
+        elif len(queue) > MAX_OBJECTS or (type(value) in (list, tuple, set, dict) and len(value) > MAX_OBJECTS):
+            return None
+        elif not _is_library_code(value):
             unseen = {id(item): item for item in gc.get_referents(value) if id(item) not in seen}
             seen.update(unseen)
             queue.extend(unseen.values())
+    return rngs
 
 
 def _is_library_code(value: Any) -> bool:

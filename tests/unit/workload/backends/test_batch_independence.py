@@ -84,6 +84,16 @@ def test_choice_of_size_does_not_advance_a_models_generator(owner, create, draw,
     assert backend.module[1](0) == expected
 
 
+def test_large_vocabulary_does_not_hide_a_generator(tmp_path):
+    noise = NOISY.format(owner="", create="random.Random(1)", draw="generator.random()")
+    source = SOURCE.format("stack(Noise())") + noise
+    expected = make_backend(tmp_path, source).module[1](0)
+    backend = make_backend(tmp_path, source)
+    backend.module.vocabulary = list(range(250_000))
+    backend.get_eval_batch_size(1000)
+    assert backend.module[1](0) == expected
+
+
 def test_generator_that_only_training_uses_allows_smaller_batches(tmp_path):
     rngs = "torch.Generator(), np.random.default_rng(), np.random.RandomState(), random.Random(), random.SystemRandom()"
     noise = NOISY.format(owner="self.", create=rngs, draw="(generator[1].random() if self.training else 0)")
