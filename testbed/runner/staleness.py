@@ -250,17 +250,12 @@ class _StalenessChecker:
                 return _Decision(rerun=True, cause=cause)
             hint = "if the edit changes results, use --rerun-stale or increment it in testbed/record/revisions.py"
             return _Decision(rerun=False, cause=cause, hint=hint)
-        if cause := self._describe_doubt(run, run_dir):
-            return _Decision(rerun=rerun_stale, cause=cause, hint="" if rerun_stale else "use --rerun-stale to rerun")
+        if rerun_stale:  # these need not change the results, so the report only warns about them
+            if edited := self._data.find_edit(run_dir.path):
+                return _Decision(rerun=True, cause=f"an earlier version of {edited}")
+            if may_have_lagged(run, run_dir.path):
+                return _Decision(rerun=True, cause="a version whose learning rate schedule could lag")
         return self._decide_by_cpu_type(run, run_dir, stored, rerun_stale)
-
-    def _describe_doubt(self, run: RunSpec, run_dir: RunDir) -> str:
-        """Describe a change that need not alter the results, and so repeats no run by itself; empty if none."""
-        if edited := self._data.find_edit(run_dir.path, run.workload.data):
-            return f"an earlier version of {edited}"
-        if may_have_lagged(run, run_dir.path):
-            return "a version whose learning rate schedule lagged if a worker began a round without a new model"
-        return ""
 
     def _decide_by_cpu_type(self, run: RunSpec, run_dir: RunDir, stored: Provenance, rerun_stale: bool) -> _Decision:
         old = get_cpu_type(stored, run)

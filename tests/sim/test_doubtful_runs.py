@@ -1,6 +1,8 @@
 """Stored runs get a warning about changes that neither their revisions nor their dataset's digest show."""
 
 import json
+import os
+import shutil
 
 import pytest
 
@@ -37,6 +39,11 @@ class Mine(FedAvg):
     async def worker(self, node):
         await super().worker(node)
 """
+SIGNALLING = SELECTING.replace("(node.workers)", "(node.workers); await node.broadcast(node.workers, 'go')")
+
+
+def run(project):
+    return " ".join(caveat.text for caveat in project.run().analysis.caveats)
 
 
 def set_version(project, version):
@@ -45,7 +52,7 @@ def set_version(project, version):
 
 
 @pytest.mark.slow
-def test_edit_of_one_sample_gets_a_warning(tmp_path, caplog):
+def test_edit_of_one_sample_gets_a_warning(tmp_path):
     samples = tmp_path / "samples"
     samples.mkdir()
     for index in range(6000):
@@ -57,11 +64,9 @@ def test_edit_of_one_sample_gets_a_warning(tmp_path, caplog):
     project.run()
     (tmp_path / "summary.csv").write_text("b" * 9000)
     (samples / "3000.txt").write_text("0.5")  # the same content
-    project.run()
-    assert "earlier version" not in caplog.text
+    assert "modified" not in run(project)
     (samples / "3000.txt").write_text("0.9")
-    project.run()
-    assert f"keeping 1 run produced by an earlier version of {samples}/*.txt; use --rerun-stale" in caplog.text
+    assert "SSGD ran before samples/*.txt was modified" in run(project)
     for _ in range(2):
         project.run(rerun_stale=True)
     assert len(list(project.root.glob("ssgd/superseded/*"))) == 1
@@ -69,44 +74,56 @@ def test_edit_of_one_sample_gets_a_warning(tmp_path, caplog):
 
 
 @pytest.mark.parametrize("limit", [0, 10**6])
-def test_only_existing_data_of_the_same_dataset_is_compared(tmp_path, monkeypatch, limit):
-    def find_edit(dataset="data"):
-        return data_files.DataComparer().find_edit(tmp_path, dataset)
+def test_only_existing_data_is_compared(tmp_path, monkeypatch, limit):
+    def find_edit():
+        return data_files.DataComparer().find_edit(tmp_path)
 
     monkeypatch.setattr(data_files, "MAX_HASHED_BYTES", limit)
     table, settings = tmp_path / "rows [1].csv", tmp_path / "settings.json"
     table.write_text("1\n" * 5000)
     settings.write_text("{}")
-    data_files.write_data_versions(tmp_path, "data", data_files.find_patterns([str(table), str(settings)]))
+    data_files.write_data_versions(tmp_path, data_files.find_patterns([str(table), str(settings)]))
     settings.write_text("{ }")
     assert find_edit() == ""
     table.write_text("1\n" * 4999 + "22\n")
     assert find_edit() == str(table)
-    assert find_edit("a copy elsewhere") == ""
     table.unlink()
     assert find_edit() == ""
 
 
-@pytest.mark.parametrize("selects", [False, True])
-def test_schedule_that_may_have_lagged_gets_a_warning(tmp_path, caplog, selects):
+def test_copy_is_compared_with_its_own_files_and_added_ones_are_ignored(tmp_path):
+    original = tmp_path / "original"
+    original.mkdir()
+    (original / "1.csv").write_text("1")
+    os.utime(original / "1.csv", (1, 1))
+    data_files.write_data_versions(original, [f"{original}/*.csv"])
+    (original / "summary.csv").write_text("new")
+    copy = shutil.copytree(original, tmp_path / "copy")
+    (copy / "1.csv").write_text("2")
+    assert data_files.DataComparer().find_edit(original) == ""
+    assert data_files.DataComparer().find_edit(copy) == f"{copy}/*.csv"
+
+
+@pytest.mark.parametrize(
+    ("code", "may_lag"), [("", False), (SELECTING, False), (SIGNALLING, True)], ids=["ring", "models", "signal"]
+)
+def test_schedule_that_may_have_lagged_gets_a_warning(tmp_path, code, may_lag):
     project = Project(tmp_path, algorithms=[MINE])
     project.edit(workload=project.content["workload"] | {"lr_cosine": 2000})
-    if selects:
-        (tmp_path / MINE).write_text(SELECTING)
+    if code:
+        (tmp_path / MINE).write_text(code)
     project.run()
-    for version, warns in [("0.2.1848", False), ("0.2.2000", False), ("0.2.1951", selects)]:
+    for version, warns in [("0.2.1848", False), ("0.2.2000", False), ("0.2.1951", may_lag)]:
         set_version(project, version)
-        project.run()
-        assert ("schedule lagged" in caplog.text) == warns
+        assert ("could lag" in run(project)) == warns
     assert not list(project.root.rglob("superseded"))
 
 
 @pytest.mark.parametrize("model", ["flow", "packet"])
-def test_run_of_the_earlier_flow_model_gets_a_note(tmp_path, model):
-    def has_note():
-        return any("earlier flow model" in caveat.text for caveat in project.run().analysis.caveats)
-
+@pytest.mark.parametrize(("rtt", "has_revision"), [("60 ms", True), ("10 ms", False)])
+def test_run_of_the_earlier_flow_model_gets_a_note_unless_a_revision_covers_it(tmp_path, model, rtt, has_revision):
     project = Project(tmp_path, algorithms=["ssgd"], sim={"model": model})
-    assert not has_note()
+    project.edit(network=project.content["network"] | {"links": {"bandwidth": "10 Mbit/s", "rtt": rtt}})
+    assert "earlier flow model" not in run(project)
     set_version(project, "0.2.1951")
-    assert has_note() == (model == "flow")
+    assert ("earlier flow model" in run(project)) == (model == "flow" and not has_revision)

@@ -117,8 +117,7 @@ def test_edit_of_a_data_file_gets_a_warning(tmp_path, caplog, states):
     assert read_gains(project) == [0.5, 2.0 if states else 0.5]
     assert caplog.text.count("value.txt changed while runs were using it") == len(states)
     file.write_text("1.0")
-    project.run()
-    assert caplog.text.count(f"keeping 1 run produced by an earlier version of {file}") == len(states)
+    assert str(project.run().analysis.caveats).count("value.txt was modified") == len(states)
     project.run(rerun_stale=True)
     assert read_gains(project) == [0.5, 0.5]
 

@@ -16,7 +16,6 @@ from testbed.analysis.text.formatting import capitalise, format_signed_percent
 from testbed.network.plan import MAX_SITES
 from testbed.record.annotations.calibration import Calibration
 from testbed.record.caveat import Caveat
-from testbed.record.provenance.corrections import has_earlier_congestion
 from testbed.record.results import Results
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
@@ -215,14 +214,6 @@ def check_simulation(comparison: Checked) -> Iterator[Caveat]:
         contenders = _list_contenders(comparison)
         has_stall = bool(comparison.tcp_stalls)
         yield from find_sim_caveats(comparison.results, comparison.ignored_settings, contenders, has_stall)
-        yield from _check_flow_version(comparison.results)
-
-
-def _check_flow_version(results: Results) -> Iterator[Caveat]:
-    runs = results.done[["algorithm", "seed", "path"]].itertuples(index=False)
-    if any(has_earlier_congestion(results.specs[label, seed], Path(path)) for label, seed, path in runs):
-        text = "Some runs used an earlier flow model, whose times can differ by about 2%"
-        yield Caveat("correction", "note", text, action="to repeat them, use another --name")
 
 
 def _find_simulated_run(results: Results) -> RunSpec | None:

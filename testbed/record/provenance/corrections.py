@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from operator import itemgetter
 from pathlib import Path
 
 from testbed.record.json_file import read_json
 from testbed.record.revisions import FEATURES, FLOW_CONGESTION
+from testbed.record.tables import read_rows
 from testbed.spec.run import RunSpec
 
 _LASTING_SELECTIONS = range(1852, 1967)
@@ -27,7 +29,28 @@ def may_have_lagged(run: RunSpec, run_dir: Path) -> bool:
     for copy in (run_dir / "algorithm.py", *run_dir.glob("sources/algorithm/**/*.py")):
         with suppress(OSError):
             code += copy.read_bytes()
-    return b"def worker(" in code and bool(_SELECTS.search(code))
+    return b"def worker(" in code and bool(_SELECTS.search(code)) and not _only_answers_models(run, run_dir)
+
+
+def _only_answers_models(run: RunSpec, run_dir: Path) -> bool:
+    """Return whether workers received nothing but models, and sent at most one update after each."""
+    try:
+        messages = read_rows(run_dir / "messages.parquet")
+    except (OSError, ValueError):
+        return False
+    min_size = max((message["bytes"] for message in messages), default=0) / 2
+    unanswered = dict.fromkeys(run.network.workers, 0)
+    for message in sorted(messages, key=itemgetter("sent")):
+        has_model = message["bytes"] >= min_size
+        if message["target"] in unanswered:
+            if not has_model:
+                return False
+            unanswered[message["target"]] += 1
+        elif has_model and message["source"] in unanswered:
+            if not unanswered[message["source"]]:
+                return False
+            unanswered[message["source"]] -= 1
+    return True
 
 
 def has_earlier_congestion(run: RunSpec, run_dir: Path) -> bool:

@@ -11,11 +11,13 @@ import os
 from collections import Counter
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
+from typing import NamedTuple
 
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
+from testbed.usercode.ast_digest import DIGEST_LENGTH
 
 VERSIONS_FILE = "data_files.json"
 MIN_SAMPLE_FILES = 64
@@ -24,8 +26,10 @@ MIN_DATA_BYTES = 4096
 """Size below which any other file is taken to hold settings."""
 MAX_FILES = 100_000
 """Number of files after which no further directory is examined."""
-MAX_HASHED_BYTES = 2**26
+MAX_HASHED_BYTES = 2**28
 """Total size beyond which files are compared only by size and modification time."""
+_OPEN_BYTES = 2**14
+"""Least size with which a file counts towards that total."""
 
 
 def find_patterns(paths: Collection[str]) -> list[str]:
@@ -40,71 +44,85 @@ def find_patterns(paths: Collection[str]) -> list[str]:
     return sorted(patterns)
 
 
-def write_data_versions(run_dir: Path, dataset: str, patterns: Iterable[str]) -> None:
-    """Store the current versions of a dataset's files with a run."""
+def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
+    """Store the current versions of a dataset's files with a run. Paths are relative, as a project may be moved."""
     versions = {}
     num_files = 0
     num_bytes = 0
+    origin = run_dir.resolve()
     for pattern in patterns:
         files = _stat_files(pattern)
+        if not files:
+            continue
         stamp = _stamp_files(files)
-        num_bytes += sum(max(size, MIN_DATA_BYTES) for size, _ in files.values())
+        num_bytes += sum(max(file.size, _OPEN_BYTES) for file in files)
         digest = _hash_files(pattern, stamp) if num_bytes <= MAX_HASHED_BYTES else ""
-        versions[pattern] = [stamp, digest]
+        versions[os.path.relpath(pattern, origin)] = [stamp, digest, max(file.mtime for file in files)]
         num_files += len(files)
         if num_files >= MAX_FILES:
             break
     if versions:
-        write_atomically(run_dir / VERSIONS_FILE, json.dumps({dataset: versions}))
+        write_atomically(run_dir / VERSIONS_FILE, json.dumps(versions))
 
 
 class DataComparer:
     """Compares runs with the current files, which it examines only once."""
 
     def __init__(self) -> None:
-        self._stamps: dict[str, str] = {}
+        self._is_edited = cache(_is_edited)
 
-    def find_edit(self, run_dir: Path, dataset: str) -> str:
-        """Return a file or pattern that has changed since a run, if any. Results may outlive their data."""
-        for pattern, (stamp, digest) in read_json(run_dir / VERSIONS_FILE).get(dataset, {}).items():
-            if pattern not in self._stamps:
-                self._stamps[pattern] = _stamp_files(_stat_files(pattern))
-            current = self._stamps[pattern]
-            if current in ("", stamp):
-                continue
-            if not digest or digest != _hash_files(pattern, current):
+    def find_edit(self, run_dir: Path) -> str:
+        """Return a file or pattern that was modified since a run, if any."""
+        origin = run_dir.resolve()
+        for name, version in read_json(run_dir / VERSIONS_FILE).items():
+            pattern = os.path.normpath(origin / name)
+            if self._is_edited(pattern, *version):
                 return str(pattern)
         return ""
+
+
+def _is_edited(pattern: str, stamp: str, digest: str, last_mtime: int) -> bool:
+    files = _stat_files(pattern)
+    if not files:  # results may outlive their data
+        return False
+    if stamp == _stamp_files([file for file in files if file.mtime <= last_mtime]):  # files were only added
+        return False
+    return not digest or digest != _hash_files(pattern, _stamp_files(files))
+
+
+class _File(NamedTuple):
+    name: str
+    size: int
+    mtime: int
 
 
 def _list_files(pattern: str) -> list[str]:
     directory, name = os.path.split(pattern)
     if not name.startswith("*"):
-        return [pattern]
+        return [pattern] if os.path.isfile(pattern) else []
     with suppress(OSError), os.scandir(directory) as entries:
         return sorted(item.path for item in entries if os.path.splitext(item.name)[1] == name[1:] and item.is_file())
     return []
 
 
-def _stat_files(pattern: str) -> dict[str, tuple[int, int]]:
-    """Return the size and the modification time of each file."""
-    files = {}
+def _stat_files(pattern: str) -> list[_File]:
+    files = []
     for path in _list_files(pattern)[:MAX_FILES]:
         with suppress(OSError):
             status = os.stat(path)
-            files[path] = status.st_size, status.st_mtime_ns
+            files.append(_File(os.path.basename(path), status.st_size, status.st_mtime_ns))
     return files
 
 
-def _stamp_files(files: dict[str, tuple[int, int]]) -> str:
-    return hashlib.sha256(ascii(files).encode()).hexdigest() if files else ""
+def _stamp_files(files: list[_File]) -> str:
+    return hashlib.sha256(json.dumps(files).encode()).hexdigest()[:DIGEST_LENGTH]
 
 
-@lru_cache(maxsize=MAX_HASHED_BYTES // MIN_DATA_BYTES)
+@lru_cache(maxsize=MAX_HASHED_BYTES // _OPEN_BYTES)
 def _hash_files(pattern: str, stamp: str) -> str:
     """Hash the content of files. Their `stamp` invalidates the cached result."""
     digest = hashlib.sha256()
     for path in _list_files(pattern):
         with suppress(OSError), open(path, "rb") as file:
             digest.update(hashlib.file_digest(file, "sha256").digest())
-    return digest.hexdigest()
+    return digest.hexdigest()[:DIGEST_LENGTH]
