@@ -91,6 +91,18 @@ def test_only_existing_data_is_compared(tmp_path, monkeypatch, limit):
     assert find_edit() == ""
 
 
+@pytest.mark.parametrize("entry", [None, 3, "abc", [], ["a", "b"], ["a", "b", "c"], [[], {}, 0], ["a", "b", 0, 0]])
+def test_corrupt_entry_does_not_hide_an_edit_of_another_file(tmp_path, entry):
+    table = tmp_path / "rows.csv"
+    table.write_text("1")
+    (tmp_path / "other.csv").write_text("1")
+    data_files.write_data_versions(tmp_path, [str(table)])
+    versions = tmp_path / data_files.VERSIONS_FILE
+    versions.write_text(json.dumps({"other.csv": entry, **json.loads(versions.read_text())}))
+    table.write_text("22")
+    assert data_files.DataComparer().find_edit(tmp_path) == str(table)
+
+
 def test_copy_is_compared_with_its_own_files_and_added_ones_are_ignored(tmp_path):
     original = tmp_path / "original"
     original.mkdir()

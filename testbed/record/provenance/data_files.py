@@ -72,12 +72,13 @@ class DataComparer:
         self._is_edited = cache(_is_edited)
 
     def find_edit(self, run_dir: Path) -> str:
-        """Return a file or pattern that was modified since a run, if any."""
+        """Return a file or pattern that was modified since a run, if any. Corrupt entries are skipped."""
         origin = run_dir.resolve()
         for name, version in read_json(run_dir / VERSIONS_FILE).items():
             pattern = os.path.normpath(origin / name)
-            if self._is_edited(pattern, *version):
-                return str(pattern)
+            match version:
+                case [str(stamp), str(digest), int(last_mtime)] if self._is_edited(pattern, stamp, digest, last_mtime):
+                    return str(pattern)
         return ""
 
 
