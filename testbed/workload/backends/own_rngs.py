@@ -24,7 +24,11 @@ class OwnRngs:
     def __init__(self, net: torch.nn.Module) -> None:
         rngs = _find_rngs(net)
         self.is_complete = rngs is not None
-        self._states = [(rng, _get_state(rng)) for rng in rngs or ()]
+        try:
+            self._states = [(rng, _get_state(rng)) for rng in rngs or ()]
+        except NotImplementedError:  # a subclass of `random.Random` need not expose its state
+            self._states = []
+            self.is_complete = False
 
     def restore(self) -> bool:
         """Restore the states, and return whether any had changed."""

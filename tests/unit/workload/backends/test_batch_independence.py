@@ -94,6 +94,13 @@ def test_large_vocabulary_does_not_hide_a_generator(tmp_path):
     assert backend.module[1](0) == expected
 
 
+def test_generator_without_a_state_keeps_whole_batches(tmp_path):
+    create = "type('Opaque', (random.Random,), {'getstate': random.SystemRandom.getstate})()"
+    noise = NOISY.format(owner="", create=create, draw="0")
+    backend = make_backend(tmp_path, SOURCE.format("stack(Noise())") + noise)
+    assert backend.get_eval_batch_size(1000) == 1000
+
+
 def test_generator_that_only_training_uses_allows_smaller_batches(tmp_path):
     rngs = "torch.Generator(), np.random.default_rng(), np.random.RandomState(), random.Random(), random.SystemRandom()"
     noise = NOISY.format(owner="self.", create=rngs, draw="(generator[1].random() if self.training else 0)")
