@@ -6,8 +6,10 @@ import json
 import shutil
 from collections.abc import Mapping
 
+from testbed.engines.data_edits import record_data_versions
 from testbed.engines.host.signals import defer_signals
 from testbed.record.json_file import read_json
+from testbed.record.provenance.data_files import VERSIONS_FILE
 from testbed.record.provenance.opened_files import adopt_manifest
 from testbed.record.run_dir import RunDir, serialise_metadata
 from testbed.spec.run import RunSpec
@@ -16,7 +18,7 @@ from testbed.spec.run import RunSpec
 def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> None:
     """Replace the contents of a run directory with `files`.
 
-    The spec and the manifest are the client's, because user files have different paths on the worker.
+    The spec, the manifest and the data's versions are the client's, because user files have other paths on the worker.
     """
     environment = adopt_manifest(json.loads(files.get("env.json", b"{}")), read_json(run_dir.path / "env.json"))
     files = {**files, **serialise_metadata(run, environment)}
@@ -31,3 +33,5 @@ def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> 
             staging_dir.rename(run_dir.path)
     finally:
         shutil.rmtree(staging_dir, ignore_errors=True)
+    if VERSIONS_FILE in files:
+        record_data_versions(run, run_dir)

@@ -7,6 +7,8 @@ import shutil
 import pytest
 
 from testbed.record.provenance import data_files
+from testbed.runner.loading import read_experiment
+from testbed.tools.what_if.reuse import copy_finished_runs
 from tests.support.edited_project import MINE, Project
 
 LOADER = """
@@ -51,8 +53,9 @@ def set_version(project, version):
         file.write_text(json.dumps(json.loads(file.read_text()) | {"testbed": version}))
 
 
-@pytest.mark.slow
-def test_edit_of_one_sample_gets_a_warning(tmp_path):
+@pytest.fixture
+def project(tmp_path):
+    """A project whose dataset has one file per sample."""
     samples = tmp_path / "samples"
     samples.mkdir()
     for index in range(6000):
@@ -60,7 +63,12 @@ def test_edit_of_one_sample_gets_a_warning(tmp_path):
     (tmp_path / "data.py").write_text(LOADER)
     (tmp_path / "summary.csv").write_text("a" * 9000)
     workload = {"data": "./data.py:load", "model": "softmax", "batch_size": 4, "lr": 0.1}
-    project = Project(tmp_path, workload=workload, algorithms=["ssgd"])
+    return Project(tmp_path, workload=workload, algorithms=["ssgd"])
+
+
+@pytest.mark.slow
+def test_edit_of_one_sample_gets_a_warning(tmp_path, project):
+    samples = tmp_path / "samples"
     project.run()
     (tmp_path / "summary.csv").write_text("b" * 9000)
     (samples / "3000.txt").write_text("0.5")  # the same content
@@ -71,6 +79,41 @@ def test_edit_of_one_sample_gets_a_warning(tmp_path):
         project.run(rerun_stale=True)
     assert len(list(project.root.glob("ssgd/superseded/*"))) == 1
     assert (project.root / "ssgd" / "seed=1" / data_files.VERSIONS_FILE).exists()
+
+
+@pytest.mark.slow
+def test_what_if_does_not_reuse_a_run_from_before_an_edit(tmp_path, project):
+    def copy_to(name):
+        return copy_finished_runs(experiment.model_copy(update={"name": name}), tmp_path / "results", "x")
+
+    project.run()
+    experiment = read_experiment(project.file).configs[0].experiment
+    assert copy_to("what-if/before") == 1
+    copy = tmp_path / "results/what-if/before/ssgd/seed=1"
+    assert data_files.DataComparer().find_edit(copy) == ""
+    (tmp_path / "samples/3000.txt").write_text("0.9")
+    assert data_files.DataComparer().find_edit(copy) == f"{tmp_path}/samples/*.txt"
+    assert copy_to("what-if/after") == 0
+
+
+@pytest.mark.exhaustive
+def test_edit_after_tuning_gets_a_warning_about_the_trials(tmp_path, project, caplog):
+    project.edit(tune={"lr": [0.1, 0.2], "seeds": [1001]})
+    project.run()
+    (tmp_path / "samples/3000.txt").write_text("0.9")
+    project.run()
+    assert "keeping tuning trials produced by an earlier version of" in caplog.text
+
+
+@pytest.mark.exhaustive
+def test_edit_after_a_run_on_a_cluster_gets_a_warning(tmp_path, project):
+    from tests.support.dask_cluster import dask_cluster
+
+    with dask_cluster(tmp_path / "cluster", 1) as cluster:
+        project.run(cluster=cluster.address)
+    assert "modified" not in run(project)
+    (tmp_path / "samples/3000.txt").write_text("0.9")
+    assert "SSGD ran before samples/*.txt was modified" in run(project)
 
 
 @pytest.mark.parametrize("limit", [0, 10**6])
