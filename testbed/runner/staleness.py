@@ -148,9 +148,16 @@ def is_up_to_date(run: RunSpec, run_dir: RunDir) -> bool:
     if not run_dir.is_intact or not run_dir.matches_spec(run):
         return False
     stored = run_dir.read_provenance(run)
-    checker = _StalenessChecker()
-    decision = checker.decide(run, run_dir, stored, rerun_stale=False, can_pool=True)
-    return not decision.cause and not checker.describe_doubt(run, run_dir)
+    return not _StalenessChecker().decide(run, run_dir, stored, rerun_stale=False, can_pool=True).cause
+
+
+def describe_doubt(run: RunSpec, run_dir: RunDir, data: DataComparer) -> str:
+    """Describe a change that need not alter the results, and so repeats no run by itself; empty if none."""
+    if edited := data.find_edit(run_dir.path):
+        return f"an earlier version of {edited}"
+    if may_have_lagged(run, run_dir.path):
+        return "a version whose learning rate schedule could lag"
+    return ""
 
 
 def can_keep_trials(runs: Sequence[RunSpec], results: Path) -> bool:
@@ -252,18 +259,10 @@ class _StalenessChecker:
                 return _Decision(rerun=True, cause=cause)
             hint = "if the edit changes results, use --rerun-stale or increment it in testbed/record/revisions.py"
             return _Decision(rerun=False, cause=cause, hint=hint)
-        # The report warns about the doubtful runs that are kept, except for trials.
-        if (rerun_stale or _is_trial(run)) and (cause := self.describe_doubt(run, run_dir)):
+        # Other doubtful runs get their warning when they are analysed.
+        if (rerun_stale or _is_trial(run)) and (cause := describe_doubt(run, run_dir, self._data)):
             return _Decision(rerun=rerun_stale, cause=cause, hint="" if rerun_stale else "use --rerun-stale to rerun")
         return self._decide_by_cpu_type(run, run_dir, stored, rerun_stale)
-
-    def describe_doubt(self, run: RunSpec, run_dir: RunDir) -> str:
-        """Describe a change that need not alter the results, and so repeats no run by itself; empty if none."""
-        if edited := self._data.find_edit(run_dir.path):
-            return f"an earlier version of {edited}"
-        if may_have_lagged(run, run_dir.path):
-            return "a version whose learning rate schedule could lag"
-        return ""
 
     def _decide_by_cpu_type(self, run: RunSpec, run_dir: RunDir, stored: Provenance, rerun_stale: bool) -> _Decision:
         old = get_cpu_type(stored, run)

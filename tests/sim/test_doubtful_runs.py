@@ -7,8 +7,12 @@ import shutil
 import pytest
 
 from testbed.record.provenance import data_files
+from testbed.record.run_dir import RunDir
+from testbed.runner.events import Listener
+from testbed.runner.experiment import ExecutionOptions
 from testbed.runner.loading import read_experiment
-from testbed.tools.what_if.reuse import copy_finished_runs
+from testbed.runner.staleness import warn_once
+from testbed.tools.what_if.stages import StageRunner
 from tests.support.edited_project import MINE, Project
 
 LOADER = """
@@ -82,18 +86,26 @@ def test_edit_of_one_sample_gets_a_warning(tmp_path, project):
 
 
 @pytest.mark.slow
-def test_what_if_does_not_reuse_a_run_from_before_an_edit(tmp_path, project):
-    def copy_to(name):
-        return copy_finished_runs(experiment.model_copy(update={"name": name}), tmp_path / "results", "x")
+def test_what_if_does_not_silently_compare_runs_across_an_edit(tmp_path, project, caplog):
+    def run_baseline(name, **options):
+        """Return when the baseline's run ended, and whether there was a warning."""
+        caplog.clear()
+        warn_once.cache_clear()
+        runner = StageRunner(name, tmp_path / "results", ExecutionOptions(jobs=1, **options), Listener(), source="x")
+        variant = runner.build_baseline(experiment)
+        runner.run("Baseline", [variant])
+        end_time = RunDir(runner.results / variant.name / "ssgd/seed=1").end_time
+        return end_time, "keeping runs produced by an earlier version" in caplog.text
 
     project.run()
-    experiment = read_experiment(project.file).configs[0].experiment
-    assert copy_to("what-if/before") == 1
-    copy = tmp_path / "results/what-if/before/ssgd/seed=1"
-    assert data_files.DataComparer().find_edit(copy) == ""
+    original = RunDir(project.root / "ssgd/seed=1").end_time
+    experiment = read_experiment(project.file, settings=["horizon.until_target=true"]).configs[0].experiment
+    assert run_baseline("before") == (original, False)
     (tmp_path / "samples/3000.txt").write_text("0.9")
-    assert data_files.DataComparer().find_edit(copy) == f"{tmp_path}/samples/*.txt"
-    assert copy_to("what-if/after") == 0
+    assert run_baseline("before") == (original, True)
+    for end_time, warns in (run_baseline("after"), run_baseline("before", rerun_stale=True)):
+        assert end_time > original
+        assert not warns
 
 
 @pytest.mark.exhaustive
