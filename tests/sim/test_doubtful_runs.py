@@ -12,7 +12,9 @@ from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions
 from testbed.runner.loading import read_experiment
 from testbed.runner.staleness import warn_once
+from testbed.tools.what_if.reuse import copy_finished_runs
 from testbed.tools.what_if.stages import StageRunner
+from testbed.workload.datasets.user.loader import rebuild_custom
 from tests.support.edited_project import MINE, Project
 
 LOADER = """
@@ -34,6 +36,14 @@ class Samples:
 def load():
     return Samples()
 """
+REWRITING_LOADER = LOADER.replace(
+    "def load():",
+    """import os
+
+def load():
+    (HERE / "index.bin").write_bytes(os.urandom(9000))
+    (HERE / "index.bin").read_bytes()""",
+)
 SELECTING = """
 from algorithms.fedavg import FedAvg
 
@@ -108,6 +118,20 @@ def test_what_if_does_not_silently_compare_runs_across_an_edit(tmp_path, project
         assert not warns
 
 
+@pytest.mark.slow
+def test_copy_for_what_if_ignores_a_file_that_the_loader_rewrites(tmp_path, project):
+    (tmp_path / "data.py").write_text(REWRITING_LOADER)
+    project.run()
+    experiment = read_experiment(project.file).configs[0].experiment
+    rebuild_custom(experiment.workload.data)
+    assert copy_finished_runs(experiment.model_copy(update={"name": "what-if/copy"}), tmp_path / "results", "x") == 1
+    copy = tmp_path / "results/what-if/copy/ssgd/seed=1"
+    (tmp_path / "index.bin").write_bytes(b"a" * 9000)
+    assert data_files.DataComparer().find_edit(copy) == ""
+    (tmp_path / "samples/3000.txt").write_text("0.9")
+    assert data_files.DataComparer().find_edit(copy) == f"{tmp_path}/samples/*.txt"
+
+
 @pytest.mark.exhaustive
 def test_edit_after_tuning_gets_a_warning_about_the_trials(tmp_path, project, caplog):
     project.edit(tune={"lr": [0.1, 0.2], "seeds": [1001]})
@@ -118,11 +142,14 @@ def test_edit_after_tuning_gets_a_warning_about_the_trials(tmp_path, project, ca
 
 
 @pytest.mark.exhaustive
-def test_edit_after_a_run_on_a_cluster_gets_a_warning(tmp_path, project):
+@pytest.mark.parametrize("loader", [LOADER, REWRITING_LOADER], ids=["reading", "rewriting"])
+def test_edit_after_a_run_on_a_cluster_gets_a_warning(tmp_path, project, loader):
     from tests.support.dask_cluster import dask_cluster
 
+    (tmp_path / "data.py").write_text(loader)
     with dask_cluster(tmp_path / "cluster", 1) as cluster:
         project.run(cluster=cluster.address)
+    (tmp_path / "index.bin").write_bytes(b"a" * 9000)
     assert "modified" not in run(project)
     (tmp_path / "samples/3000.txt").write_text("0.9")
     assert "SSGD ran before samples/*.txt was modified" in run(project)

@@ -65,6 +65,16 @@ def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
         write_atomically(run_dir / VERSIONS_FILE, json.dumps(versions))
 
 
+def copy_data_versions(source: Path, destination: Path) -> None:
+    """Give the copy of a run the versions that its original recorded, with paths relative to the copy."""
+    versions = {
+        os.path.relpath(source.resolve() / name, destination.resolve()): version
+        for name, version in read_json(source / VERSIONS_FILE).items()
+    }
+    if versions:
+        write_atomically(destination / VERSIONS_FILE, json.dumps(versions))
+
+
 class DataComparer:
     """Compares runs with the current files, which it examines only once."""
 

@@ -7,9 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from testbed.engines.data_edits import record_data_versions
 from testbed.errors import convert_write_errors
-from testbed.record.provenance.data_files import DataComparer
+from testbed.record.provenance.data_files import DataComparer, copy_data_versions
 from testbed.record.run_dir import RunDir
 from testbed.record.symlinks import check_symlinks
 from testbed.runner.staleness import describe_doubt, is_up_to_date
@@ -49,6 +48,6 @@ def copy_finished_runs(variant: Experiment, results: Path, source: str) -> int:
                 copy = Path(scratch) / "run"
                 shutil.copytree(original.path, copy, ignore=shutil.ignore_patterns("*.pcap", "captures.json"))
                 copy.rename(destination)
-        record_data_versions(run, RunDir(destination))
+            copy_data_versions(original.path, destination)
         count += 1
     return count
