@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from collections.abc import Mapping
 
@@ -36,5 +35,4 @@ def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> 
         shutil.rmtree(staging_dir, ignore_errors=True)
     if VERSIONS_FILE in files:
         # Only the worker has seen which files each call of the loader rewrites, and has left them out.
-        basenames = {os.path.basename(name) for name in read_json(run_dir.path / VERSIONS_FILE)}
-        record_data_versions(run, run_dir, basenames)
+        record_data_versions(run, run_dir, read_json(run_dir.path / VERSIONS_FILE))

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from testbed.record.json_file import read_json
-from testbed.record.provenance.data_files import VERSIONS_FILE, find_patterns, write_data_versions
+from testbed.record.provenance.data_files import VERSIONS_FILE, find_patterns, match_patterns, write_data_versions
 from testbed.record.provenance.opened_files import OUTPUTS_KEY
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
@@ -17,16 +17,16 @@ from testbed.workload.datasets.registry import list_edited_data, list_sample_fil
 log = logging.getLogger(__name__)
 
 
-def record_data_versions(run: RunSpec, run_dir: RunDir, basenames: Collection[str] | None = None) -> None:
-    """Store the versions of a finished run's data files, or of those with one of the `basenames`."""
+def record_data_versions(run: RunSpec, run_dir: RunDir, remote_patterns: Collection[str] | None = None) -> None:
+    """Store the versions of a finished run's data files, or only of those that a cluster's worker recorded."""
     name = run.workload.data
     with suppress(OSError):  # the results are complete without them
         (run_dir.path / VERSIONS_FILE).unlink(missing_ok=True)
         if patterns := {*find_patterns(list_sample_files(name)), *map(os.path.abspath, list_edited_data(name))}:
             outputs = read_json(run_dir.path / "env.json").get(OUTPUTS_KEY, ())
             inputs = sorted(pattern for pattern in patterns if os.path.realpath(pattern) not in outputs)
-            if basenames is not None:
-                inputs = [pattern for pattern in inputs if os.path.basename(pattern) in basenames]
+            if remote_patterns is not None:
+                inputs = match_patterns(inputs, remote_patterns)
             write_data_versions(run_dir.path, inputs)
 
 

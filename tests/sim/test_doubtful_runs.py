@@ -132,6 +132,30 @@ def test_copy_for_what_if_ignores_a_file_that_the_loader_rewrites(tmp_path, proj
     assert data_files.DataComparer().find_edit(copy) == f"{tmp_path}/samples/*.txt"
 
 
+@pytest.mark.slow
+def test_copy_of_a_run_without_versions_notices_later_edits(tmp_path, project):
+    project.run()
+    (project.root / "ssgd/seed=1" / data_files.VERSIONS_FILE).unlink()
+    experiment = read_experiment(project.file).configs[0].experiment
+    copy_finished_runs(experiment.model_copy(update={"name": "copy"}), tmp_path / "results", "x")
+    (tmp_path / "samples/3000.txt").write_text("0.9")
+    assert data_files.DataComparer().find_edit(tmp_path / "results/copy/ssgd/seed=1") == f"{tmp_path}/samples/*.txt"
+
+
+@pytest.mark.parametrize(
+    ("remote", "expected"),
+    [
+        ("../../project/raw/train.bin", ["/home/raw/train.bin"]),
+        ("../elsewhere/train.bin", ["/home/cache/train.bin", "/home/raw/train.bin"]),
+        ("../raw/*.npy", ["/home/raw/*.npy"]),
+        ("../raw/rain.bin", []),
+    ],
+)
+def test_remote_pattern_selects_the_closest_local_ones(remote, expected):
+    patterns = ["/home/raw/train.bin", "/home/cache/train.bin", "/home/raw/*.npy", "/home/cache/*.npy"]
+    assert data_files.match_patterns(patterns, [remote]) == expected
+
+
 @pytest.mark.exhaustive
 def test_edit_after_tuning_gets_a_warning_about_the_trials(tmp_path, project, caplog):
     project.edit(tune={"lr": [0.1, 0.2], "seeds": [1001]})

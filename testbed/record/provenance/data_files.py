@@ -44,6 +44,19 @@ def find_patterns(paths: Collection[str]) -> list[str]:
     return sorted(patterns)
 
 
+def match_patterns(patterns: Collection[str], remote_patterns: Iterable[str]) -> list[str]:
+    """Return the patterns that share the most trailing components, and at least one, with each of another machine's."""
+    matches = set()
+    for remote in remote_patterns:
+        parts = Path(remote).parts
+        for start in range(len(parts)):
+            suffix = os.sep + os.path.join(*parts[start:])
+            if found := {pattern for pattern in patterns if pattern.endswith(suffix)}:
+                matches |= found
+                break
+    return sorted(matches)
+
+
 def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
     """Store the current versions of a dataset's files with a run. Paths are relative, as a project may be moved."""
     versions = {}
@@ -65,14 +78,15 @@ def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
         write_atomically(run_dir / VERSIONS_FILE, json.dumps(versions))
 
 
-def copy_data_versions(source: Path, destination: Path) -> None:
-    """Give the copy of a run the versions that its original recorded, with paths relative to the copy."""
+def copy_data_versions(source: Path, destination: Path) -> bool:
+    """Give the copy of a run its original's versions, with paths relative to the copy. Return False if it has none."""
     versions = {
         os.path.relpath(source.resolve() / name, destination.resolve()): version
         for name, version in read_json(source / VERSIONS_FILE).items()
     }
     if versions:
         write_atomically(destination / VERSIONS_FILE, json.dumps(versions))
+    return bool(versions)
 
 
 class DataComparer:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from testbed.engines.data_edits import record_data_versions
 from testbed.errors import convert_write_errors
 from testbed.record.provenance.data_files import DataComparer, copy_data_versions
 from testbed.record.run_dir import RunDir
@@ -48,6 +49,7 @@ def copy_finished_runs(variant: Experiment, results: Path, source: str) -> int:
                 copy = Path(scratch) / "run"
                 shutil.copytree(original.path, copy, ignore=shutil.ignore_patterns("*.pcap", "captures.json"))
                 copy.rename(destination)
-            copy_data_versions(original.path, destination)
+            if not copy_data_versions(original.path, destination):  # earlier versions recorded none
+                record_data_versions(run, RunDir(destination))
         count += 1
     return count
