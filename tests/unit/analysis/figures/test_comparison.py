@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 from dataclasses import replace
 from io import BytesIO
@@ -37,6 +38,7 @@ from testbed.spec.run import AlgorithmConfig, Compute, Jitter, SpeedChange, Stra
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
 from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
+from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
 
@@ -52,7 +54,23 @@ def test_output_is_reproducible(tmp_path: Path) -> None:
     assert first[0].read_bytes().startswith(b"\x89PNG") and first[1].read_bytes().startswith(b"%PDF")
     assert b"CreationDate" not in first[1].read_bytes()
     assert (tmp_path / "one/time_to_accuracy.txt").read_text().startswith("FedAvg reaches 80% first, in 22 s. The")
-    assert "matplotlib.pyplot" not in sys.modules
+
+
+def test_saving_does_not_import_pyplot(tmp_path: Path) -> None:
+    """A new process is needed, because the libraries of other tests import pyplot."""
+    write_demo_results(tmp_path)
+    script = """
+import sys
+from pathlib import Path
+
+from testbed.analysis.figures.comparison import save_comparison
+from testbed.record import load_results
+
+save_comparison(load_results(Path.cwd(), "demo"), Path("figures"))
+assert "matplotlib.pyplot" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", script], cwd=tmp_path, check=True, timeout=TIMEOUT)
+    assert (tmp_path / "figures/time_to_accuracy.png").exists()
 
 
 def test_png_has_the_pixels_and_resolution_of_matplotlib() -> None:
