@@ -142,6 +142,11 @@ def test_copy_of_a_run_without_versions_notices_later_edits(tmp_path, project):
     assert data_files.DataComparer().find_edit(tmp_path / "results/copy/ssgd/seed=1") == f"{tmp_path}/samples/*.txt"
 
 
+def test_record_with_only_corrupt_entries_counts_as_missing(tmp_path):
+    (tmp_path / data_files.VERSIONS_FILE).write_text('{"rows.csv": null}')
+    assert not data_files.copy_data_versions(tmp_path, tmp_path / "copy")
+
+
 @pytest.mark.parametrize(
     ("remote", "expected"),
     [

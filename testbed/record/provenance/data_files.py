@@ -80,13 +80,22 @@ def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
 
 def copy_data_versions(source: Path, destination: Path) -> bool:
     """Give the copy of a run its original's versions, with paths relative to the copy. Return False if it has none."""
-    versions = {
-        os.path.relpath(source.resolve() / name, destination.resolve()): version
-        for name, version in read_json(source / VERSIONS_FILE).items()
-    }
+    origin = destination.resolve()
+    versions = {os.path.relpath(pattern, origin): version for pattern, version in _read_versions(source).items()}
     if versions:
         write_atomically(destination / VERSIONS_FILE, json.dumps(versions))
     return bool(versions)
+
+
+def _read_versions(run_dir: Path) -> dict[str, tuple[str, str, int]]:
+    """Return a run's versions by absolute pattern, without corrupt entries."""
+    versions = {}
+    origin = run_dir.resolve()
+    for name, version in read_json(run_dir / VERSIONS_FILE).items():
+        match version:
+            case [str(stamp), str(digest), int(last_mtime)]:
+                versions[os.path.normpath(origin / name)] = (stamp, digest, last_mtime)
+    return versions
 
 
 class DataComparer:
@@ -96,13 +105,10 @@ class DataComparer:
         self._is_edited = cache(_is_edited)
 
     def find_edit(self, run_dir: Path) -> str:
-        """Return a file or pattern that was modified since a run, if any. Corrupt entries are skipped."""
-        origin = run_dir.resolve()
-        for name, version in read_json(run_dir / VERSIONS_FILE).items():
-            pattern = os.path.normpath(origin / name)
-            match version:
-                case [str(stamp), str(digest), int(last_mtime)] if self._is_edited(pattern, stamp, digest, last_mtime):
-                    return str(pattern)
+        """Return a file or pattern that was modified since a run, if any."""
+        for pattern, version in _read_versions(run_dir).items():
+            if self._is_edited(pattern, *version):
+                return pattern
         return ""
 
 
