@@ -34,5 +34,4 @@ def store_results(run: RunSpec, run_dir: RunDir, files: Mapping[str, bytes]) -> 
     finally:
         shutil.rmtree(staging_dir, ignore_errors=True)
     if VERSIONS_FILE in files:
-        # Only the worker has seen which files each call of the loader rewrites, and has left them out.
-        record_data_versions(run, run_dir, read_json(run_dir.path / VERSIONS_FILE))
+        record_data_versions(run, run_dir, ran_here=False)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 from testbed.record.json_file import read_json
-from testbed.record.provenance.data_files import VERSIONS_FILE, find_patterns, match_patterns, write_data_versions
+from testbed.record.provenance.data_files import VERSIONS_FILE, find_patterns, write_data_versions
 from testbed.record.provenance.opened_files import OUTPUTS_KEY
 from testbed.record.run_dir import RunDir
 from testbed.spec.run import RunSpec
@@ -17,16 +17,19 @@ from testbed.workload.datasets.registry import list_edited_data, list_sample_fil
 log = logging.getLogger(__name__)
 
 
-def record_data_versions(run: RunSpec, run_dir: RunDir, remote_patterns: Collection[str] | None = None) -> None:
-    """Store the versions of a finished run's data files, or only of those that a cluster's worker recorded."""
+def record_data_versions(run: RunSpec, run_dir: RunDir, *, ran_here: bool = True) -> None:
+    """Store the versions of a finished run's data files.
+
+    Only a run that has just called the loader here shows which files each call rewrites. Without `ran_here`, all files
+    that the loader has written are left out.
+    """
     name = run.workload.data
     with suppress(OSError):  # the results are complete without them
         (run_dir.path / VERSIONS_FILE).unlink(missing_ok=True)
-        if patterns := {*find_patterns(list_sample_files(name)), *map(os.path.abspath, list_edited_data(name))}:
+        sample_files = list_sample_files(name, include_written=ran_here)
+        if patterns := {*find_patterns(sample_files), *map(os.path.abspath, list_edited_data(name))}:
             outputs = read_json(run_dir.path / "env.json").get(OUTPUTS_KEY, ())
             inputs = sorted(pattern for pattern in patterns if os.path.realpath(pattern) not in outputs)
-            if remote_patterns is not None:
-                inputs = match_patterns(inputs, remote_patterns)
             write_data_versions(run_dir.path, inputs)
 
 

@@ -133,32 +133,23 @@ def test_copy_for_what_if_ignores_a_file_that_the_loader_rewrites(tmp_path, proj
 
 
 @pytest.mark.slow
-def test_copy_of_a_run_without_versions_notices_later_edits(tmp_path, project):
+def test_copy_of_a_run_without_versions_notices_only_edits_of_inputs(tmp_path, project):
+    (tmp_path / "data.py").write_text(REWRITING_LOADER)
     project.run()
     (project.root / "ssgd/seed=1" / data_files.VERSIONS_FILE).unlink()
     experiment = read_experiment(project.file).configs[0].experiment
+    rebuild_custom(experiment.workload.data)
     copy_finished_runs(experiment.model_copy(update={"name": "copy"}), tmp_path / "results", "x")
+    copy = tmp_path / "results/copy/ssgd/seed=1"
+    (tmp_path / "index.bin").write_bytes(b"a" * 9000)
+    assert data_files.DataComparer().find_edit(copy) == ""
     (tmp_path / "samples/3000.txt").write_text("0.9")
-    assert data_files.DataComparer().find_edit(tmp_path / "results/copy/ssgd/seed=1") == f"{tmp_path}/samples/*.txt"
+    assert data_files.DataComparer().find_edit(copy) == f"{tmp_path}/samples/*.txt"
 
 
 def test_record_with_only_corrupt_entries_counts_as_missing(tmp_path):
     (tmp_path / data_files.VERSIONS_FILE).write_text('{"rows.csv": null}')
     assert not data_files.copy_data_versions(tmp_path, tmp_path / "copy")
-
-
-@pytest.mark.parametrize(
-    ("remote", "expected"),
-    [
-        ("../../project/raw/train.bin", ["/home/raw/train.bin"]),
-        ("../elsewhere/train.bin", ["/home/cache/train.bin", "/home/raw/train.bin"]),
-        ("../raw/*.npy", ["/home/raw/*.npy"]),
-        ("../raw/rain.bin", []),
-    ],
-)
-def test_remote_pattern_selects_the_closest_local_ones(remote, expected):
-    patterns = ["/home/raw/train.bin", "/home/cache/train.bin", "/home/raw/*.npy", "/home/cache/*.npy"]
-    assert data_files.match_patterns(patterns, [remote]) == expected
 
 
 @pytest.mark.exhaustive

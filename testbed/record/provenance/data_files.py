@@ -44,19 +44,6 @@ def find_patterns(paths: Collection[str]) -> list[str]:
     return sorted(patterns)
 
 
-def match_patterns(patterns: Collection[str], remote_patterns: Iterable[str]) -> list[str]:
-    """Return the patterns that share the most trailing components, and at least one, with each of another machine's."""
-    matches = set()
-    for remote in remote_patterns:
-        parts = Path(remote).parts
-        for start in range(len(parts)):
-            suffix = os.sep + os.path.join(*parts[start:])
-            if found := {pattern for pattern in patterns if pattern.endswith(suffix)}:
-                matches |= found
-                break
-    return sorted(matches)
-
-
 def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
     """Store the current versions of a dataset's files with a run. Paths are relative, as a project may be moved."""
     versions = {}

@@ -50,6 +50,6 @@ def copy_finished_runs(variant: Experiment, results: Path, source: str) -> int:
                 shutil.copytree(original.path, copy, ignore=shutil.ignore_patterns("*.pcap", "captures.json"))
                 copy.rename(destination)
             if not copy_data_versions(original.path, destination):  # earlier versions recorded none
-                record_data_versions(run, RunDir(destination))
+                record_data_versions(run, RunDir(destination), ran_here=False)
         count += 1
     return count
