@@ -20,14 +20,16 @@ log = logging.getLogger(__name__)
 def record_data_versions(run: RunSpec, run_dir: RunDir, *, ran_here: bool = True) -> None:
     """Store the versions of a finished run's data files.
 
-    Only a run that has just called the loader here shows which files each call rewrites. Without `ran_here`, all files
-    that the loader has written are left out.
+    Only a run that has just ended here shows which files are its outputs. Without `ran_here`, a file is therefore not
+    taken for data if the loader wrote it, or merely because it has changed.
     """
     name = run.workload.data
     with suppress(OSError):  # the results are complete without them
         (run_dir.path / VERSIONS_FILE).unlink(missing_ok=True)
-        sample_files = list_sample_files(name, include_written=ran_here)
-        if patterns := {*find_patterns(sample_files), *map(os.path.abspath, list_edited_data(name))}:
+        patterns = set(find_patterns(list_sample_files(name, include_written=ran_here)))
+        if ran_here:
+            patterns.update(map(os.path.abspath, list_edited_data(name)))
+        if patterns:
             outputs = read_json(run_dir.path / "env.json").get(OUTPUTS_KEY, ())
             inputs = sorted(pattern for pattern in patterns if os.path.realpath(pattern) not in outputs)
             write_data_versions(run_dir.path, inputs)

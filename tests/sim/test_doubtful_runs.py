@@ -6,12 +6,14 @@ import shutil
 
 import pytest
 
+from testbed.cluster.result_transfer import store_results
 from testbed.record.provenance import data_files
 from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.experiment import ExecutionOptions
 from testbed.runner.loading import read_experiment
 from testbed.runner.staleness import warn_once
+from testbed.spec.loader.expand import expand
 from testbed.tools.what_if.reuse import copy_finished_runs
 from testbed.tools.what_if.stages import StageRunner
 from testbed.workload.datasets.user.loader import rebuild_custom
@@ -145,6 +147,20 @@ def test_copy_of_a_run_without_versions_notices_only_edits_of_inputs(tmp_path, p
     assert data_files.DataComparer().find_edit(copy) == ""
     (tmp_path / "samples/3000.txt").write_text("0.9")
     assert data_files.DataComparer().find_edit(copy) == f"{tmp_path}/samples/*.txt"
+
+
+@pytest.mark.slow
+def test_log_that_the_client_of_a_cluster_writes_is_not_data(tmp_path, project):
+    log = tmp_path / "summary.csv"  # the loader's file names it
+    (spec,) = expand(read_experiment(project.file).configs[0].experiment)
+    rebuild_custom(spec.workload.data)
+    log.write_text("built a model")
+    run_dir = RunDir(tmp_path / "run")
+    store_results(spec, run_dir, {data_files.VERSIONS_FILE: b"{}"})
+    log.write_text("built another model")
+    assert data_files.DataComparer().find_edit(run_dir.path) == ""
+    (tmp_path / "samples/3000.txt").write_text("0.9")
+    assert data_files.DataComparer().find_edit(run_dir.path) == f"{tmp_path}/samples/*.txt"
 
 
 def test_record_with_only_corrupt_entries_counts_as_missing(tmp_path):
