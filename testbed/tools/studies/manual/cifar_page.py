@@ -12,7 +12,6 @@ from matplotlib.ticker import PercentFormatter
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, assign_styles
 from testbed.analysis.text.formatting import format_markdown_table
-from testbed.listing import join_names
 from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarStudy
 from testbed.tools.studies.published import Publication
 
@@ -20,8 +19,6 @@ RIVALS = ("nbsync", "netmax", "fedavg", "adpsgd", "ssgd")
 PLAIN_LOOP = "Plain PyTorch loop"
 ACCURACY_RANGE = (0.3, 0.85)
 MIN_TIME = 20
-MIN_GAP = 0.02
-"""Smallest lead in accuracy that is claimed. Other settings moved a miniature of the study by this much."""
 
 
 def format_cifar(study: CifarStudy, default: Publication) -> str:
@@ -83,20 +80,14 @@ def format_equal_time(study: CifarStudy) -> str:
 
 
 def format_equal_time_headline(study: CifarStudy) -> str:
-    """State the final accuracies of the leaders, the runner-up, NBSync, NetMax, all-reduce and the single worker."""
+    """State the range of the final accuracies. It names no leader, since other learning rates change the order."""
     accuracies = {label: study.compute_accuracy(label) for label in study.names}
     alone = accuracies.pop(ONE_WORKER)
-    best = max(accuracies.values())
-    leaders = [label for label, accuracy in accuracies.items() if best - accuracy < MIN_GAP]
-    named = {*list(accuracies)[:2], "nbsync", "netmax", "allreduce"}
-    others = [label for label in accuracies if label in named and label not in leaders]
-    subject = join_names([f"{study.names[label]} ({accuracies[label]:.1%})" for label in leaders])
-    verb = "is" if len(leaders) == 1 else "are"
-    rest = "".join(f"{study.names[label]} reaches {accuracies[label]:.1%}. " for label in others)
+    spread = _format_range(list(accuracies.values()), ".1%")
     return (
         f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, "
-        f"{subject} {verb} the most accurate of {len(accuracies)} distributed algorithms** "
-        f"in [our emulated study](docs/transfer.md), with {_format_seeds(study, study.names)}. {rest}"
+        f"{len(accuracies)} distributed algorithms reach {spread} accuracy** "
+        f"in [our emulated study](docs/transfer.md), with {_format_seeds(study, study.names)}. "
         f"One untuned worker reaches {alone:.1%}, but needs all the data at one site. "
         "ResNet-8's messages are padded from 0.3 MB to 45 MB, and the images are a JPEG copy."
     )

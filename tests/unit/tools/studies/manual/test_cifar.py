@@ -103,15 +103,13 @@ def test_table_and_figure_at_equal_time_have_every_seed():
     assert ends == [[1500, 0.76], [1500, 0.71], [1500, 0.78]]
 
 
-@pytest.mark.parametrize(
-    ("netmax", "leaders"),
-    [(0.739, "ADPSGD (76.0%) is the most"), (0.741, "ADPSGD (76.0%) and NETMAX (74.1%) are the most")],
-)
-def test_headline_at_equal_time_claims_no_lead_below_two_points(netmax, leaders):
+@pytest.mark.parametrize(("netmax", "best"), [(0.741, "76.0%"), (0.79, "79.0%")])
+def test_headline_at_equal_time_names_no_leader(netmax, best):
     study = make_study({ONE_WORKER: 0.8, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
     text = format_equal_time_headline(study)
-    assert f"After 25 minutes on CIFAR-10, {leaders}" in text
-    assert all(text.count(f"{run.accuracies[-1]:.1%}") == 1 for run in study.runs)
+    assert f"After 25 minutes on CIFAR-10, 4 distributed algorithms reach 60.0% to {best} accuracy" in text
+    assert "One untuned worker reaches 80.0%" in text
+    assert not any(name in text for name in study.names.values())
     assert "JPEG" in text
 
 
