@@ -292,3 +292,13 @@ def test_negative_numbers_of_spreadsheets(tmp_path, form, number):
     data = load_dataset(name)
     assert sorted([*data.train_inputs[:, 0], *data.test_inputs[:, 0]]) == sorted(-values)
     assert get_dataset_info(name).class_names == ("(1)", "(2)")
+
+
+@pytest.mark.parametrize(("target", "warns"), [(3.1, True), (2.9, False)])
+def test_warns_if_the_mean_meets_a_regression_target(tmp_path, target, warns):
+    for split in ("train", "test"):
+        rows = [f"{row / 7},{24.5 if row % 2 else 30.5}" for row in range(40)]  # each is 3 from the mean
+        (tmp_path / f"{split}.csv").write_text("\n".join(["x,score", *rows]))
+    data = {"files": "train.csv", "test": "test.csv", "label": "score"}
+    warnings = list_workload_warnings(make_run(tmp_path, {"rmse": target}, data=data, model="softmax"))
+    assert any("predicting the mean meets the target" in warning for warning in warnings) == warns
