@@ -17,7 +17,7 @@ from testbed.workload.datasets.registry import install_dataset, load_dataset
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.skipif(not list_configured_suites(), reason="no Debian mirror")]
 
 
-def test_patch_applies_to_the_latest_source_packages(tmp_path, monkeypatch):
+def test_patch_applies_to_the_fixed_and_the_latest_source_packages(tmp_path, monkeypatch):
     monkeypatch.setattr(sources, "SOURCE_DIR", tmp_path / "none")
     monkeypatch.setenv("TESTBED_KERNEL_MIRROR", (tmp_path / "none").as_uri())
     patched = [
@@ -32,6 +32,7 @@ def test_patch_applies_to_the_latest_source_packages(tmp_path, monkeypatch):
             subprocess.run(["patch", "-p1", "--batch", "--fuzz=0", "-i", patch], cwd=tree, timeout=60, check=True)
         labels.append(label)
     assert labels and all(re.fullmatch(r"linux-source-6\.1 6\.1\.\d+-\S+", label) for label in labels), failures
+    assert labels[0].startswith("linux-source-6.1 6.1.176-"), "the mirror has dropped the fixed release"
 
 
 def test_fashion_mnist_installs_into_the_cache(tmp_path, monkeypatch):

@@ -32,8 +32,9 @@ def _extract_versions(environment: dict[str, Any]) -> dict[str, Any]:
     machine, kernel = (environment.get(part) or {} for part in ("machine", "kernel"))
     fields = {"testbed": environment.get("testbed"), "Python": environment.get("python")}
     fields |= environment.get("packages") or {}
-    fields |= {"guest kernel": str(kernel.get("sha256", ""))[:12], "CPU": machine.get("processor")}
-    fields |= {"cores": machine.get("cores"), "system": machine.get("system")}
+    fields |= {"guest kernel": str(kernel.get("sha256", ""))[:12]}
+    fields |= {"kernel release": kernel.get("release"), "kernel compiler": kernel.get("compiler")}
+    fields |= {"CPU": machine.get("processor"), "cores": machine.get("cores"), "system": machine.get("system")}
     return {name: value for name, value in fields.items() if value}
 
 

@@ -21,6 +21,7 @@ from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.lookup import find_kernel
 from testbed.engines.virtual.kernel.recipe import FRAGMENT, KernelError, require_tools
 from testbed.paths import SETUP_COMMAND, get_cache_dir
+from testbed.record.provenance.environment import read_kernel_banner
 
 MIN_FREE_SPACE = 512 * 2**20
 """Minimum free bytes for the file that backs guest memory. A small run uses most of this."""
@@ -58,17 +59,14 @@ def check_kernel() -> Check:
     if missing := find_missing_options(FRAGMENT.read_text(), proc.stdout):
         suffix = f" and {len(missing) - 1} more options" if missing[1:] else ""
         return Check(label, False, f"{kernel} was built without {missing[0]}{suffix}", suggest_kernel_fix(kernel))
-    return Check(label, True, _parse_version(proc.stdout))
+    if banner := read_kernel_banner(kernel):
+        return Check(label, True, f"{banner['release']} built with {banner['compiler']}")
+    return Check(label, True, "works")
 
 
 def suggest_kernel_fix(kernel: Path) -> str:
     """Return the command that replaces a broken kernel."""
     return _UNSET_KERNEL if os.environ.get("TESTBED_KERNEL") else f"rm {kernel} && {SETUP_COMMAND}"
-
-
-def _parse_version(config: str) -> str:
-    """Return the version from the third line: "# Linux/um 6.1.194 Kernel Configuration"."""
-    return next((token for token in config.split()[:20] if token[:1].isdigit()), "works")
 
 
 def _check_temp_dir() -> Check:

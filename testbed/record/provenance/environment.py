@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
+import re
 from contextlib import suppress
 from functools import cache
 from glob import glob
@@ -19,6 +20,8 @@ from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.version import version as project_version
 
 _PACKAGES = ("torch", "numpy", "scipy", "mininet", "scikit-learn", "pandas", "pyarrow", "os-ken")
+_BANNER = re.compile(rb"Linux version (?P<release>\d[!-~]*) \([!-~]*\) \((?P<compiler>[ -~]+?)(?:, [ -~]+)?\) #")
+"""The text of /proc/version: the release, the builder, and then the compiler and the linker."""
 
 
 def _get_version(package: str) -> str | None:
@@ -74,8 +77,17 @@ def collect_environment(kernel: Path | None, config: AlgorithmConfig) -> dict[st
     return {"algorithm": hash_algorithm(config), **model, **_describe_host(kernel)}
 
 
+def read_kernel_banner(kernel: Path) -> dict[str, str]:
+    """Return the `release` and `compiler` that a kernel's executable names, if any. A copy may lack `build.json`."""
+    match = _BANNER.search(kernel.read_bytes())
+    if match is None:
+        return {}
+    return {name: value.decode() for name, value in match.groupdict().items()}
+
+
 def _describe_kernel(kernel: Path) -> dict[str, str]:
     entry = {"path": str(kernel), "sha256": hashlib.sha256(kernel.read_bytes()).hexdigest()}
+    entry |= read_kernel_banner(kernel)
     if base := read_base_digest(kernel):
         entry["base_sha256"] = base
     return entry

@@ -1,9 +1,13 @@
-"""The origins of the kernel source, in order of preference."""
+"""The origins of the kernel source, in order of preference.
+
+Runs on different kernels are not combined, so every source of `RELEASE` precedes those of other releases.
+"""
 
 from __future__ import annotations
 
 import tempfile
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -12,17 +16,19 @@ from testbed.downloads.files import DownloadError, download_from_mirrors, hash_f
 from testbed.engines.virtual.kernel.recipe import PACKAGE, SOURCE_DIR, KernelError, Source, find_source
 from testbed.paths import get_cache_dir
 
+RELEASE = "6.1.176"
+"""The release of Linux to build. It is in a point release of Debian 12, so security updates do not replace it."""
 DEBIAN_RELEASE = "bookworm"
 """The Debian release that ships the kernel series."""
 MAX_DEBIAN_VERSIONS = 2
-"""Number of package versions to try: normally the latest security update and the version before it."""
+"""Number of packages of other releases to try: normally the latest security update and the version before it."""
 UPSTREAM_MIRROR = "https://cdn.kernel.org/pub/linux/kernel"
 BACKUP_MIRRORS = (
     "https://sources.buildroot.net/linux",
     "https://www.mirrorservice.org/sites/ftp.kernel.org/pub/linux/kernel/v6.x",
 )
 """Other directories with the same tarball. Buildroot's archive does not replicate deletions from kernel.org."""
-UPSTREAM_NAME = "linux-6.1.176.tar.xz"
+UPSTREAM_NAME = f"linux-{RELEASE}.tar.xz"
 UPSTREAM_SHA256 = "aa19772dba40e9737356c00d0671cdedbe26cc895eff062868f0a1f688ae44f6"
 """Checksum from kernel.org's sha256sums.asc, as recorded in Buildroot's linux.hash."""
 
@@ -46,19 +52,32 @@ def iter_sources(
         else:
             yield label, source
 
+    def attempt_packages(mirror: Mirror, versions: list[str]) -> Iterator[tuple[str, Source]]:
+        for version in versions:
+            on_stage(f"downloading {PACKAGE} {version} (140 MB)")
+            yield from attempt(f"{PACKAGE} {version}", partial(_download_package, mirror, version))
+
     if file is not None:
         yield from attempt(str(file), partial(_read_file, file))
-    yield from attempt(f"installed {PACKAGE}", partial(find_source, SOURCE_DIR))
-    try:
+    with ExitStack() as stack:
         on_stage("reading the Debian mirror's index")
-        with open_mirror(DEBIAN_RELEASE) as mirror:
-            for version in mirror.list_versions(PACKAGE)[:MAX_DEBIAN_VERSIONS]:
-                on_stage(f"downloading {PACKAGE} {version} (140 MB)")
-                yield from attempt(f"{PACKAGE} {version}", partial(_download_package, mirror, version))
-    except DownloadError as error:
-        on_failure(f"Debian 12's {PACKAGE}", str(error))
-    on_stage(f"downloading {UPSTREAM_NAME} (135 MB)")
-    yield from attempt(UPSTREAM_NAME, _download_upstream)
+        try:
+            mirror = stack.enter_context(open_mirror(DEBIAN_RELEASE))
+            versions = mirror.list_versions(PACKAGE)
+        except DownloadError as error:
+            on_failure(f"Debian 12's {PACKAGE}", str(error))
+            versions = []
+        preferred = [version for version in versions if version.startswith(f"{RELEASE}-")]
+        others = [version for version in versions if version not in preferred]
+        if preferred:
+            yield from attempt_packages(mirror, preferred[::-1])  # oldest first, so that a new revision changes nothing
+        elif others:
+            on_failure(f"{PACKAGE} {RELEASE}", "the Debian mirror has only other releases")
+        on_stage(f"downloading {UPSTREAM_NAME} (135 MB)")
+        yield from attempt(UPSTREAM_NAME, _download_upstream)
+        yield from attempt(f"installed {PACKAGE}", partial(find_source, SOURCE_DIR))
+        if others:
+            yield from attempt_packages(mirror, others[:MAX_DEBIAN_VERSIONS])
 
 
 def _get_download_dir() -> Path:

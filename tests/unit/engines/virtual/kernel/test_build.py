@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import tarfile
 import time
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -113,7 +114,8 @@ def test_builds_once_and_cleans_up(installed: Path) -> None:
     assert ("compiling", 2) in stages
     assert sorted(entry.name for entry in path.parent.iterdir()) == ["build.json", "linux"]
     remains = {entry.name for entry in path.parent.parent.iterdir()}
-    assert remains == {path.parent.name, "kernel.lock"}
+    assert remains == {path.parent.name, "kernel.lock", "sources"}
+    assert list((path.parent.parent / "sources").iterdir()) == []  # the upstream tarball was unavailable
     stages.clear()
     assert build.ensure_kernel(lambda stage, done, expected: stages.append((stage, done))) == path
     assert stages == []
@@ -159,16 +161,66 @@ def test_tries_each_source_until_one_works(installed, tmp_path, monkeypatch):
     kernel = build.ensure_kernel(lambda stage, done, expected: stages.append(stage), newer)
     assert [stage for stage in stages if stage.startswith("skipped")] == [
         f"skipped {newer}: expected Linux 6.1, found Linux 6.12.7",
-        "skipped installed linux-source-6.1: guest.patch does not apply to Linux 6.1.7 (note)",
         "skipped Debian 12's linux-source-6.1: this machine has no Debian mirror in its apt sources",
     ]
     metadata = lookup.read_metadata(kernel)
     assert (metadata["source"], metadata["version"], metadata["selected"]) == (sources.UPSTREAM_NAME, "6.1.7", False)
 
 
+def test_installed_package_is_tried_after_the_upstream_tarball(installed):
+    create_tarball(installed, "true", note="changed by a security update")
+    refusal = r"installed linux-source-6.1: guest.patch does not apply to Linux 6.1.7 \(note\)"
+    with pytest.raises(KernelError, match=rf"(?s)no Debian mirror.*linux-6.1.176.tar.xz: .*{refusal}"):
+        build.ensure_kernel()
+
+
+@pytest.mark.parametrize(
+    ("offered", "first", "last"),
+    [
+        (["6.1.197-1", "6.1.196-1", "6.1.195-1", "6.1.176-1", "6.1.170-3"], ["6.1.176-1"], ["6.1.197-1", "6.1.196-1"]),
+        (["6.1.176-2", "6.1.176-1", "6.1.170-3"], ["6.1.176-1", "6.1.176-2"], ["6.1.170-3"]),
+        (["6.1.1760-1", "6.1.200-1"], [], ["6.1.1760-1", "6.1.200-1"]),
+        (["6.1.176-1"], ["6.1.176-1"], []),
+    ],
+)
+def test_every_source_of_the_fixed_release_precedes_the_others(installed, tmp_path, monkeypatch, offered, first, last):
+    mirror = SimpleNamespace(list_versions=lambda package: offered)
+    monkeypatch.setattr(sources, "open_mirror", lambda release: nullcontext(mirror))
+    for version in offered:  # as if it had been downloaded
+        create_tarball(tmp_path / "cache/wan-testbed/sources" / f"linux-source-6.1_{version}.tar.xz", "true")
+    create_tarball(installed, "true")
+    publish_upstream(tmp_path, monkeypatch)
+    file = create_tarball(tmp_path / "mine.tar.gz", "true")
+    failures = {}
+    labels = [label for label, _ in sources.iter_sources(file, print, failures.__setitem__)]
+    assert labels == [
+        str(file),
+        *(f"linux-source-6.1 {version}" for version in first),
+        "linux-6.1.176.tar.xz",
+        "installed linux-source-6.1",
+        *(f"linux-source-6.1 {version}" for version in last),
+    ]
+    assert list(failures) == ([] if first else ["linux-source-6.1 6.1.176"])
+
+
+def test_cached_kernel_of_another_release_stays_in_use(installed, tmp_path, monkeypatch):
+    create_tarball(installed, "cp /bin/false linux")
+    kernel = build.ensure_kernel()
+    publish_upstream(tmp_path, monkeypatch)
+    assert build.ensure_kernel() == kernel
+
+
+@pytest.mark.parametrize("compiler", ["gcc (Debian 12.2.0-14+deb12u1) 12.2.0", "gcc (GCC) 14.2.1 (Red Hat 14.2.1-3)"])
+def test_results_name_the_release_and_the_compiler_of_a_copied_kernel(tmp_path, compiler):
+    banner = f"Linux version 6.1.7 (me@here) ({compiler}, GNU ld (GNU Binutils) 2.40) #1 2024-01-01\n"
+    (tmp_path / "linux").write_bytes(b"\xffLinux version %s\0" + banner.encode() + b"\0\xff")
+    entry = collect_environment(tmp_path / "linux", make_small_run().algorithm)["kernel"]
+    assert (entry["release"], entry["compiler"]) == ("6.1.7", compiler)
+
+
 def test_rejects_modified_upstream_tarball(installed, tmp_path, monkeypatch):
     create_tarball(publish_upstream(tmp_path, monkeypatch), "cp /bin/false linux")
-    with pytest.raises(KernelError, match=r"(?s)not found in.*no Debian mirror.*has SHA-256 \w+, expected.*--source"):
+    with pytest.raises(KernelError, match=r"(?s)no Debian mirror.*has SHA-256 \w+, expected.*not found in.*--source"):
         build.ensure_kernel()
     assert list((tmp_path / "cache" / "wan-testbed" / "sources").iterdir()) == []
 
