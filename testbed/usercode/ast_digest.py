@@ -21,6 +21,8 @@ _MIN_CACHED_BYTES = 10_000_000
 """Size from which a file's digest is kept on disk, so that other runs and commands need not read it."""
 _IGNORED_FIELDS = ("ctx", "kind", "type_comment", "type_ignores")
 """Fields of the syntax tree that are redundant or have no effect."""
+_LATER_DEFAULTS = (("is_lazy", 0),)
+"""Fields that newer Python versions add, with the values that stand for the older syntax."""
 _ALIAS = "\n# The code with digest {} is equivalent to "
 
 
@@ -96,7 +98,7 @@ def _serialise(node: ast.AST) -> Iterator[str]:
         elif isinstance(value, ast.AST) and name not in _IGNORED_FIELDS:
             yield name
             yield from _serialise(value)
-        elif value is not None and name not in _IGNORED_FIELDS:
+        elif value is not None and name not in _IGNORED_FIELDS and (name, value) not in _LATER_DEFAULTS:
             yield f"{name} {value!r}"
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import sys
 from pathlib import Path
 
 import pytest
@@ -71,3 +73,15 @@ def test_combined_digest_includes_file_names(tmp_path: Path) -> None:
     first = write_and_hash("first", a="x = 1", b="y = 2")
     assert write_and_hash("second", a="x = 1  # one", b="y = 2") == first
     assert write_and_hash("third", a="y = 2", b="x = 1") != first
+
+
+def test_imports_have_the_same_digest_on_every_python() -> None:
+    plain = ["Import", "names 1", "alias", "name 'a'"]
+    selective = ["ImportFrom", "module 'b'", "names 1", "alias", "name 'c'", "level 0"]
+    tree = "\n".join(["Module", "body 2", *plain, *selective])
+    assert hash_code(b"import a\nfrom b import c\n") == hashlib.sha256(tree.encode()).hexdigest()[:16]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="needs lazy imports")
+def test_lazy_import_is_an_edit() -> None:
+    assert hash_code(b"lazy import a") != hash_code(b"import a")
