@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from importlib.util import find_spec
 from types import ModuleType
 from typing import Any
 
@@ -237,7 +238,10 @@ class _SimRun(RunHandle):
 @contextmanager
 def _hide_main_module() -> Iterator[None]:
     """Stop multiprocessing from importing the caller's script, which would run again without a `__main__` guard."""
-    script, sys.modules["__main__"] = sys.modules["__main__"], ModuleType("__main__")
+    script = sys.modules["__main__"]
+    substitute = ModuleType("__main__")
+    substitute.__spec__ = find_spec("testbed.usercode.spawned_main")
+    sys.modules["__main__"] = substitute
     try:
         yield
     finally:
