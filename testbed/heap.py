@@ -33,10 +33,23 @@ def reuse_freed_memory() -> None:
         mallopt(_M_TRIM_THRESHOLD, _MAX_FREE_BYTES)
 
 
+def release_triton() -> bool:
+    """Unfreeze the heap at exit if Triton is loaded, and return whether it is.
+
+    PyTorch's CUDA build imports Triton, whose bindings print every object that outlives the interpreter as a leak.
+    """
+    if "triton" not in sys.modules:
+        return False
+    gc.unfreeze()
+    return True
+
+
 def skip_teardown() -> None:
     """Keep the objects of libraries alive at exit, since freeing them takes 0.2 s. The user's are still finalised."""
     import ctypes
 
+    if release_triton():
+        return
     modules = [module for module in list(sys.modules.values()) if type(module) is ModuleType]
     contents = [dict(vars(module)) for module in modules if "/site-packages/" in str(vars(module).get("__file__"))]
     ctypes.pythonapi.Py_IncRef(ctypes.py_object(contents))

@@ -4,10 +4,13 @@ Importing it imports the runs' libraries, and then excludes all existing objects
 the server would spend a fifth of its CPU time on the collections at its exit.
 """
 
+import atexit
 import gc
 
 from testbed.engines.sim.libraries import import_requested_libraries
+from testbed.heap import release_triton
 
 import_requested_libraries()
 gc.freeze()
 gc.enable()
+atexit.register(release_triton)

@@ -7,6 +7,7 @@ written to standard output.
 
 from __future__ import annotations
 
+import atexit
 import builtins
 import contextlib
 import ctypes
@@ -48,6 +49,7 @@ def main(path: str) -> None:
             train_once(sys.modules["torch"])
     set_by_imports = {name: value for name, value in os.environ.items() if inherited.get(name) != value}
     gc.freeze()  # avoid copy-on-write faults in each child's first collection
+    atexit.register(release_triton)
     gc.enable()
     children = []
     for process in config["processes"]:
@@ -64,6 +66,12 @@ def main(path: str) -> None:
         children.append(pid)
     os.write(1, json.dumps(children).encode())
     os._exit(0)  # reparent the children to init
+
+
+def release_triton() -> None:
+    """Let the final collection free Triton's objects, or its bindings would print each of them as a leak."""
+    if "triton" in sys.modules:
+        gc.unfreeze()
 
 
 def train_once(torch: Any) -> None:
