@@ -105,5 +105,7 @@ def use_stand_in_gpu() -> Iterator[StandInGpu]:
     with ExitStack() as stack:
         stack.enter_context(patch.multiple(torch.cuda, **functions))
         stack.enter_context(patch.object(torch.nn.RNNBase, "flatten_parameters", _flatten_parameters))
+        if hasattr(torch, "accelerator"):  # with the CUDA build, optimisers would ask the driver about its streams
+            stack.enter_context(patch.object(torch.accelerator, "current_accelerator", return_value=None))
         stack.enter_context(patch.object(torch, "use_deterministic_algorithms"))
         yield stack.enter_context(gpu)

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.cli import VENV_PATH, run_cli
 from tests.support.orphans import ROOT
+from tests.support.torchscript import HAS_TORCHSCRIPT
 
 PROGRAMS = ROOT / "tests/support/programs"
 pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
@@ -30,7 +31,7 @@ def test_step_time_is_independent_of_loop_style(tmp_path: Path) -> None:
     result = execute(tmp_path, "compute: {step: 10 s}", "--", "python", str(PROGRAMS / "loop_styles.py"))
     times = parse_times(result.stdout)
     steps = dict.fromkeys(times, 1) | {"accumulation_of_4": 4, "gan": 2, "inference": 0}
-    assert len(times) == 34
+    assert len(times) == (34 if HAS_TORCHSCRIPT else 33)
     assert times == pytest.approx({name: 10 * count for name, count in steps.items()}, abs=0.05)
     total = 3 * sum(steps.values())
     assert f"w1: {total} steps, {10 * total:,}.000 s charged" in result.stderr

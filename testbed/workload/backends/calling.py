@@ -83,6 +83,12 @@ def unwrap_compiled(net: nn.Module) -> nn.Module:
     return getattr(net, "_orig_mod", net)
 
 
+def is_scripted(net: nn.Module) -> bool:
+    """Return whether a module is in TorchScript, which PyTorch is removing."""
+    jit = getattr(torch, "jit", None)
+    return isinstance(net, getattr(jit, "ScriptModule", ()))
+
+
 def find_target_parameter(net: nn.Module, inputs: Any, target: Any) -> str:
     """Return the parameter of `forward` that is named like a target and that `inputs` do not fill, if any."""
     try:

@@ -13,7 +13,7 @@ from typing import Any
 import torch
 from torch import nn
 
-from testbed.workload.backends.calling import FirstSuccessful, get_logits
+from testbed.workload.backends.calling import FirstSuccessful, get_logits, is_scripted
 from testbed.workload.backends.cross_entropy import CrossEntropyCall, intercept, record_cross_entropy
 from testbed.workload.backends.observation import Ancestry, LabelTracker, have_equal_values
 
@@ -72,7 +72,7 @@ def record_modules(modules: Sequence[nn.Module | None], call: Callable[[], Any])
 
     with ExitStack() as stack:
         for module in modules:
-            if module is not None and not isinstance(module, torch.jit.ScriptModule):
+            if module is not None and not is_scripted(module):
                 stack.enter_context(intercept(module, "forward", partial(record, module)))
         observed.returned = call()
     return observed

@@ -11,6 +11,7 @@ import numpy as np
 import torch
 
 from testbed.usercode.errors import UserCodeError
+from testbed.workload.backends.calling import is_scripted
 from testbed.workload.backends.criterion import Prediction, Task
 from testbed.workload.backends.cross_entropy import CrossEntropyCall, record_cross_entropy
 from testbed.workload.backends.observation import (
@@ -100,7 +101,7 @@ def _check_randomness(backend: TorchBackend, reader: BatchReader) -> list[str]:
         return []
     batch = reader.read_spread(NUM_SAMPLES, PARTS[0])
     inputs: list[list[torch.Tensor]] = []
-    if not step.scores_labels or isinstance(backend.module, torch.jit.ScriptModule):
+    if not step.scores_labels or is_scripted(backend.module):
         return []
     for seed in range(NUM_TRIALS):
         inputs.append([])

@@ -129,10 +129,13 @@ def reentrant_checkpointing():
     return train(lambda x: checkpoint(body, stem(x), use_reentrant=True), stem, body)
 
 
-@style
 def torchscript():
     model = torch.jit.trace(mlp(), X)
     return train(model, model)
+
+
+if hasattr(getattr(torch, "jit", None), "trace"):
+    style(torchscript)
 
 
 @style

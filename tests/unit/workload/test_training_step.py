@@ -31,6 +31,7 @@ from testbed.workload.objective import Objective
 from tests.support import custom_workload
 from tests.support.cli import run_cli, run_without_report
 from tests.support.custom_workload import SITES, make_run, make_sections, paste_step, score
+from tests.support.torchscript import needs_torchscript
 
 SOURCE = """
 class Graphs:
@@ -287,7 +288,7 @@ def test_metric_does_not_broadcast(tmp_path, user, name):
         ({"model": ":Smoothed"}, "differs from the default loss"),
         ({"model": ":Constrained"}, 'parameters, such as "a.weight"'),
         ({"model": ":synchronised"}, "SyncBatchNorm is not synchronised"),
-        ({"model": ":scripted"}, ""),
+        pytest.param({"model": ":scripted"}, "", marks=needs_torchscript),
         ({"model": ":ProbabilitiesFirst", "loss": ":second"}, ""),
         ({"model": ":one", "data": ":quantities", "training_step": ":logging"}, "unless that is intended"),
     ],

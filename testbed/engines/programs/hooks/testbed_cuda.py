@@ -67,8 +67,8 @@ def _map_arguments(owner: Any, name: str, positions: dict[str, int] | None = Non
         return function(*arguments, **{key: maps[key](arg) if key in maps else arg for key, arg in kwargs.items()})
 
     setattr(owner, name, mapped)
-    if owner is torch and inspect.isbuiltin(function):
-        builtins: Any = sys.modules["torch.jit._builtins"]
+    builtins = sys.modules.get("torch.jit._builtins")
+    if builtins and owner is torch and inspect.isbuiltin(function):
         builtins._register_builtin(mapped, f"aten::{name}")  # keeps the function scriptable
 
 

@@ -80,6 +80,6 @@ def install() -> None:
         padded = functional.pad(value, (0, query.shape[-1] - width))
         return attend(query, key, padded, attn_mask, 0.0, *args, **kwargs)[..., :width]
 
-    builtins: Any = sys.modules["torch.jit._builtins"]
-    builtins._register_builtin(attend_fused, "aten::scaled_dot_product_attention")  # keeps the function scriptable
+    if builtins := sys.modules.get("torch.jit._builtins"):  # keep the function scriptable
+        builtins._register_builtin(attend_fused, "aten::scaled_dot_product_attention")
     functional.scaled_dot_product_attention = attend_fused

@@ -45,8 +45,8 @@ def _place_results(name: str) -> None:
             return factory(*args, **kwargs)
 
     setattr(torch, name, create)
-    builtins: Any = sys.modules["torch.jit._builtins"]
-    builtins._register_builtin(create, f"aten::{name}")
+    if builtins := sys.modules.get("torch.jit._builtins"):
+        builtins._register_builtin(create, f"aten::{name}")
     if factory in _device_constructors():
         _device_constructors().add(create)
 
