@@ -44,6 +44,7 @@ PATH_MARKERS = {
 }
 LONGEST_FILES = (
     "e2e/test_published_default.py",
+    "distributions/test_newest_versions.py",
     "containers/test_compose.py",
     "e2e/test_example_programs.py",
     "e2e/test_make.py",

@@ -67,7 +67,7 @@ def test_scan_finds_each_kind_of_use(tmp_path):
     assert missing == {(2, "socket.A"), (3, "os.b"), (4, "os.c")}
 
 
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13", "3.14"])
+@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13", "3.14", "3.15"])
 def test_source_uses_only_defined_names(workdir, version):
     python = install_python(workdir, version)
     assert find_missing_names(python, "testbed", "algorithms", "topologies", "experiments") == []
