@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any
 
@@ -22,11 +22,17 @@ from testbed.analysis.checks.learning import check_learning
 from testbed.analysis.checks.registry import find_caveats, format_cell
 from testbed.analysis.checks.simulation import format_sim_caveat, list_ignored_settings
 from testbed.analysis.guard import ErrorGuard
-from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, EnergyUsage, Estimate, compute_estimate
+from testbed.analysis.measures.algorithm_summary import (
+    FINAL_COLUMNS,
+    AlgorithmSummary,
+    EnergyUsage,
+    Estimate,
+    compute_estimate,
+)
 from testbed.analysis.measures.cost.energy import add_energy, compute_energy
 from testbed.analysis.measures.cost.job_cost import JobCost, compute_job_cost, summarise_job_costs
 from testbed.analysis.measures.cost.step_timings import read_timings
-from testbed.analysis.measures.cost_ratios import TargetCosts, build_ratio_frame
+from testbed.analysis.measures.cost_ratios import TargetCosts, build_ratio_frame, build_total_frame
 from testbed.analysis.measures.curves import (
     RUN_KEY,
     add_bytes_sent,
@@ -36,11 +42,12 @@ from testbed.analysis.measures.curves import (
     compute_target_scores,
     get_metric,
 )
-from testbed.analysis.measures.epochs import get_epoch_sizes
+from testbed.analysis.measures.epochs import count_epochs, get_epoch_sizes
 from testbed.analysis.measures.failures.outages import get_worker_downtime, has_failures
 from testbed.analysis.measures.failures.resilience import Incidents, find_incidents, summarise_outages
 from testbed.analysis.measures.failures.stalls import truncate_at_stalls
 from testbed.analysis.measures.inference import confidence_intervals as stats
+from testbed.analysis.measures.inference.final_scores import get_final
 from testbed.analysis.measures.inference.sequential import SequentialTest
 from testbed.analysis.measures.inference.significance import TIME_DECIMALS, compute_speedup
 from testbed.analysis.measures.inference.speedup import find_slowest
@@ -57,6 +64,8 @@ from testbed.analysis.measures.run_status import (
 )
 from testbed.analysis.measures.run_times import (
     compute_completion_times,
+    find_work_limit,
+    format_budget,
     get_common_horizon,
     get_duration,
     get_early_ends,
@@ -218,12 +227,18 @@ class Comparison:
 
     @cached_property
     def _ranking(self) -> list[AlgorithmSummary]:
-        ranking = map(self._summarise_costs, self.costs)
-        return sorted(ranking, key=lambda row: _rank_key(METRICS[self.results.horizon.metric], row))
+        ranking = list(map(self._summarise_costs, self.costs))
+        ranking.sort(key=lambda row: _rank_key(METRICS[self.results.horizon.metric], row))
+        if not ranking or self.results.horizon.has_target:
+            return ranking
+        ranking = [replace(row, incidents=self.incidents.get(row.algorithm, Incidents())) for row in ranking]
+        return sorted(ranking, key=lambda row: (not row.is_ranked, row.has_diverged))
 
     @cached_property
     def baseline(self) -> str:
-        """Label of the reference algorithm for speedups. Empty if only controls have finished."""
+        """Label of the reference algorithm for speedups. Empty without a target, or if only controls have finished."""
+        if self.costs and not self.results.horizon.has_target:
+            return ""
         if self._baseline in self.costs:
             return self._baseline
         if self._baseline and self.costs:
@@ -238,7 +253,7 @@ class Comparison:
 
     @cached_property
     def ranking(self) -> dict[str, AlgorithmSummary]:
-        """Costs, final scores and speedups by label, fastest first. `summary` adds statistics that take longer."""
+        """Costs, final scores and speedups by label, best first. `summary` adds statistics that take longer."""
         rows = {row.algorithm: row for row in self._ranking}
         base = rows.get(self.baseline)
         if base is None or not base.is_ranked:
@@ -335,7 +350,10 @@ class Comparison:
         baseline = self.baseline or next(reversed(self.ranking), "")
         costs = {label: self._get_target_costs(label) for label in self.costs}
         target = results.horizon.target if costs else math.nan
-        frame = build_ratio_frame(costs, baseline, target)
+        if costs and not results.horizon.has_target:
+            frame = build_total_frame(self.summary.algorithms)
+        else:
+            frame = build_ratio_frame(costs, baseline, target)
 
         labels = frame["algorithm"]
         frame["left_out"] = ", ".join(self.ignored_settings)
@@ -344,20 +362,37 @@ class Comparison:
             incidents = [self.incidents.get(label, Incidents()) for label in labels]
             frame["stalled"] = [len(item.stalls) for item in incidents]
             frame["stall"] = list(map(format_stalls, incidents))
-        if results.specs and results.horizon.score == AVERAGE:
+        if results.specs and (results.horizon.score == AVERAGE or (costs and self.summary.shows_own_models)):
             held = {label: scores[WORKERS].final for label, scores in self.scores.items() if scores}
-            frame["score"] = AVERAGE
+            frame["score"] = results.horizon.score
             frame["final_held"] = labels.map(held).astype(float)
         frame["caveats"] = [format_cell(self.caveats, label) for label in labels]
+        if self.has_final_scores:
+            finals = {label: astuple(row.final) for label, row in self.ranking.items() if row.final}
+            frame = frame.join(pd.DataFrame.from_dict(finals, "index", columns=list(FINAL_COLUMNS)), on="algorithm")
         return frame
 
+    @cached_property
+    def has_final_scores(self) -> bool:
+        """Whether the final scores can be compared, because the target stopped no run."""
+        rows = self.ranking.values()
+        if not any(row.final for row in rows) or any(row.timing for row in rows):
+            return False
+        return not (self.results.horizon.until_target and any(row.num_reached for row in rows))
+
     def get_steps(self, x: str) -> pd.DataFrame:
-        """Return `steps` with the column `x`: time (ending at stalls), sent (bytes), rounds, samples or energy."""
+        """Return `steps` with the column `x`: time (ending at stalls), rounds, samples, energy, or the bytes that were
+        sent between hosts (`sent`) or between sites (`between_sites`).
+        """
         if x not in self._steps:
             if x == "time":
                 self._steps[x] = truncate_at_stalls(self.steps, self.summary.stalls)
             elif x == "sent":
                 self._steps[x] = add_bytes_sent(self.steps, get_network_messages(self.results))
+            elif x == "between_sites":
+                network = next(iter(self.results.specs.values())).network
+                messages = select_inter_site(get_network_messages(self.results), network)
+                self._steps[x] = add_bytes_sent(self.steps, messages).rename(columns={"sent": x})
             elif x == ENERGY:
                 self._steps[x] = add_energy(self.steps, self.results)
             else:
@@ -395,6 +430,7 @@ class Comparison:
         if row is None:
             return math.inf
         values = {"time": row.time.value, "sent": row.bytes_to_target, "rounds": row.rounds, "samples": row.samples}
+        values["between_sites"] = row.bytes_between_sites
         if row.energy:
             values[ENERGY] = row.energy.to_target.value
         value = values.get(x)
@@ -407,13 +443,17 @@ class Comparison:
             metrics = self._get_metrics(label).drop(columns="algorithm")
             return metrics.sort_values(["seed", "time", "node", "version"], ignore_index=True)
 
-        if not (row.is_ranked and row.num_reached and row.final):
+        if not (row.is_ranked and row.final) or (self.results.horizon.has_target and not row.num_reached):
             return ""
         for label, other in self.ranking.items():
             if label == row.algorithm:
                 break
             has_same_costs = (other.times, other.bytes_to_target) == (row.times, row.bytes_to_target)
-            if has_same_costs and get_evaluations(label).equals(get_evaluations(row.algorithm)):
+            if (
+                has_same_costs
+                and other.finals == row.finals
+                and get_evaluations(label).equals(get_evaluations(row.algorithm))
+            ):
                 return label
         return ""
 
@@ -444,9 +484,9 @@ class Comparison:
         steps = _select(self.steps, label)
         timing = self._get_median_timing(label)
 
-        final = None
-        if not steps.empty:
-            final = compute_estimate(steps.groupby("seed")["score"].last(), "mean")
+        last_scores = steps.groupby("seed")["score"].last()
+        finals = dict(zip(last_scores.index.tolist(), last_scores.tolist(), strict=True))
+        final = compute_estimate(finals.values(), "mean") if finals else None
 
         epoch_times = self._by_seed[label].get(EPOCH_TIME, {})
         epoch_times = {seed: time for seed, time in epoch_times.items() if math.isfinite(time)}
@@ -474,6 +514,7 @@ class Comparison:
             rounds=self._get_median(label, "rounds"),
             samples=self._get_median(label, "samples"),
             final=final,
+            finals=finals,
             epoch=epoch,
             epoch_times=epoch_times,
             limit=get_time_limits(results, horizon.time)[label],
@@ -494,19 +535,9 @@ class Comparison:
     def _find_limit(self, label: str, ends: Mapping[int, float]) -> str:
         """Return the key that stopped an algorithm early, given the end of each seed that missed the target."""
         for seed, end in ends.items():
-            run = self.results.specs.get((label, seed))
-            if run is None or run.algorithm.programs or run.is_timed or end >= run.horizon.time:
-                continue
-            if not (run.max_rounds or run.max_samples) or seed in self.incidents.get(label, Incidents()).divergences:
-                continue
-            if run.max_samples is None:
-                return "horizon.rounds"
-            # The last evaluation may precede the end, so the limit to which it came closest is the one that applied.
-            metrics = self._get_metrics(label)
-            last = metrics.loc[metrics["seed"] == seed, ["version", "samples"]].max()
-            if run.max_rounds and last["version"] / run.max_rounds > last["samples"] / run.max_samples:
-                return "horizon.rounds"
-            return run.horizon.samples_key
+            key = find_work_limit(self.results, label, seed, end)
+            if key and seed not in self.incidents.get(label, Incidents()).divergences:
+                return key
         return ""
 
     def _add_details(self) -> tuple[AlgorithmSummary, ...]:
@@ -545,8 +576,25 @@ class Comparison:
                 outages=outages.get(label),
                 identical_to=self._find_identical(row),
             )
+            if not results.horizon.has_target:
+                row = guard.call("the totals of whole runs", self._add_totals, row, sent) or row
             rows.append(row)
         return tuple(rows)
+
+    def _add_totals(self, row: AlgorithmSummary, sent: pd.DataFrame) -> AlgorithmSummary:
+        """Return a row with the traffic between sites, the epochs and the duration of its whole runs."""
+        results = self.results
+        label = row.algorithm
+        if row.total_bytes is not None:
+            messages = select_inter_site(_select(sent, label), results.specs_by_label[label].network)
+            totals = messages.groupby("seed")["bytes"].sum().reindex(list(row.times), fill_value=0)
+            row = replace(row, total_bytes_between_sites=stats.sample_median(totals))
+        if epochs := count_epochs(results, label):
+            row = replace(row, epochs_completed=stats.sample_median(epochs))
+        if results.horizon.rounds or results.horizon.samples:
+            ends = [results.ends.get((label, seed), results.horizon.time) for seed in row.times]
+            row = replace(row, time_taken=stats.sample_median(ends))
+        return row
 
     def _count_between_sites(self, row: AlgorithmSummary, sent: pd.DataFrame) -> float | None:
         """Return the median bytes that cross sites until the target, given the messages between hosts."""
@@ -562,7 +610,7 @@ class Comparison:
         return TargetCosts(self.ranking[label], self.costs[label], self._by_seed[label])
 
     def _summarise_job(self, label: str) -> JobCost | None:
-        if self.results.pricing == Pricing():
+        if self.results.pricing == Pricing() or not self.results.horizon.has_target:
             return None
         costs = [
             compute_job_cost(self.results, label, seed, time, self._timings.get((label, seed)))
@@ -627,6 +675,8 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
         payload_warnings=get_texts("payload", "oversized"),
         program_warnings=get_texts("program"),
         has_tuning=any(row.is_ranked and row.algorithm in tuned for row in algorithms),
+        has_final_scores=comparison.has_final_scores,
+        budget="" if horizon.has_target else format_budget(results, comparison.incidents),
     )
 
 
@@ -652,9 +702,5 @@ def _select(table: pd.DataFrame, label: str) -> pd.DataFrame:
 
 def _rank_key(metric: Metric, result: AlgorithmSummary) -> tuple[bool, float, float, str]:
     """Order by time to target and then by final score, with unranked entries last."""
-    final = metric.worst_value
-    if result.final:
-        final = result.final.value
-    if metric.higher_is_better:
-        final = -final
+    final = -metric.sign * get_final(result, metric)
     return not result.is_ranked, round(result.time.value, TIME_DECIMALS), final, result.algorithm

@@ -23,6 +23,7 @@ from testbed.analysis.text.latex import format_latex_table, format_table
 from testbed.analysis.text.outcomes import name_verdict
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline, format_sweep_rows
+from testbed.analysis.text.sweep_scores import describe_score_table, format_score_rows
 from testbed.atomic_write import write_atomically
 from testbed.listing import format_count
 from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats, sort_caveats
@@ -55,6 +56,9 @@ def comparison_frame(results: Results | Comparison, baseline: str = "", targets:
         * `stalled`, `stall`: if hosts fail, the number of stalled runs and a description of the first stall.
         * `score`, `final_held`: with `score: average`, that name and the final score of the algorithm's own model.
         * `caveats`: the errors and warnings that affect the algorithm.
+        * `final`, `final_low`, `final_high`: mean final score and its interval, unless the target stopped the runs.
+
+        Without a target, the quantities are those of whole runs, and the columns that need a target are NaN.
 
     Raises:
         ValueError: If the runs stopped at an easier target than one in `targets`, or `baseline` has no finished run.
@@ -113,7 +117,7 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
         verdict = format_headline(comparison.summary, brief=True, advice=False)
     legend = []
     if num_seeds > 1:
-        legend.append(f"Medians with {describe_interval(num_seeds)}; speedups with {RATIO_INTERVAL_NAME}.")
+        legend += _describe_statistics(comparison.summary, describe_interval(num_seeds))
     if comparison.scale_errors:
         legend.append(FULL_SIZE_NOTE)
     if comparison.results.specs and any(comparison.scores.values()):
@@ -127,16 +131,38 @@ def export(results: Results | Comparison, folder: Path, baseline: str = "") -> l
     return paths
 
 
+def _describe_statistics(summary: Summary, interval: str) -> list[str]:
+    if not summary.has_target:
+        return [f"Scores are means, with {interval}. The other values are medians for whole runs."]
+    sentences = [f"Medians with {interval}; speedups with {RATIO_INTERVAL_NAME}."]
+    if summary.has_final_scores or summary.shows_own_models:
+        sentences.append("Scores are means.")
+    return sentences
+
+
 def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
-    """Write the table of a sweep as `sweep.md` and `sweep.tex`, and return their paths."""
-    legend = [_describe_sweep_table(sweep)]
-    legend += filter(None, dict.fromkeys(name_score(summary) for _, summary in sweep.configs))
-    rows = format_sweep_rows(sweep)
+    """Write the tables of a sweep as `sweep.md` and `sweep.tex`, and return their paths."""
+    (rows, caption), *others = _list_sweep_tables(sweep)
+    legend = [caption, *filter(None, dict.fromkeys(name_score(summary) for _, summary in sweep.configs))]
     verdict = format_sweep_headline(sweep, brief=True)
-    markdown = write_atomically(folder / "sweep.md", _format_markdown(rows, legend, sweep.caveats, verdict))
-    remarks, comments = _split_caveats(sweep.caveats, markdown.name, verdict)
-    table = format_latex_table(rows, len(sweep.axes), " ".join([verdict, *legend, *remarks]))
-    return [markdown, write_atomically(folder / "sweep.tex", comments + table)]
+    remarks, comments = _split_caveats(sweep.caveats, "sweep.md", verdict)
+    markdown = [_format_markdown(rows, legend, sweep.caveats, verdict)]
+    latex = [comments + format_latex_table(rows, len(sweep.axes), " ".join([verdict, *legend, *remarks]))]
+    for rows, caption in others:
+        markdown.append(_format_markdown(rows, [caption], (), ""))
+        latex.append(format_latex_table(rows, len(sweep.axes), caption))
+    files = {"sweep.md": markdown, "sweep.tex": latex}
+    return [write_atomically(folder / name, "\n".join(tables)) for name, tables in files.items()]
+
+
+def _list_sweep_tables(sweep: SweepSummary) -> list[tuple[list[list[str]], str]]:
+    """Return the rows and the caption of the times to target and of the final scores, as far as there are any."""
+    tables = []
+    if sweep.has_target:
+        tables.append((format_sweep_rows(sweep), _describe_sweep_table(sweep)))
+    if sweep.has_final_scores:
+        tables.append((format_score_rows(sweep), describe_score_table(sweep)))
+    return tables
 
 
 def _describe_sweep_table(sweep: SweepSummary) -> str:
@@ -146,20 +172,21 @@ def _describe_sweep_table(sweep: SweepSummary) -> str:
 
 
 def format_sweep_table(sweep: SweepSummary) -> str:
-    """Return a sweep's table as a wide LaTeX float, with a caption instead of the verdict and the caveats."""
-    rows = format_sweep_rows(sweep)
-    for index, values in enumerate(sweep.axes.values()):
-        names = dict(zip(values, name_values(values), strict=True))
-        for row in rows[1:]:
-            row[index] = names[row[index]]
-    caption = _describe_sweep_table(sweep)
-    return format_table("sweep", caption, format_latex_table(rows, len(sweep.axes), ""), is_wide=True)
+    """Return a sweep's tables as wide LaTeX floats, with captions instead of the verdict and the caveats."""
+    floats = []
+    for name, (rows, caption) in zip(("sweep", "scores"), _list_sweep_tables(sweep), strict=False):
+        for index, values in enumerate(sweep.axes.values()):
+            names = dict(zip(values, name_values(values), strict=True))
+            for row in rows[1:]:
+                row[index] = names[row[index]]
+        floats.append(format_table(name, caption, format_latex_table(rows, len(sweep.axes), ""), is_wide=True))
+    return "\n".join(floats)
 
 
 def format_comparison_table(comparison: Comparison) -> str:
     """Return an experiment's table as a LaTeX float, with a caption instead of the verdict and the caveats."""
     target, *legend = _describe_narrow_table(comparison.summary)
-    if comparison.summary.score == AVERAGE and any(row.scores for row in comparison.summary.algorithms):
+    if comparison.summary.shows_own_models:
         legend.append("Own model: the final score of the server's model, or else the mean of the workers' scores.")
     clauses = [sentence[0].lower() + sentence[1:].removesuffix(".") for sentence in legend]
     caption = join_sentences(["The algorithms in rank order", target, capitalise("; ".join(clauses))])
@@ -195,30 +222,45 @@ def _format_narrow_table(comparison: Comparison, note: str) -> str:
 
 def _describe_narrow_table(summary: Summary) -> list[str]:
     goal = summary.goal
-    if summary.metric.is_percentage:
+    if not summary.has_target:
+        goal = f"{summary.metric.label} after {summary.budget}"
+    elif summary.metric.is_percentage:
         goal = f"{summary.short_goal} {summary.metric.label}"
     if summary.ranked_score == CONSENSUS and any(row.scores for row in summary.ranked):
         goal += " (averaged model)" if summary.score == AVERAGE else " (global or averaged model)"
-    sentences = ["Values are per step." if summary.is_timing_only else f"Target: {goal}."]
-    counts = sorted({row.num_seeds for row in summary.ranked or summary.algorithms})
-    if counts == [1]:
-        sentences.append("One seed.")
-    else:
-        seeds = " to ".join(map(str, dict.fromkeys([counts[0], counts[-1]])))
-        intervals = "95% CI"
-        if describe_interval(counts[-1]) == describe_interval(1):
-            intervals = "range of times, 95% CI of speedups"
-        elif describe_interval(counts[0]) == describe_interval(1):
-            intervals = describe_interval(counts[-1])
-        sentences.append(f"Medians of {seeds} seeds [{intervals}].")
-    if len(summary.ranked) > 1 and summary.fastest:
+    subject = "Target" if summary.has_target else "Ranked by"
+    sentences = ["Values are per step." if summary.is_timing_only else f"{subject}: {goal}."]
+    sentences += _describe_seeds(summary)
+    if len(summary.ranked) > 1 and summary.fastest and summary.baseline:
         sentences.append(f"Baseline: {summary.get_name(summary.baseline)}.")
     if summary.winning_control:
         sentences.append("Bold: the control.")
     elif len(summary.ranked) > 1 and summary.winners:
-        sentences.append(f"Bold: fastest ({name_verdict(summary)}).")
+        sentences.append(f"Bold: {'fastest' if summary.has_target else 'best'} ({name_verdict(summary)}).")
     if summary.scale_errors:
         sentences.append("Traffic is reported at full size.")
+    return sentences
+
+
+def _describe_seeds(summary: Summary) -> list[str]:
+    """Say which values of the narrow table are medians and which are means, and what their intervals are."""
+    counts = sorted({row.num_seeds for row in summary.ranked or summary.algorithms})
+    if counts == [1]:
+        return ["One seed."] if summary.has_target else ["One seed.", "Costs are for whole runs."]
+    seeds = " to ".join(map(str, dict.fromkeys([counts[0], counts[-1]])))
+    intervals = score_intervals = "95% CI"
+    if describe_interval(counts[-1]) == describe_interval(1):
+        intervals = "range of times, 95% CI of speedups"
+        score_intervals = "range"
+    elif describe_interval(counts[0]) == describe_interval(1):
+        intervals = score_intervals = describe_interval(counts[-1])
+    if not summary.has_target:
+        return [f"Scores are means of {seeds} seeds [{score_intervals}].", "Costs are medians for whole runs."]
+    sentences = [f"Medians of {seeds} seeds [{intervals}]."]
+    if summary.has_final_scores:
+        sentences.append(f"Scores are means [{score_intervals}].")
+    elif summary.shows_own_models:
+        sentences.append("Scores are means.")
     return sentences
 
 

@@ -1,6 +1,7 @@
 """The columns of the result table.
 
-`RESULT_COLUMNS` defines each column once. An output chooses a `View`, and renders the `Table` of `tabulate_results`.
+`RESULT_COLUMNS` lists them, or `SCORE_COLUMNS` if there is no target. An output chooses a `View`, and renders the
+`Table` of `tabulate_results`.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from testbed.analysis.quantities import (
     choose_byte_unit,
     format_factor,
     format_joules,
+    format_kilojoules,
+    format_megabytes,
     format_number,
     format_speedup_interval,
     format_time,
@@ -36,11 +39,11 @@ from testbed.analysis.tables import (
     format_traffic,
 )
 from testbed.analysis.text.failures import format_short_stalls
-from testbed.analysis.text.formatting import capitalise
-from testbed.analysis.text.outcomes import describe_failure, format_outcome
+from testbed.analysis.text.formatting import add_remarks, capitalise
+from testbed.analysis.text.outcomes import describe_failure, format_final, format_outcome, list_score_doubts
 from testbed.analysis.text.scores import HELD_NOTE, name_score
 from testbed.analysis.text.step_timing import format_timing_cells
-from testbed.spec.horizon import AVERAGE, WORKERS
+from testbed.spec.horizon import WORKERS
 
 OWN_MODEL_COLUMN = "held model"
 """Name of the own model's column in the frame of `format_comparison`, by which scripts select it."""
@@ -69,7 +72,7 @@ class ResultRow:
 
     @property
     def is_leader(self) -> bool:
-        """Whether the row has rivals, and is the fastest or ties with it."""
+        """Whether the row has rivals, and is the best or ties with it."""
         if self.summary.winning_control:
             return self.result is self.summary.winning_control
         return len(self.summary.ranked) > 1 and self.result in self.summary.winners
@@ -95,6 +98,16 @@ class ResultLayout:
         return "\n" if self.is_narrow else " "
 
     @cached_property
+    def has_target(self) -> bool:
+        """Whether any row is ranked by its time to a target."""
+        return any(row.summary.has_target for row in self.rows)
+
+    @cached_property
+    def byte_unit(self) -> tuple[float, str]:
+        """The size and the name of the unit of all traffic in the brief view."""
+        return choose_byte_unit(max(row.summary.get_traffic(row.result)[0] or 0 for row in self.rows))
+
+    @cached_property
     def is_partly_reached(self) -> bool:
         """Whether an algorithm reached the target in only some of its seeds."""
         return any(0 < row.result.num_reached < row.result.num_seeds for row in self.rows)
@@ -104,9 +117,12 @@ class ResultLayout:
         """The distinct numbers of seeds. The brief view ignores a control without a range."""
         counts = {max(row.result.num_seeds for row in self.rows)}
         for row in self.rows:
-            if self.view is not View.BRIEF or not row.result.is_control or _format_range(row, self):
+            if self.view is not View.BRIEF or not row.result.is_control or self._has_range(row):
                 counts.add(row.result.num_seeds)
         return counts
+
+    def _has_range(self, row: ResultRow) -> bool:
+        return bool(_format_range(row, self) or _format_score_range(row, self))
 
     @cached_property
     def words(self) -> dict[str, str]:
@@ -171,8 +187,10 @@ def _format_name(row: ResultRow, layout: ResultLayout) -> str:
     return name
 
 
-def _format_time(row: ResultRow, layout: ResultLayout) -> Cell | str:
+def _format_time(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
     result = row.result
+    if not row.summary.has_target:  # in a sweep whose other configurations have one
+        return None
     if layout.view is not View.PAPER:
         return Cell(format_outcome(result), result.time.value)
     limits = [f"> {format_number(end)}" for end in astuple(result.bounds)]
@@ -265,20 +283,32 @@ def _format_precise_factor(factor: float) -> str:
 
 
 def _format_traffic(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
-    size = row.result.bytes_to_target
-    if layout.view is View.PAPER:
+    if layout.view is View.PAPER and layout.has_target:
         return _format_cost("bytes", row, layout)
+    total, _ = row.summary.get_traffic(row.result)
+    if layout.view is View.BRIEF and not total:
+        return None
+    return _format_bytes(total, layout)
+
+
+def _format_site_traffic(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    if layout.view is not View.FULL and not row.summary.shows_site_traffic:
+        return None
+    total, between_sites = row.summary.get_traffic(row.result)
+    if layout.view is View.BRIEF and not total:
+        return None
+    return _format_bytes(between_sites, layout)
+
+
+def _format_bytes(size: float | None, layout: ResultLayout) -> Cell | str | None:
+    if size is None:
+        return None
+    if layout.view is View.PAPER:
+        return format_megabytes(size)
     if layout.view is View.FULL:
         return format_cell(size, format_traffic)
-    if not size:
-        return None
-    largest = max(other.result.bytes_to_target or 0 for other in layout.rows)
-    unit_size, unit = choose_byte_unit(largest)
+    unit_size, unit = layout.byte_unit
     return f"{format_number(size / unit_size)} {unit}"
-
-
-def _format_site_traffic(row: ResultRow, layout: ResultLayout) -> Cell | None:
-    return format_cell(row.result.bytes_between_sites, format_traffic)
 
 
 def _format_energy(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
@@ -299,20 +329,70 @@ def _format_cost(quantity: str, row: ResultRow, layout: ResultLayout) -> str | N
     return format_interval(astuple(row.costs[quantity]), formatter, MISSING)
 
 
-def _format_final_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
+def _format_total_energy(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    if row.result.energy is None:
+        return None
+    if layout.view is View.PAPER:
+        return format_kilojoules(row.result.energy.total)
+    return format_cell(row.result.energy.total, format_joules)
+
+
+def _format_epochs(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    return format_cell(row.result.epochs_completed, format_number)
+
+
+def _format_time_taken(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    return format_cell(row.result.time_taken, format_number if layout.view is View.PAPER else format_time)
+
+
+def _format_final_score(row: ResultRow, layout: ResultLayout) -> Cell | str | None:
+    """Format the final score beside a time to target."""
+    summary = row.summary
     if row.result.final is None:
         return None
-    if layout.view is View.BRIEF and all(math.isfinite(other.result.time.value) for other in layout.rows):
+    if layout.view is View.PAPER:
+        return _format_ranked_score(row, layout) if summary.has_final_scores else None
+    is_reached = all(math.isfinite(other.result.time.value) for other in layout.rows)
+    is_needed = summary.has_final_scores and summary.shows_own_models  # the own model's score alone would mislead
+    if layout.view is View.BRIEF and is_reached and not is_needed:
         return None
-    return format_cell(row.result.final.value, row.summary.format_score)
+    return format_cell(row.result.final.value, summary.format_score)
+
+
+def _format_ranked_score(row: ResultRow, layout: ResultLayout) -> Cell | str:
+    final = row.result.final
+    text = format_final(row.summary, row.result)
+    if final is None or not math.isfinite(final.value):
+        return text
+    if layout.view is not View.PAPER:
+        return Cell(add_remarks(text, list_score_doubts(row.result)), final.value)
+    details = list_score_doubts(row.result)
+    if final.low != final.high:
+        low, high = (row.summary.format_score(end).removesuffix("%") for end in (final.low, final.high))
+        details.insert(0, f"[{low}, {high}]")
+    return layout.separator.join(filter(None, [text, ", ".join(details)]))
+
+
+def _format_score_range(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    scores = row.result.finals.values()
+    if layout.has_target or not all(map(math.isfinite, scores)):
+        return None
+    return format_span(scores, row.summary.format_score)
+
+
+def _format_score_interval(row: ResultRow, layout: ResultLayout) -> Cell | None:
+    final = row.result.final
+    if final is None or not math.isfinite(final.value):
+        return None
+    if describe_interval(row.result.num_seeds) == describe_interval(1):  # few seeds have only a range
+        return None
+    return format_span((final.low, final.high), row.summary.format_score)
 
 
 def _format_held_score(row: ResultRow, layout: ResultLayout) -> Cell | None:
     """Format the final score of an algorithm's own model, if the average is ranked."""
     summary = row.summary
-    if summary.score != AVERAGE or not any(other.scores for other in summary.algorithms):
-        return None
-    if row.result.final is None:
+    if not summary.shows_own_models or row.result.final is None:
         return None
     if row.result.scores:
         return format_cell(row.result.scores[WORKERS].final, summary.format_score)
@@ -330,6 +410,28 @@ def _format_timing(heading: str, row: ResultRow, layout: ResultLayout) -> Cell |
 
 
 _NAME = ResultColumn(_format_name, brief="Algorithm", full="Algorithm", paper="algorithm", narrow="Algorithm")
+_SEEDS = ResultColumn(_format_seeds, brief="Seeds", full="Seeds")
+_SITE_TRAFFIC = ResultColumn(
+    _format_site_traffic,
+    brief="Between sites",
+    full="Traffic between sites",
+    paper="MB between sites{suffix}",
+    narrow="Between\nsites (MB)",
+)
+_TRAFFIC = ResultColumn(
+    _format_traffic, brief="Traffic", full="Traffic", paper=HEADINGS["bytes"] + "{suffix}", narrow="Traffic\n(MB)"
+)
+_EPOCH_TIME = ResultColumn(partial(_format_cost, "epoch"), paper=HEADINGS["epoch"] + " (s)", narrow="")
+_OWN_MODEL = ResultColumn(
+    _format_held_score, brief="Own model", full="Own model", paper=OWN_MODEL_COLUMN, narrow="Own\nmodel"
+)
+_INCIDENTS = ResultColumn(_format_incidents, full="Incidents")
+_SCORE_HEADINGS = {
+    "brief": "{Metric}",
+    "full": "Final {metric}",
+    "paper": "final {metric}",
+    "narrow": "Final\n{metric}",
+}
 RESULT_COLUMNS = [
     _NAME,
     ResultColumn(
@@ -337,7 +439,7 @@ RESULT_COLUMNS = [
     ),
     ResultColumn(_format_range, brief="Range{of_seeds}", full="Range over seeds"),
     ResultColumn(_format_time_interval, full="95% CI of time"),
-    ResultColumn(_format_seeds, brief="Seeds", full="Seeds"),
+    _SEEDS,
     ResultColumn(_format_reached, brief="Reached", full="Seeds that reach it"),
     ResultColumn(
         _format_speedup,
@@ -347,21 +449,36 @@ RESULT_COLUMNS = [
         narrow="Speedup",
     ),
     ResultColumn(_format_speedup_interval, full="95% CI of speedup"),
-    ResultColumn(
-        _format_traffic, brief="Traffic", full="Traffic", paper=HEADINGS["bytes"] + "{suffix}", narrow="Traffic\n(MB)"
-    ),
-    ResultColumn(_format_site_traffic, full="Traffic between sites"),
+    _TRAFFIC,
+    _SITE_TRAFFIC,
     ResultColumn(partial(_format_cost, "rounds"), paper="rounds{suffix}", narrow=""),
     ResultColumn(partial(_format_cost, "samples"), paper="samples{suffix}", narrow=""),
-    ResultColumn(partial(_format_cost, "epoch"), paper=HEADINGS["epoch"] + " (s)", narrow=""),
+    _EPOCH_TIME,
     ResultColumn(_format_energy, brief="Energy", full="Energy", paper="energy{suffix} (kJ)", narrow="Energy\n(kJ)"),
     ResultColumn(partial(_format_cost, "cost"), paper="cost{suffix}", narrow="Cost"),
-    ResultColumn(_format_final_score, brief="{Metric}", full="Final {metric}"),
-    ResultColumn(_format_held_score, brief="Own model", full="Own model", paper=OWN_MODEL_COLUMN, narrow="Own\nmodel"),
-    ResultColumn(_format_incidents, full="Incidents"),
+    ResultColumn(_format_final_score, **_SCORE_HEADINGS),
+    _OWN_MODEL,
+    _INCIDENTS,
 ]
+"""The columns of a ranking by the time to target."""
+SCORE_COLUMNS = [
+    _NAME,
+    ResultColumn(_format_ranked_score, **_SCORE_HEADINGS),
+    ResultColumn(_format_score_range, brief="Range{of_seeds}", full="Range over seeds"),
+    ResultColumn(_format_score_interval, full="95% CI of the mean"),
+    _SEEDS,
+    _OWN_MODEL,
+    ResultColumn(_format_epochs, brief="Epochs", full="Epochs", paper="epochs", narrow="Epochs"),
+    ResultColumn(_format_time_taken, brief="Time", full="Time taken", paper="time taken (s)", narrow="Time\n(s)"),
+    _TRAFFIC,
+    _SITE_TRAFFIC,
+    _EPOCH_TIME,
+    ResultColumn(_format_total_energy, brief="Energy", full="Energy", paper="energy (kJ)", narrow="Energy\n(kJ)"),
+    _INCIDENTS,
+]
+"""The columns of a ranking by the final score. Their costs are those of whole runs."""
 MINOR_COLUMNS = (_format_traffic, _format_range, _format_speedup)
-"""The `read` functions of the columns that a terminal omits if it lacks room, in that order."""
+"""The `read` functions of the columns that a terminal omits from `RESULT_COLUMNS` for lack of room, in order."""
 
 
 def tabulate_results(
@@ -372,6 +489,8 @@ def tabulate_results(
     if not layout.rows:
         return Table(title, [_NAME.full], [])
     definitions = [item for item in RESULT_COLUMNS if item.read not in MINOR_COLUMNS[: layout.num_omitted]]
+    if not layout.has_target:
+        definitions = SCORE_COLUMNS
     timings = [row.result.timing for row in layout.rows if row.result.timing]
     if timings:
         if layout.view is View.BRIEF:  # these runs have no target
@@ -407,17 +526,25 @@ def _describe_columns(layout: ResultLayout) -> str:
         for row in rows:
             sentences += [f"{line}." for line in row.summary.program_usage]
     else:
-        condition = "is first reached"
-        if summary.sustain > 1:
-            condition += f" and holds for {summary.sustain} consecutive evaluations"
-        sentences.append(f"Costs are counted until the target {condition}.")
+        for row in rows:
+            sentences.append(_describe_costs(row.summary))
         sentences += [name_score(row.summary) for row in rows]
     if any(_format_held_score(row, layout) for row in rows):
         sentences.append(HELD_NOTE)
     if most > 1:
         sentences.append("A range spans all seeds; CI is a confidence interval.")
     if any(row.is_leader for row in rows):
-        sentences.append("Bold: the fastest, and any that tie with it or are too close to call.")
+        best = "fastest" if layout.has_target else "best"
+        sentences.append(f"Bold: the {best}, and any that tie with it or are too close to call.")
     for row in rows:
         sentences += [f"{note.text}." for note in row.summary.caveats if note.kind in ("reconstruction", "selection")]
     return " ".join(filter(None, dict.fromkeys(sentences)))
+
+
+def _describe_costs(summary: Summary) -> str:
+    if not summary.has_target:
+        return "Without a target, costs are those of whole runs."
+    condition = "is first reached"
+    if summary.sustain > 1:
+        condition += f" and holds for {summary.sustain} consecutive evaluations"
+    return f"Costs are counted until the target {condition}."

@@ -1,10 +1,10 @@
-"""Sweep summaries: each algorithm's time to target for every configuration."""
+"""Sweep summaries: each algorithm's time to target or final score for every configuration."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import astuple, dataclass, field, replace
 from functools import cached_property
 
@@ -14,17 +14,18 @@ from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.checks.registry import format_cell
 from testbed.analysis.checks.simulation import format_ignored_settings
 from testbed.analysis.checks.summaries import merge_caveats
-from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.algorithm_summary import FINAL_COLUMNS, TOTAL_COLUMNS, AlgorithmSummary
 from testbed.analysis.measures.axis_links import find_axis_links
 from testbed.analysis.measures.cost.job_cost import COST_COLUMNS
 from testbed.analysis.measures.cost.link_speed import BandwidthCurve, build_bandwidth_curves, build_bandwidth_frame
 from testbed.analysis.measures.inference.speedup import compute_ratio
 from testbed.analysis.measures.summary import Summary
-from testbed.analysis.text.outcomes import format_outcome
+from testbed.analysis.text.outcomes import format_final, format_outcome
 from testbed.record.caveat import Caveat
 from testbed.record.host_usage import StepTiming
 from testbed.record.pickling import RestoresDefaults
 from testbed.record.results import Results
+from testbed.spec.metric import Metric
 from testbed.spec.parsing.key_aliases import canonicalise
 
 AxisValues = Mapping[str, str]
@@ -40,7 +41,7 @@ ENERGY_COLUMNS = ("joules", "joules_low", "joules_high")
 SCORE_COLUMNS = ("is_control", "deciding_score", "time_consensus", "final_consensus", "time_workers", "final_workers")
 """Scoring columns. All but the first are empty unless the algorithm is decentralised."""
 VERDICT_COLUMNS = ("outcome", "verdict")
-"""The time to target as tables show it, and the verdict in the rows of the winners or the winning control."""
+"""The ranked time or score as tables show it, and the verdict in the rows of the winners or the winning control."""
 DEGRADED_COLUMN = "degraded"
 """The column with the number of degraded runs."""
 FAILURE_COLUMNS = (
@@ -49,6 +50,8 @@ FAILURE_COLUMNS = (
 """Additional columns for experiments with failures."""
 TIMING_COLUMNS = ("step_compute", "step_exposed", "step_utilisation", "bytes_within", "bytes_between", "busiest_port")
 """Additional columns for timing-only programs."""
+TARGET_COLUMNS = ("reached", "time", "low", "high", *ENERGY_COLUMNS, "time_consensus", "time_workers")
+"""The columns that are measured up to the target."""
 
 
 def get_axis_column(
@@ -60,6 +63,8 @@ def get_axis_column(
         *VERDICT_COLUMNS,
         DEGRADED_COLUMN,
         *FAILURE_COLUMNS,
+        *FINAL_COLUMNS,
+        *TOTAL_COLUMNS,
         "caveats",
     ),
 ) -> str:
@@ -119,8 +124,49 @@ class SweepSummary(RestoresDefaults):
     @property
     def goal(self) -> str:
         """The formatted target, or "the target" if it differs between configurations."""
-        goals = {summary.goal for _, summary in self.configs}
+        goals = {summary.goal for _, summary in self.configs if summary.has_target}
         return goals.pop() if len(goals) == 1 else "the target"
+
+    @property
+    def has_target(self) -> bool:
+        """Whether any configuration is ranked by the time to a target."""
+        return any(summary.has_target for _, summary in self.configs)
+
+    @property
+    def has_final_scores(self) -> bool:
+        """Whether outputs compare the final scores. A bandwidth sweep does so only if it has no target."""
+        if self.bandwidth_curves and self.has_target:
+            return False
+        return any(summary.has_final_scores for _, summary in self.configs)
+
+    @cached_property
+    def plots_scores(self) -> bool:
+        """Whether charts show the final scores, because no run has a time to target."""
+        return self.has_final_scores and not any(row.num_reached for _, item in self.configs for row in item.algorithms)
+
+    @cached_property
+    def metric(self) -> Metric | None:
+        """The metric of all configurations, or None if they differ."""
+        first, *others = {summary.metric for _, summary in self.configs}
+        return None if others else first
+
+    def get_plotted(self, summary: Summary, row: AlgorithmSummary) -> tuple[float, ...]:
+        """Return the value and the interval that charts show: a time, or with `plots_scores`, the final score.
+
+        Percentages range up to 100. The values are NaN if there are none, or if the score is that of a diverged run.
+        """
+        if not self.plots_scores and summary.has_target:
+            return astuple(row.time)
+        if not self.plots_scores or row.final is None or row.has_diverged:
+            return math.nan, math.nan, math.nan
+        factor = 100 if self.metric and self.metric.is_percentage else 1
+        return tuple(factor * value for value in astuple(row.final))
+
+    def select(self, is_kept: Callable[[Summary], bool]) -> SweepSummary:
+        """Return a copy with only some configurations."""
+        indices = [index for index, (_, summary) in enumerate(self.configs) if is_kept(summary)]
+        rates = tuple(rate for index, rate in enumerate(self.learning_rates) if index in indices)
+        return replace(self, configs=tuple(self.configs[index] for index in indices), learning_rates=rates)
 
     @property
     def winners_only(self) -> bool:
@@ -156,7 +202,7 @@ class SweepSummary(RestoresDefaults):
 
     def _merge_caveats(self, configs: Sequence[tuple[AxisValues, Summary]]) -> tuple[Caveat, ...]:
         caveats = merge_caveats(configs, self.goal, self.own_caveats)
-        if self.bandwidth_curves:
+        if self.bandwidth_curves and self.has_target:
             return tuple(caveat for caveat in caveats if caveat.kind not in SCORE_CAVEATS)
         return caveats
 
@@ -181,7 +227,8 @@ class SweepSummary(RestoresDefaults):
         `time` is the median time to target in seconds (infinite if censored), `faster` the speedup over the best other
         algorithm, `left_out` the network settings that the simulator ignored, and `epoch` the seconds per epoch. With a
         power model, `joules` is the energy to target. With failures, `FAILURE_COLUMNS` are added. `caveats` holds
-        the errors and warnings that affect the row.
+        the errors and warnings that affect the row. `final_low` and `final_high` are the interval of `final`, unless
+        the target stopped the runs. Without a target, the columns that need one are NaN, and `TOTAL_COLUMNS` are added.
         """
         rows, has_outages = [], any(summary.outages for _, summary in self.configs)
         for (values, summary), rates in zip(
@@ -210,7 +257,13 @@ class SweepSummary(RestoresDefaults):
                     extra["verdict"] = summary.verdict.value
                 extra["caveats"] = format_cell((*summary.caveats, *self.own_caveats), result.algorithm)
                 extra |= {alias: values[axis] for axis, alias in self.axis_aliases.items()}
-                rows.append(axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra)
+                columns = axes | dict(zip(COLUMNS, row, strict=True)) | joules | extra
+                if summary.has_final_scores and result.final:
+                    columns |= zip(FINAL_COLUMNS, astuple(result.final), strict=True)
+                if not summary.has_target:
+                    columns |= {name: math.nan for name in TARGET_COLUMNS if name in columns}
+                    columns |= result.totals | {"outcome": format_final(summary, result)}
+                rows.append(columns)
         return pd.DataFrame(rows)
 
     def to_cost_frame(self) -> pd.DataFrame:
@@ -273,7 +326,7 @@ def _build_failure_columns(result: AlgorithmSummary) -> dict[str, object]:
 
 
 def group_by_leader(sweep: SweepSummary) -> dict[str, list[AxisValues]]:
-    """Map each algorithm to the configurations in which it is fastest or tied, sorted by descending count."""
+    """Map each algorithm to the configurations in which it is best or tied, sorted by descending count."""
     leads: dict[str, list[AxisValues]] = {}
     for values, summary in sweep.configs:
         for result in summary.winners:
@@ -282,7 +335,7 @@ def group_by_leader(sweep: SweepSummary) -> dict[str, list[AxisValues]]:
 
 
 def find_winner(summary: Summary) -> str:
-    """Return the algorithm that is significantly faster than all others, or an empty string."""
+    """Return the algorithm that is significantly better than all others, or an empty string."""
     best = summary.leaders
     return best[0].algorithm if len(best) == 1 and summary.winners and not summary.unfinished else ""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -26,9 +27,11 @@ from testbed.terminal.console import echo_unwrapped
 if TYPE_CHECKING:
     from testbed.runner.reporting.comparison import DirectoryComparison
 
+log = logging.getLogger(__name__)
 MAIN_PAPER_FILES = {
     "over_time.pdf": "Learning curves",
     "time_to_target.pdf": "Time to target",
+    "final_scores.pdf": "Final scores",
     "speedups.pdf": "Speedups",
     "sweep.pdf": "Sweep",
     "comparison.tex": "Table",
@@ -81,6 +84,8 @@ def report(
         comparison = _compare_experiment(file, results, engine, settings or (), name)
     if baseline is not None:
         comparison = with_baseline(comparison, baseline)
+        if not (target or comparison.sweep.has_target):
+            log.warning("--baseline has no effect, because speedups need a target; add --target, or omit this option")
     comparison = report_comparison(comparison, TerminalListener(verbose=verbose), target or "", TOOL_SECTIONS)
     if paper or main_only:
         _write_paper(comparison, main_only)

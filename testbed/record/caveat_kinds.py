@@ -63,6 +63,7 @@ KINDS = {
     "snapshot": CaveatKind(Consequence.VERDICT),
     "version": CaveatKind(Consequence.VERDICT, affects_training=True),
     "replicas": CaveatKind(Consequence.VERDICT),
+    "servers": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "policy": CaveatKind(Consequence.VERDICT, Merge.BY_SUBJECT),
     "degraded": CaveatKind(Consequence.TIMES, Merge.RECOMPUTED),
     "subsample": CaveatKind(Consequence.TIMES),

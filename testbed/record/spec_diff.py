@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.hidden_values import mask_differences
-from testbed.spec.horizon import GROWING, OPEN_TIME
+from testbed.spec.horizon import GROWING, NO_TARGET, OPEN_TIME
 from testbed.spec.metric import METRICS, PERSONAL
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
@@ -84,6 +84,7 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     for spec, run in ((before, old), (after, new)):
         spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
     for horizon in (before["horizon"], after["horizon"]):
+        horizon.setdefault("target", NO_TARGET)
         _hide_derived_keys(horizon)
     if old.horizon.epochs and new.horizon.epochs and old.max_samples != new.max_samples:
         _restore_epochs(before, after, old.horizon.epochs, new.horizon.epochs)
@@ -107,7 +108,10 @@ def _attribute_to_personal_target(old: RunSpec, new: RunSpec, changes: list[Chan
     targets = []
     for horizon in horizons:
         metric = METRICS[horizon.metric]
-        targets.append(f"{{{metric.name}: {metric.format_value(horizon.target)}}}")
+        if horizon.has_target:
+            targets.append(f"{{{metric.name}: {metric.format_value(horizon.target)}}}")
+        else:
+            targets.append(f"none (ranked by {metric.name})")
     return [Change("horizon.target", *targets), *others]
 
 
@@ -230,6 +234,8 @@ def _compare_targets(old: Mapping[str, Any], new: Mapping[str, Any], path: tuple
         before, after = (METRICS[horizon["metric"]].format_target(horizon["target"]) for horizon in (old, new))
         if before != after:
             yield Change(_format_key((*path, "target")), before, after)
+        elif old["metric"] != new["metric"] and old["target"] == NO_TARGET:  # trials are selected by this metric
+            yield Change("workload.metrics (the first)", METRICS[old["metric"]].name, METRICS[new["metric"]].name)
 
 
 def _is_nested(value: Any) -> bool:

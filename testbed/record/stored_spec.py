@@ -101,8 +101,9 @@ class StoredSpec:
         text = self.path.read_text()
         if (section := _HORIZON.search(text)) is None or "  until_target: true\n" in section[0]:
             return None
-        updated = re.sub(r"  target: .*", f"  target: {horizon.target!r}", section[0])
-        updated = re.sub(r"  metric: .*", f"  metric: {horizon.metric}", updated)
+        line = f"  target: {horizon.target!r}\n" if horizon.has_target else ""
+        updated = re.sub(r"  target: .*\n", "", section[0])
+        updated = re.sub(r"  metric: .*", f"{line}  metric: {horizon.metric}", updated)
         if horizon.sustain != 1 or "  sustain: " in updated:  # older specs lack this key
             line = f"  sustain: {horizon.sustain}\n"
             updated = re.sub(r"  sustain: .*\n", line, updated) if "  sustain: " in updated else updated + line

@@ -361,6 +361,9 @@ def _find_target_change(run: RunSpec, run_dir: RunDir) -> tuple[str, str]:
         return "", ""
     old, new = stored.horizon, run.horizon
     metric = METRICS[new.metric]
+    if not old.has_target:  # the runs are complete, so any target applies to them
+        value = metric.format_value(new.target)
+        return "", value if old.metric == new.metric else f"{metric.name} {value}"
     if old.metric == new.metric and metric.meets_target(old.target, new.target, 0.0):
         return changes[0].old, metric.format_value(new.target)
     return changes[0].old, ""

@@ -35,6 +35,7 @@ from testbed.runner.reporting.stored_runs import LoadedRuns
 from testbed.scripting.frames import build_lead_frame, build_score_frame, build_time_frame, build_traffic_frame
 from testbed.scripting.plots import Plots
 from testbed.scripting.what_if import WhatIf, what_if
+from testbed.spec.horizon import NO_TARGET
 from testbed.spec.metric import METRICS
 from testbed.spec.sections.target import format_target_option
 from testbed.terminal.console import PLAIN_WIDTH, render_blocks
@@ -65,7 +66,8 @@ def _build_curve_frame(analysis: Comparison) -> pd.DataFrame:
     ]
     frame = pd.DataFrame(rows, columns=["algorithm", "time", "mean", "low", "high", "median"])
     median = frame.pop("median")
-    return frame.assign(metric=METRICS[horizon.metric].name, target=horizon.target, median=median)
+    target = horizon.target if horizon.has_target else math.nan
+    return frame.assign(metric=METRICS[horizon.metric].name, target=target, median=median)
 
 
 class Results(Plots):
@@ -131,7 +133,7 @@ class Results(Plots):
     def runs(self) -> pd.DataFrame:
         """One row per run: state, reason (if not done), degraded (fidelity problems), path, time_to_target.
 
-        The time is in seconds. It is infinite if the run missed the target, and NaN if the run is not done.
+        The time is in seconds. It is infinite if the run missed the target, and NaN if the run is not done or has none.
         If hosts fail, `stalled` is a description such as "stalled at 12 s waiting for w3", or empty. `stalled_at` is
         the time in seconds at which the whole run stalled, or NaN. If any run diverged, `diverged_at` is its time.
         If any run is deselected, `selected` marks the runs that are compared.
@@ -148,7 +150,7 @@ class Results(Plots):
         matched = self._concat(
             lambda records: records.runs[RUN_KEY].merge(self._get_analysis(records).milestones, how="left", on=RUN_KEY)
         )
-        runs = runs.assign(time_to_target=matched["time"])
+        runs = runs.assign(time_to_target=matched["time"].where(matched["target"] != NO_TARGET))
         is_selected = runs["path"].isin([path for _, records in self._configs for path in records.runs["path"]])
         if is_selected.all():
             return runs
@@ -156,7 +158,10 @@ class Results(Plots):
 
     @cached_property
     def times(self) -> pd.DataFrame:
-        """One row per algorithm: the median seconds to target, and a column per seed that is infinite for a miss."""
+        """One row per algorithm: the median seconds to target, and a column per seed that is infinite for a miss.
+
+        Without a target, these are NaN; see `summary` and `leads`.
+        """
         return self._concat_compared(build_time_frame)
 
     @cached_property
@@ -164,6 +169,7 @@ class Results(Plots):
         """The fastest algorithm against each `baseline`: speedup, its 95% interval from low to high, and verdict.
 
         The interval is NaN with one seed. `is_bound` marks a lower bound, where the baseline missed the target.
+        Without a target, `lead` replaces the speedup: the amount by which the best mean final score is better.
         """
         return self._concat_compared(build_lead_frame)
 
@@ -199,6 +205,8 @@ class Results(Plots):
 
         Includes the median traffic up to the target: `bytes_to_target` between all hosts, and `bytes_between_sites`.
         It has the energy to target if the experiment specifies power parameters.
+        Without a target, those are NaN, and `epochs_completed`, `time_taken`, `total_bytes` and
+        `total_bytes_between_sites` describe whole runs. `final_low` and `final_high` are the interval of `final`.
         """
         sweep = self._comparison.sweep
         rows = [row for _, summary in sweep.configs for row in summary.algorithms]
@@ -359,7 +367,7 @@ class Results(Plots):
 
     @property
     def ranking(self) -> list[str]:
-        """The labels of one configuration, fastest first. Controls are omitted unless nothing else has finished."""
+        """The labels of one configuration, best first. Controls are omitted unless nothing else has finished."""
         summary = self._get_only_analysis().summary
         return [row.algorithm for row in summary.ranked or summary.algorithms]
 

@@ -24,6 +24,8 @@ MAX_EVALUATIONS = 10_000_000
 FIXED, GROWING = "fixed", "growing"
 OPEN_TIME = 1e7
 """Time limit in seconds of a run that is meant to end after its rounds or samples."""
+NO_TARGET = math.inf
+"""The target of a file that has none. No score meets it, and it is not stored."""
 DOUBLING_PERIOD = 20
 """Number of evaluations after which a growing interval doubles. The first interval applies twice as often."""
 
@@ -36,7 +38,7 @@ class Horizon:
     """Maximum duration in seconds of virtual time."""
     evaluate_every: float
     """Evaluation interval in seconds, or the first one if it grows. See `get_interval`."""
-    target: float
+    target: float = field(default=NO_TARGET, metadata={"omit_default": True})
     """Target value of the metric; accuracies are fractions in [0, 1]."""
     metric: str = "accuracy"
     """Key in `testbed.spec.metric.METRICS`."""
@@ -60,6 +62,11 @@ class Horizon:
     """The number of epochs from which `samples` was computed, for messages."""
 
     @property
+    def has_target(self) -> bool:
+        """Whether there is a target. Without one, algorithms are ranked by their final score in `metric`."""
+        return self.target != NO_TARGET
+
+    @property
     def samples_key(self) -> str:
         """The key of the file that limits the samples."""
         return "horizon.epochs" if self.epochs else "horizon.samples"
@@ -70,14 +77,21 @@ class Horizon:
             return "1 epoch" if self.epochs == 1 else f"{self.epochs:g} epochs"
         return f"{self.samples:,} samples"
 
+    @property
+    def limits(self) -> dict[str, str]:
+        """Each limit that the file states, formatted, by its key."""
+        limits = {}
+        if not self.open_end:
+            limits["horizon.time"] = f"{self.time:g} s"
+        if self.rounds:
+            limits["horizon.rounds"] = format_count(self.rounds, "round")
+        if self.samples:
+            limits[self.samples_key] = self.format_samples()
+        return limits
+
     def format_limits(self) -> Iterator[str]:
         """Yield each limit that the file states."""
-        if not self.open_end:
-            yield f"{self.time:g} s"
-        if self.rounds:
-            yield format_count(self.rounds, "round")
-        if self.samples:
-            yield self.format_samples()
+        yield from self.limits.values()
 
     def get_progress(self, time: float, samples: int, rounds: int) -> float | None:
         """Return the fraction of the nearest limit that a run has used, or None if `time` is the only one."""

@@ -37,6 +37,11 @@ class Metric:
         return self.name in ("accuracy", "worst", "personal") and not self.custom
 
     @property
+    def sign(self) -> int:
+        """The factor that makes a higher value the better one."""
+        return 1 if self.higher_is_better else -1
+
+    @property
     def worst_value(self) -> float:
         """Worst possible value, used as a substitute for NaN."""
         return 0.0 if self.is_fraction else -math.inf if self.higher_is_better else math.inf
@@ -56,8 +61,9 @@ class Metric:
             return np.exp(values)
 
     def meets_target(self, values: Any, target: float, tolerance: float) -> Any:
-        """Return whether `values` meet the target within `tolerance`, elementwise for arrays."""
-        return values >= target - tolerance if self.higher_is_better else values <= target + tolerance
+        """Return whether `values` meet the target within `tolerance`, elementwise. None meets an infinite one."""
+        is_met = values >= target - tolerance if self.higher_is_better else values <= target + tolerance
+        return is_met & math.isfinite(target)
 
     def format_value(self, value: float, digits: int | None = None) -> str:
         """Format a value, such as "80%" or "0.512". `digits` is the number of decimals of a percentage."""
@@ -81,7 +87,9 @@ class Metric:
         return text
 
     def format_target(self, value: float) -> str:
-        """Format a target, such as "80%", "80% for every worker" or "loss 0.5"."""
+        """Format a target, such as "80%", "80% for every worker", "loss 0.5" or "none"."""
+        if math.isinf(value):
+            return "none"
         if self == STEP_TIME:
             return "complete a step"
         if self.is_percentage:

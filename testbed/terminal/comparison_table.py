@@ -16,6 +16,7 @@ from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table, for
 from testbed.analysis.text.headline import format_headline
 from testbed.analysis.text.outcomes import format_outcome, format_score_range, format_short_speedup, format_time_range
 from testbed.analysis.text.scores import format_score_note, format_score_table
+from testbed.listing import format_count
 from testbed.record.caveat import select_caveats
 from testbed.spec.metric import ACCURACY
 
@@ -29,8 +30,11 @@ def build_comparison_table(summary: Summary) -> Table:
     Details go on the second line of each row so that the table fits a narrow terminal.
     """
     suffix = " test accuracy" if summary.metric is ACCURACY else ""  # other targets already name their metric
+    subject = f"time to {summary.goal}{suffix}"
+    if not summary.has_target:
+        subject = f"{summary.metric.label} after {summary.budget}"
     table = Table(
-        title=Text(f"{summary.experiment}: time to {summary.goal}{suffix}"),
+        title=Text(f"{summary.experiment}: {subject}"),
         caption=Text("\n".join(_list_notes(summary))),
         caption_justify="left",
         box=SIMPLE_HEAD,
@@ -48,6 +52,8 @@ def build_comparison_table(summary: Summary) -> Table:
     if _has_epochs(summary):
         counts += ",\ns/epoch"
     headings = [time, "speedup", sent, counts, final, "compute/\ntransfer/\nother"]
+    if not summary.has_target:
+        headings = [final, sent, "s/epoch", headings[-1]]
     for heading in headings:
         min_width = 8 if heading in (time, final) else None  # only columns with a range may wrap
         table.add_column(Text(heading), justify="right", overflow="fold", no_wrap=not min_width, min_width=min_width)
@@ -101,6 +107,13 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
         scores = [summary.format_score(final.value), *format_score_range(metric, final, row.num_seeds, summary.target)]
     if replicas := row.replicas:
         scores += [f"worst {summary.format_score(replicas.worst).rstrip(' %')}", f"dist. {replicas.distance:.2g}"]
+    name = _stack(Text(row.algorithm, style="bold"), format_count(row.num_seeds, "seed"))
+    epoch = MISSING if row.epoch is None else format_number(row.epoch.value)
+    if not summary.has_target:
+        energy = [format_joules(row.energy.total)] if row.energy else []
+        sent = _stack(Text(format_megabytes(row.total_bytes)), *energy)
+        return [name, _stack(Text(scores[0], style="bold"), *scores[1:]), sent, Text(epoch), Text(_format_phases(row))]
+
     costs = ["" if row.is_control else f"of {format_megabytes(row.total_bytes)}"]
     if row.energy:
         costs += [format_joules(row.energy.to_target.value), f"of {format_joules(row.energy.total)}"]
@@ -108,9 +121,9 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
     times = [*format_time_range(row), *filter(None, [format_short_stalls(row.incidents)])]
     counts = [_format_integer(row.samples)]
     if _has_epochs(summary):
-        counts.append(MISSING if row.epoch is None else format_number(row.epoch.value))
+        counts.append(epoch)
     return [
-        _stack(Text(row.algorithm, style="bold"), f"{row.num_seeds} seed{'s' if row.num_seeds != 1 else ''}"),
+        name,
         _stack(Text(format_outcome(row), style="bold"), *times),
         _stack(Text("control" if row.is_control else format_short_speedup(row.speedup)), interval),
         _stack(Text(format_megabytes(row.bytes_to_target)), *costs),
@@ -144,13 +157,17 @@ def _format_legend(summary: Summary) -> str:
     num_seeds = max((row.num_seeds for row in summary.algorithms), default=1)
     has_interval = any(row.speedup and row.speedup.interval for row in summary.algorithms)
     has_replicas = any(row.replicas for row in summary.algorithms)
+    is_timed = summary.has_target
+    statistics = f"Values are medians with {describe_interval(num_seeds)}. The last two columns are means."
+    if not is_timed:
+        statistics = f"Scores are means with {describe_interval(num_seeds)}. MB and s/epoch are medians."
     notes = {
-        f"Values are medians with {describe_interval(num_seeds)}. The last two columns are means.": num_seeds > 1,
-        f"Speedup is relative to {summary.baseline}.": len(summary.ranked) > 1,
-        'MB, rounds and samples are counted up to the target; "of" gives the total for the run.': True,
+        statistics: num_seeds > 1,
+        f"Speedup is relative to {summary.baseline}.": is_timed and len(summary.ranked) > 1,
+        'MB, rounds and samples are counted up to the target; "of" gives the total for the run.': is_timed,
         "MB counts each message once, within and between sites.": True,
         FULL_SIZE_NOTE: bool(summary.scale_errors),
-        f"The target must hold for {summary.sustain} consecutive evaluations.": summary.sustain > 1,
+        f"The target must hold for {summary.sustain} consecutive evaluations.": is_timed and summary.sustain > 1,
         '"worst" is the score of the worst replica and "dist." is the consensus distance.': has_replicas,
         "Brackets show 95% confidence intervals.": has_interval and len(summary.ranked) > 1,
     }
@@ -160,7 +177,7 @@ def _format_legend(summary: Summary) -> str:
 def _list_notes(summary: Summary) -> list[str]:
     """Return the legend, followed by the errors and warnings that are not in the headline."""
     notes = [_format_legend(summary)]
-    if summary.end_times:
+    if summary.end_times and summary.has_target:
         notes.append("Runs stop early, so final scores and totals cover different durations.")
     notes += [f"{line}." for line in summary.program_usage]
     for caveat in select_caveats(summary.caveats, headline=format_headline(summary)):

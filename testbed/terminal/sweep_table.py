@@ -1,4 +1,4 @@
-"""The result table of a sweep."""
+"""The result tables of a sweep."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from testbed.analysis.quantities import MISSING, format_time
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.link_speed import FORMULA, MEASURED, build_bandwidth_rows, list_bandwidth_notes
 from testbed.analysis.text.sweep import format_sweep_rows
+from testbed.analysis.text.sweep_scores import describe_score_rows, format_score_rows
 from testbed.terminal.console import CONSOLE, create_table
 
 WRAP_WIDTH = 80
@@ -25,10 +26,22 @@ def build_sweep_table(sweep: SweepSummary) -> Table:
     """Build a table with one row per configuration; see `format_sweep_rows`."""
     if sweep.bandwidth_curves:
         return _build_bandwidth_table(sweep.with_display_names())
+    if not sweep.has_target:
+        return _build_table(sweep, describe_score_rows(sweep), format_score_rows(sweep))
     return _build_table(sweep, f"Time to {sweep.goal}", format_sweep_rows(sweep))
 
 
 def fit_sweep_tables(sweep: SweepSummary, width: int) -> list[Table]:
+    """Return the tables of the times to target and of the final scores, as far as there are any."""
+    tables = []
+    if sweep.has_target or sweep.bandwidth_curves:
+        tables += _fit_time_tables(sweep, width)
+    if sweep.has_final_scores:
+        tables += _fit_score_tables(sweep, width)
+    return tables
+
+
+def _fit_time_tables(sweep: SweepSummary, width: int) -> list[Table]:
     """Return the sweep's table, or if a column per algorithm exceeds `width`, a table of winners and one of times.
 
     The latter has a row per algorithm, and is omitted if a column per configuration does not fit either.
@@ -36,17 +49,40 @@ def fit_sweep_tables(sweep: SweepSummary, width: int) -> list[Table]:
     if sweep.bandwidth_curves or sweep.winners_only or _fits(rows := format_sweep_rows(sweep), width):
         return [build_sweep_table(sweep)]
     winners = _build_table(sweep, f"Time to {sweep.goal}", format_sweep_rows(sweep, winners_only=True))
+    return [winners, *_transpose(sweep.select(lambda summary: summary.has_target), rows, width)]
+
+
+def _fit_score_tables(sweep: SweepSummary, width: int) -> list[Table]:
+    """Return the final scores in the first layout that fits. Intervals are omitted before algorithms are."""
+    best = _build_table(sweep, describe_score_rows(sweep), format_score_rows(sweep, best_only=True))
+    if sweep.winners_only:
+        return [best]
+    for intervals in (True, False):
+        title = describe_score_rows(sweep, intervals=intervals)
+        rows = format_score_rows(sweep, intervals=intervals)
+        if _fits(rows, width):
+            return [_build_table(sweep, title, rows)]
+        for table in _transpose(sweep, rows, width):
+            table.title = Text(title)
+            if sweep.has_target:
+                return [table]
+            return [table, _build_table(sweep, "", format_score_rows(sweep, best_only=True, intervals=False))]
+    return [best]
+
+
+def _transpose(sweep: SweepSummary, rows: list[list[str]], width: int) -> list[Table]:
+    """Return a table with a row per algorithm and a column per configuration, or none if it exceeds `width`."""
     num_axes, columns = len(sweep.axes), [list(column) for column in zip(*rows, strict=True)]
     headings = ["\n".join(cells) for cells in zip(*columns[:num_axes], strict=True)]
     times = columns[num_axes : num_axes + len(sweep.algorithms)]
     if not _fits([headings, *([max(name.split(), key=len), *cells] for name, *cells in times)], width):
-        return [winners]
+        return []
     table = create_table(headings[:1], headings[1:])
     for column in table.columns[1:]:
         column.no_wrap = True
     for row in times:
         table.add_row(*map(Text, row))
-    return [winners, table]
+    return [table]
 
 
 def _fits(rows: list[list[str]], width: int) -> bool:
@@ -69,7 +105,7 @@ def build_epoch_table(sweep: SweepSummary) -> Table | None:
 
 def _build_table(sweep: SweepSummary, title: str, rows: list[list[str]]) -> Table:
     table = create_table(rows[0][: len(sweep.axes)], rows[0][len(sweep.axes) :])
-    table.title = Text(title)
+    table.title = Text(title) if title else None
     for row in rows[1:]:
         table.add_row(*map(Text, row))
     return table

@@ -11,6 +11,7 @@ import pandas as pd
 from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.control import find_winning_control
+from testbed.analysis.measures.inference.final_scores import find_best_control, get_final, scores_ahead
 from testbed.analysis.measures.inference.significance import is_ahead
 from testbed.analysis.measures.validity.delivery import find_initial_rows
 from testbed.analysis.quantities import format_time
@@ -19,17 +20,19 @@ from testbed.listing import join_names, list_names
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
 from testbed.spec.horizon import TIME_RTOL, WORKERS
-from testbed.spec.metric import METRICS
+from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
 
 CONTROL_PROBLEM = "the target shows no benefit of communicating during training"
 CONTROL_ACTION = "use a harder target"
+SCORE_PROBLEM = "the final scores show no benefit of communicating during training"
+SCORE_ACTION = "use a harder task, or data that differs more between the workers"
 MAX_SITES = 8
 """Number of sites whose scores are listed."""
 
 
 def check_control(comparison: Ranked) -> Iterator[Caveat]:
-    """Find a no-communication baseline that reached the target."""
+    """Find a no-communication baseline that reached the target, or without one, that scores well."""
     results = comparison.results
     if not results.controls or results.lacks_dataset:
         return
@@ -40,8 +43,24 @@ def check_control(comparison: Ranked) -> Iterator[Caveat]:
     for label, row in comparison.ranking.items():
         name = comparison.display_names.get(label, label)
         rows.append(replace(row, algorithm=name, scores=comparison.scores[label]))
-    goal = METRICS[results.horizon.metric].format_target(results.horizon.target)
-    yield from describe_control(rows, goal)
+    metric = METRICS[results.horizon.metric]
+    if results.horizon.has_target:
+        yield from describe_control(rows, metric.format_target(results.horizon.target))
+    else:
+        yield from describe_control_score(rows, metric)
+
+
+def describe_control_score(rows: Iterable[AlgorithmSummary], metric: Metric) -> Iterator[Caveat]:
+    """Warn if no algorithm's final score is clearly better than that of a control. `rows` are in rank order."""
+    rows = list(rows)
+    ranked = [row for row in rows if row.is_ranked]
+    control = next((row for row in rows if row.is_control and row.final and not row.has_diverged), None)
+    if control is None or not ranked:
+        return
+    if find_best_control(rows, metric) or not any(scores_ahead(row, control, metric) for row in ranked):
+        score = metric.format_score(get_final(control, metric), None)
+        text = f"No algorithm is clearly better than the control ({score}), so {SCORE_PROBLEM}"
+        yield Caveat("control", "warning", text, action=SCORE_ACTION)
 
 
 def describe_control(rows: Iterable[AlgorithmSummary], goal: str) -> Iterator[Caveat]:

@@ -36,7 +36,7 @@ def check_open_end(comparison: Checked) -> Iterator[Caveat]:
     if horizon.until_target:
         return
     end = max(results.ends.values())
-    if horizon.sustain > horizon.count_intervals(end) + 1:
+    if horizon.has_target and horizon.sustain > horizon.count_intervals(end) + 1:
         text = f"horizon.sustain exceeds the number of evaluations in {limits}"
         yield Caveat("limit", "warning", text, action="reduce it or horizon.evaluate_every")
     start = max((change.at for run in results.specs.values() for change in run.compute.changes), default=0.0)
@@ -95,6 +95,8 @@ def _select_metrics(results: Results, key: tuple[str, int]) -> pd.DataFrame:
 def check_evaluations(comparison: Checked) -> Iterator[Caveat]:
     """Find algorithms whose rounds or samples ran out after only a few evaluations."""
     results = comparison.results
+    if results.ends and not results.horizon.has_target:  # the final score does not depend on the interval
+        return
     ends = {key: end for key, end in results.ends.items() if _has_few_evaluations(comparison, key, end)}
     if not ends:
         return

@@ -24,6 +24,8 @@ from testbed.listing import format_count, join_truncated
 from testbed.record.caveat import NOTE_PREFIX, Caveat, decode_caveat, sort_caveats
 from testbed.record.provenance.cpu_types import UNIFORM_ACTION, describe_cpu_types
 from testbed.record.results import Results
+from testbed.record.tables import MEAN
+from testbed.spec.horizon import WORKERS
 from testbed.spec.metric import METRICS
 from testbed.spec.note_names import APPLIED_LR, PEER_LOST
 from testbed.spec.run import RunSpec
@@ -196,6 +198,26 @@ def check_replicas(comparison: Checked) -> Iterator[Caveat]:
         if not all(traits[label].needs_lr_agreement for label in labels):
             action = f"remove copied_from and needs_lr_agreement=False from the class, and {action}"
         yield Caveat("replicas", "error", text, labels, action)
+
+
+def check_servers(comparison: Checked) -> Iterator[Caveat]:
+    """Find runs in which several servers submit models, which are then neither averaged nor able to stop the run."""
+    results = comparison.results
+    trained = results.metrics[results.metrics["version"] > 0]
+    labels = []
+    for label, run in results.specs_by_label.items():
+        rows = trained[(trained["algorithm"] == label) & ~trained["node"].isin([MEAN, *run.network.workers])]
+        is_as_asked = run.horizon.score == WORKERS and not run.stops_at_target
+        if not (run.algorithm.programs or is_as_asked) and (rows.groupby("seed")["node"].nunique() > 1).any():
+            labels.append(label)
+    if not labels:
+        return
+    text = f"Several servers of {name_algorithms(comparison, *labels)} submit models, which are not averaged"
+    text += ": the score is the mean of their own scores"
+    if results.horizon.until_target:
+        text += ", and until_target does not stop the runs"
+    action = "let each worker call node.snapshot with the model that it receives, or let only one server call it"
+    yield Caveat("servers", "warning", text, tuple(labels), action)
 
 
 def check_policies(comparison: Checked) -> Iterator[Caveat]:

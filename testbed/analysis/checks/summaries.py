@@ -7,7 +7,14 @@ from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
 
-from testbed.analysis.checks.control import CONTROL_ACTION, CONTROL_PROBLEM, describe_control
+from testbed.analysis.checks.control import (
+    CONTROL_ACTION,
+    CONTROL_PROBLEM,
+    SCORE_ACTION,
+    SCORE_PROBLEM,
+    describe_control,
+    describe_control_score,
+)
 from testbed.analysis.checks.runs import describe_degraded
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.failures import describe_incidents
@@ -107,9 +114,15 @@ def _merge_scale_errors(configs: Sequence[tuple[Mapping[str, str], Summary]]) ->
 
 def _merge_controls(configs: Sequence[tuple[Mapping[str, str], Summary]], goal: str) -> Iterator[Caveat]:
     num_solved = 0
+    num_matched = 0
     for _, summary in configs:
-        if select_caveats(describe_control(summary.algorithms, goal)):
+        if summary.has_target and select_caveats(describe_control(summary.algorithms, goal)):
             num_solved += 1
+        if not summary.has_target and any(describe_control_score(summary.algorithms, summary.metric)):
+            num_matched += 1
+    if num_matched:
+        text = f"No algorithm is clearly better than the control in {num_matched} of {len(configs)} configurations"
+        yield Caveat("control", "warning", f"{text}, where {SCORE_PROBLEM}", action=SCORE_ACTION)
     if num_solved:
         text = f"No algorithm is clearly faster than the control in {num_solved} of {len(configs)} configurations"
         yield Caveat("control", "warning", f"{text}, where {CONTROL_PROBLEM}", action=CONTROL_ACTION)

@@ -29,7 +29,12 @@ from testbed.analysis.figures.drawing.fonts import (
 )
 from testbed.analysis.figures.drawing.layout import freeze_layout
 from testbed.analysis.figures.drawing.line_labels import label_hline
-from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, find_first_outage, set_score_axis
+from testbed.analysis.figures.drawing.metric_axis import (
+    choose_level,
+    describe_off_scale,
+    find_first_outage,
+    set_score_axis,
+)
 from testbed.analysis.figures.drawing.paper_layout import PaperFigure, set_caption
 from testbed.analysis.figures.drawing.png import render_png
 from testbed.analysis.figures.drawing.point_labels import HALO
@@ -185,14 +190,16 @@ def plot_plain_curves(comparison: Comparison) -> Figure:
     summary = comparison.summary
     styles = get_styles(comparison.results)
     figure = PaperFigure(figsize=(8, 4.5), layout="constrained")
-    figure.caption = f"{capitalise(summary.metric.label)} of each run against time. The dashed line is the target."
+    figure.caption = f"{capitalise(summary.metric.label)} of each run against time."
     axes = figure.add_subplot(xlabel=get_time_label(comparison.results), ylabel=capitalise(summary.metric.label))
     lines = {}
     for label, runs in comparison.steps.groupby("algorithm"):
         style = styles[str(label)]
         for _, run in runs.groupby("seed"):
             (lines[style.name],) = axes.step(run["time"], run["score"], ".-", where="post", color=style.colour)
-    axes.axhline(summary.target, color=BLACK, linestyle="--", linewidth=0.9)
+    if summary.has_target:
+        figure.caption += " The dashed line is the target."
+        axes.axhline(summary.target, color=BLACK, linestyle="--", linewidth=0.9)
     axes.legend(lines.values(), lines.keys())
     return figure
 
@@ -302,22 +309,24 @@ def _draw_time(axes: Axes, comparison: Comparison, styles: dict[str, Style], fai
         _set_log_ticks(axes)
         axes.set_xlabel(get_time_label(results).replace("(s)", "(s, log scale)"))
     axes.set_ylabel(capitalise(summary.metric.label), fontsize=10.5)
-    axes.axhline(summary.target, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=1.5)
+    if summary.has_target:
+        axes.axhline(summary.target, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.9, zorder=1.5)
     axes.grid(axis="y", color="#e6e6e6", linewidth=0.7)
     for curve in curves:  # these also determine the limits of a logarithmic score axis
         axes.update_datalim(np.column_stack([curve.x, curve.median]))
     set_score_axis(axes, steps, summary.metric, summary.target, find_first_outage(results))
     axes.autoscale_view(scalex=False)
     low, high = axes.get_ylim()
+    focus = choose_level(steps, summary.metric, summary.target)
     if summary.metric.is_fraction:  # show the curves from three times the final error
-        level = min(summary.target, float(steps["score"].max()))
+        level = min(focus, float(steps["score"].max()))
         low = min(low, max(3 * level - 2, level / 2))
-        lowest = min(summary.target, float(steps["score"].min()))
+        lowest = min(focus, float(steps["score"].min()))
         bottom = max(min(low, 0.0), lowest - 0.1 * (high - lowest))
         is_sparse = steps.groupby(["algorithm", "seed"]).size().max() <= MAX_SPARSE_POINTS
         if is_sparse or low < bottom:
             low = bottom
-    axes.set_ylim(low, max(high, summary.target + 0.08 * (high - low)))  # leave room for the target's label
+    axes.set_ylim(low, max(high, focus + 0.08 * (high - low)))  # leave room for the target's label
     for curve in curves:
         if curve.label in faint:
             axes.step(curve.x, curve.median, where="post", color="#CCCCCC", linewidth=0.7, zorder=1.6)
@@ -325,7 +334,9 @@ def _draw_time(axes: Axes, comparison: Comparison, styles: dict[str, Style], fai
             _draw_curve(axes, curve, styles[curve.label], len(curves) - len(faint) <= MAX_DETAILED // 2)
     draw_downtime(axes, results)
     mark_stalls(axes, steps, summary, styles)
-    _mark_link_changes(axes, results.changes, comparison.summary.target)
+    _mark_link_changes(axes, results.changes, focus)
+    if not summary.has_target:
+        return
     coloured = [curve for curve in curves if curve.label not in faint]
     crossings = mark_crossings(axes, coloured, styles, summary.target, size=8.5)
     label_hline(

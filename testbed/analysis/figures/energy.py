@@ -13,7 +13,7 @@ from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH
 from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
 from testbed.analysis.figures.drawing.styles import get_styles
 from testbed.analysis.figures.drawing.target_markers import describe_curves, mark_outcomes
-from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handle
+from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handles
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import choose_energy_unit, format_joules
 from testbed.analysis.text.formatting import capitalise
@@ -55,6 +55,8 @@ def _list_notes(summary: Summary) -> list[str]:
 
 
 def _format_title(summary: Summary) -> str:
+    if not summary.has_target:
+        return f"{capitalise(summary.metric.label)} against energy, in runs of {summary.budget}"
     headline = format_energy_headline(summary.with_display_names())
     return headline.removesuffix(".") or f"No algorithm reaches {summary.goal}"
 
@@ -75,4 +77,4 @@ def _draw_panel(fig: FigureLike, comparison: Comparison) -> None:
     for label, handle in handles.items():
         if math.isfinite(energy := medians.get(label, math.inf)):
             handle.set_label(f"{styles[label].name}: {format_joules(energy)}")
-    paper.add_legend(fig, [*handles.values(), make_target_handle(summary.short_goal)])
+    paper.add_legend(fig, [*handles.values(), *make_target_handles(summary)])

@@ -14,9 +14,11 @@ from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH
 from testbed.analysis.figures.drawing.styles import BLACK, LOG_SCALE_RATIO, Style, get_styles
 from testbed.analysis.figures.drawing.target_markers import describe_curves, get_outcome_style, mark_outcomes
 from testbed.analysis.figures.outages import draw_downtime, make_stall_handles, mark_stalls
+from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import choose_byte_unit
 from testbed.analysis.text.formatting import capitalise
 from testbed.record.results import Results
+from testbed.spec.horizon import NO_TARGET
 
 TARGET_GID = "target"
 
@@ -30,8 +32,10 @@ def plot_metric_vs_time(results: Results | Comparison, width: float = PAGE_WIDTH
     summary, steps = comparison.summary, comparison.steps
     show_bytes = width == PAGE_WIDTH and not results.messages.empty
     subject = f"{capitalise(summary.metric.label)} against time"
+    traffic = "between_sites" if summary.shows_site_traffic else "sent"
+    sent = "data sent between sites" if summary.shows_site_traffic else "data sent"
     if show_bytes:
-        subject += " (left) and against the data sent (right)"
+        subject += f" (left) and against the {sent} (right)"
     fig = paper.create_figure(comparison, subject, 2.5, width)
     grid = paper.add_panels(fig, 1 + show_bytes, 2, sharey=True)
     styles = get_styles(results)
@@ -40,9 +44,9 @@ def plot_metric_vs_time(results: Results | Comparison, width: float = PAGE_WIDTH
     grid[0].set_xlim(0, summary.end_time)
     grid[0].set_xlabel(get_time_label(results), fontsize=LABEL_SIZE)
     if show_bytes:
-        size, unit = choose_byte_unit(comparison.get_steps("sent")["sent"].max())
-        draw_curves(grid[1], comparison.get_curves("sent"), styles, size)
-        grid[1].set_xlabel(f"Total data sent ({unit})", fontsize=LABEL_SIZE)
+        size, unit = choose_byte_unit(comparison.get_steps(traffic)[traffic].max())
+        draw_curves(grid[1], comparison.get_curves(traffic), styles, size)
+        grid[1].set_xlabel(f"Total {sent} ({unit})", fontsize=LABEL_SIZE)
     for axes in grid:
         draw_target(axes, summary.target)
     set_score_axis(grid[0], steps, summary.metric, summary.target, find_first_outage(results))
@@ -50,14 +54,15 @@ def plot_metric_vs_time(results: Results | Comparison, width: float = PAGE_WIDTH
     mark_stalls(grid[0], steps, summary, styles)
     mark_outcomes(grid[0], comparison.get_curves("time"), styles, summary)
     if show_bytes:
-        mark_outcomes(grid[1], comparison.get_curves("sent"), styles, summary, size)
+        mark_outcomes(grid[1], comparison.get_curves(traffic), styles, summary, size)
     grid[0].set_ylabel(capitalise(summary.metric.label), fontsize=LABEL_SIZE)
     off_scale = describe_off_scale(steps, grid[0].get_ylim(), summary.metric, summary.display_names)
-    paper.set_caption(
-        fig, subject, [f"The dashed line is the target, {summary.goal}", *describe_curves(summary), off_scale]
-    )
+    first_note = f"The dashed line is the target, {summary.goal}"
+    if not summary.has_target:
+        first_note = f"The runs end after {summary.budget}"
+    paper.set_caption(fig, subject, [first_note, *describe_curves(summary), off_scale])
     handles = make_curve_handles(comparison).values()
-    paper.add_legend(fig, [*handles, make_target_handle(summary.short_goal), *make_stall_handles(summary)])
+    paper.add_legend(fig, [*handles, *make_target_handles(summary), *make_stall_handles(summary)])
     return fig
 
 
@@ -81,8 +86,9 @@ def draw_curve(axes: Axes, curve: Curve, style: Style, unit: float = 1.0) -> Non
 
 
 def draw_target(axes: Axes, target: float) -> None:
-    """Draw the target and a faint grid."""
-    axes.axhline(target, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.8, zorder=1.5, gid=TARGET_GID)
+    """Draw the target, if there is one, and a faint grid."""
+    if target != NO_TARGET:
+        axes.axhline(target, color=BLACK, linestyle=(0, (4, 3)), linewidth=0.8, zorder=1.5, gid=TARGET_GID)
     axes.grid(axis="y", color="#e6e6e6", linewidth=0.6)
 
 
@@ -102,6 +108,11 @@ def make_handles(styles: dict[str, Style], target: str = "") -> list[Line2D]:
     """Return a legend handle for each algorithm, followed by one for the target line if `target` is given."""
     handles = [Line2D([], [], label=style.name, **style.line) for style in styles.values()]
     return [*handles, make_target_handle(target)] if target else handles
+
+
+def make_target_handles(summary: Summary) -> list[Line2D]:
+    """Return the legend handle for the target line, if there is one."""
+    return [make_target_handle(summary.short_goal)] if summary.has_target else []
 
 
 def make_target_handle(goal: str) -> Line2D:

@@ -1,4 +1,4 @@
-"""The main figure's bar chart: each algorithm's time to target, with a dot per seed and its bottleneck."""
+"""The main figure's bar chart: each algorithm's time to target or final score, its seeds and its bottleneck."""
 
 from __future__ import annotations
 
@@ -83,11 +83,11 @@ def list_rows(comparison: Comparison, max_detailed: int) -> list[Row]:
     for result in summary.algorithms:
         if not (result.is_control and summary.ranked):
             continue
+        row = _describe_time(result, summary) if summary.has_target else _describe_score(result, comparison)
         if result is summary.winning_control:
-            note = f"control: {summary.verdict}"
-            rows.insert(0, replace(_describe_time(result, summary), notes=(note,)))
-        elif shows_times(summary) and math.isfinite(result.time.value):
-            rows.append(replace(_describe_time(result, summary), notes=(CONTROL_NOTE,)))
+            rows.insert(0, replace(row, notes=(f"control: {summary.verdict}",)))
+        elif not summary.has_target or (shows_times(summary) and math.isfinite(result.time.value)):
+            rows.append(replace(row, notes=(CONTROL_NOTE,)))
         else:
             rows.append(Row(result.algorithm, CONTROL_NOTE, is_compact=True, is_control=True))
     return rows
@@ -95,6 +95,8 @@ def list_rows(comparison: Comparison, max_detailed: int) -> list[Row]:
 
 def shows_times(summary: Summary) -> bool:
     """Return whether the bars are times to target rather than final scores."""
+    if not summary.has_target:
+        return False
     return bool(summary.winning_control) or any(result.num_reached for result in summary.ranked)
 
 
@@ -104,7 +106,7 @@ def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
         note = f"{result.num_reached} of {result.num_seeds} seeds reach it"
     elif not result.num_reached:
         note = f"ends at {summary.format_score(result.final.value)}" if result.final else "not evaluated"
-    if summary.ranked[1:] and any(row.algorithm == result.algorithm for row in summary.winners):
+    if _beats_rivals(result, summary):
         text += f" ({name_verdict(summary)})"
     seeds = list(result.times.values())
     return Row(result.algorithm, text, result.time.value, seeds, result.limit, [note], bound=result.bounds.value)
@@ -113,9 +115,16 @@ def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
 def _describe_score(result: AlgorithmSummary, comparison: Comparison) -> Row:
     if result.final is None or not math.isfinite(result.final.value):
         return Row(result.algorithm, "diverged" if result.final else "not evaluated")
-    steps = comparison.steps
-    seeds = steps[steps["algorithm"] == result.algorithm].groupby("seed")["score"].last().tolist()
-    return Row(result.algorithm, comparison.summary.format_score(result.final.value), result.final.value, seeds)
+    summary = comparison.summary
+    text = summary.format_score(result.final.value)
+    notes = [name_verdict(summary)] if _beats_rivals(result, summary) else []  # the bars leave no room beside them
+    if result.has_diverged:
+        notes.append(f"{len(result.diverged_seeds)} of {result.num_seeds} runs diverged")
+    return Row(result.algorithm, text, result.final.value, list(result.finals.values()), notes=notes)
+
+
+def _beats_rivals(result: AlgorithmSummary, summary: Summary) -> bool:
+    return len(summary.ranked) > 1 and any(row.algorithm == result.algorithm for row in summary.winners)
 
 
 def _describe_lost_runs(results: Results, label: str) -> str:

@@ -20,6 +20,11 @@ from testbed.analysis.measures.replicas import ReplicaStats, ScoreOutcome
 from testbed.record.host_usage import StepTiming
 from testbed.record.pickling import RestoresDefaults
 
+FINAL_COLUMNS = ("final", "final_low", "final_high")
+"""The columns of data frames for the mean final score and its interval."""
+TOTAL_COLUMNS = ("epochs_completed", "time_taken", "total_bytes", "total_bytes_between_sites")
+"""The fields of `AlgorithmSummary` that describe whole runs, which data frames have if there is no target."""
+
 
 @dataclass(frozen=True)
 class Estimate:
@@ -109,6 +114,29 @@ class AlgorithmSummary(RestoresDefaults):
     """Label of the first better-ranked algorithm that has the same evaluations in every seed; otherwise empty."""
     bytes_between_sites: float | None = field(default=None, metadata={"omit_default": True})
     """As `bytes_to_target`, but without the messages that stay within a site."""
+    finals: Mapping[int, float] = field(default_factory=dict)
+    """Final score of each seed. Older summaries have only `final`."""
+    total_bytes_between_sites: float | None = field(default=None, metadata={"omit_default": True})
+    """As `total_bytes`, but without the messages that stay within a site. None if there is a target."""
+    epochs_completed: float | None = field(default=None, metadata={"omit_default": True})
+    """Median number of epochs at the last evaluation. None if there is a target."""
+    time_taken: float | None = field(default=None, metadata={"omit_default": True})
+    """Median duration of a run in seconds. None if there is a target, or if only the time limits the runs."""
+
+    @property
+    def totals(self) -> dict[str, float]:
+        """The medians of whole runs, by their names in `TOTAL_COLUMNS`. Those that are unknown are omitted."""
+        return {name: value for name in TOTAL_COLUMNS if (value := getattr(self, name)) is not None}
+
+    @property
+    def diverged_seeds(self) -> set[int]:
+        """The seeds that diverged, or ended with a score that is not finite."""
+        return {*self.incidents.divergences, *(seed for seed, score in self.finals.items() if not math.isfinite(score))}
+
+    @property
+    def has_diverged(self) -> bool:
+        """Whether any seed diverged."""
+        return bool(self.diverged_seeds)
 
     def is_stopped_before(self, time: float) -> bool:
         """Return whether its median time exceeds `time`, but might not if a limit had not stopped its runs."""
@@ -133,7 +161,7 @@ class AlgorithmSummary(RestoresDefaults):
 
     @property
     def is_ranked(self) -> bool:
-        """Whether the algorithm competes for the shortest time."""
+        """Whether the algorithm competes for the first rank."""
         return not (self.is_control or self.lacks_metrics)
 
 

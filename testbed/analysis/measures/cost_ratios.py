@@ -1,9 +1,9 @@
-"""The ratios between two algorithms' costs of reaching the target, as a tidy frame."""
+"""The ratios between two algorithms' costs of reaching the target, or else their totals, as a tidy frame."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import astuple, dataclass
 
 import pandas as pd
@@ -45,6 +45,18 @@ def build_ratio_frame(algorithms: Mapping[str, TargetCosts], baseline: str, targ
             num_reached = sum(map(math.isfinite, values))
             factors = _compute_factors(costs, algorithms[baseline], quantity)
             rows.append([label, target, quantity, len(values), num_reached, *astuple(median), *factors, baseline])
+    return pd.DataFrame(rows, columns=list(FRAME_COLUMNS))
+
+
+def build_total_frame(algorithms: Iterable[AlgorithmSummary]) -> pd.DataFrame:
+    """Return a row per algorithm and quantity of whole runs. The `FRAME_COLUMNS` that need a target are empty."""
+    rows = []
+    for result in algorithms:
+        common = {"algorithm": result.algorithm, "seeds": result.num_seeds}
+        for quantity, median in result.totals.items():
+            rows.append(common | {"quantity": quantity, "median": median})
+        epoch = result.epoch or Estimate(math.nan, math.nan, math.nan)
+        rows.append(common | {"quantity": EPOCH_TIME, "median": epoch.value, "low": epoch.low, "high": epoch.high})
     return pd.DataFrame(rows, columns=list(FRAME_COLUMNS))
 
 

@@ -19,6 +19,14 @@ def get_epoch_sizes(results: Results) -> pd.Series[int]:
     return results.classes.groupby(RUN_KEY)["samples"].sum()
 
 
+def count_epochs(results: Results, label: str) -> list[float]:
+    """Return the epochs that each run of an algorithm had completed at its last evaluation, if they are known."""
+    if results.classes.empty:
+        return []
+    samples = results.metrics[results.metrics["algorithm"] == label].groupby(RUN_KEY)["samples"].max()
+    return (samples / get_epoch_sizes(results)).dropna().tolist()
+
+
 def compute_epoch_times(results: Results) -> Mapping[RunKey, float]:
     """Return each run's mean seconds per epoch, skipping runs without a recorded dataset size or sample count.
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+
 import numpy as np
 import pandas as pd
 
@@ -109,6 +111,8 @@ def _ease_target(steps: pd.DataFrame, metric: Metric, target: float) -> float | 
         return None
     steps = steps[np.isfinite(steps["score"])]
     start = float(steps.groupby(["algorithm", "seed"])["score"].first().median())
+    if math.isinf(target):  # there is none, so only the best score counts
+        target *= metric.sign
     if metric.higher_is_better:
         end = min(target, float(steps["score"].max()))
         improves = end > start

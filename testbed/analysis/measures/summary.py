@@ -16,6 +16,13 @@ from testbed.analysis.measures.algorithm_summary import (
 from testbed.analysis.measures.failures.resilience import Incidents, OutageStats
 from testbed.analysis.measures.failures.stalls import Stall
 from testbed.analysis.measures.inference.control import find_winning_control
+from testbed.analysis.measures.inference.final_scores import (
+    find_best_control,
+    get_final,
+    have_equal_finals,
+    is_significantly_better,
+    scores_ahead,
+)
 from testbed.analysis.measures.inference.significance import (
     have_enough_seeds,
     is_ahead,
@@ -27,8 +34,11 @@ from testbed.analysis.measures.inference.ties import are_close, are_equal, is_co
 from testbed.record.annotations.scale_error import ScaleEstimate
 from testbed.record.caveat import Caveat
 from testbed.record.pickling import RestoresDefaults
-from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
-from testbed.spec.metric import STEP_TIME, Metric
+from testbed.spec.horizon import AVERAGE, CONSENSUS, NO_TARGET, WORKERS
+from testbed.spec.metric import SCORE_TOLERANCE, STEP_TIME, Metric
+
+MAX_SHARE_RATIO = 2.0
+"""Factor by which the total traffic may misstate the ratio of two algorithms' traffic between sites."""
 
 
 class Verdict(StrEnum):
@@ -48,19 +58,22 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True)
 class Summary(RestoresDefaults):
-    """The part of a `Comparison` that needs no tables. This is a stored format: fields can only be added."""
+    """The part of a `Comparison` that needs no tables. This is a stored format: fields can only be added.
+
+    Algorithms are ranked by their time to target or, without a target, by their final score.
+    """
 
     experiment: str
     metric: Metric
     """Metric in which scores and the target are expressed."""
     target: float
-    """Target score. Accuracies are fractions in [0, 1]."""
+    """Target score. Accuracies are fractions in [0, 1]. See `has_target`."""
     horizon: float
     """Maximum run duration in seconds."""
     resolution: float
     """Evaluation interval in seconds, which limits the precision of time to target. 0 for programs."""
     baseline: str
-    """Reference algorithm for speedups. Empty if no run has finished."""
+    """Reference algorithm for speedups. Empty if no run has finished, or if there is no target."""
     algorithms: tuple[AlgorithmSummary, ...]
     """Per-algorithm statistics, sorted by time to target and then by final score, with controls last."""
     excluded: tuple[str, ...]
@@ -100,6 +113,15 @@ class Summary(RestoresDefaults):
 
     has_tuning: bool = field(default=False, metadata={"omit_default": True})
     """Whether a search or the user tuned a ranked algorithm. The seeds do not repeat that selection."""
+    has_final_scores: bool = field(default=False, metadata={"omit_default": True})
+    """Whether the final scores can be compared, because the target stopped no run."""
+    budget: str = field(default="", metadata={"omit_default": True})
+    """The limits that ended the runs, such as "30 s" or "20 rounds". Empty if there is a target."""
+
+    @property
+    def has_target(self) -> bool:
+        """Whether algorithms are ranked by their time to a target, rather than by their final score."""
+        return self.target != NO_TARGET
 
     def get_name(self, label: str) -> str:
         """Return the display name of an algorithm."""
@@ -124,12 +146,25 @@ class Summary(RestoresDefaults):
 
     @property
     def ranked(self) -> tuple[AlgorithmSummary, ...]:
-        """All algorithms except no-communication baselines and programs without metrics, fastest first."""
+        """All algorithms except no-communication baselines and programs without metrics, best first."""
         return tuple(result for result in self.algorithms if result.is_ranked)
+
+    @property
+    def contenders(self) -> tuple[AlgorithmSummary, ...]:
+        """The ranked algorithms that can win. Without a target, one that diverged cannot, unless all did."""
+        if self.has_target:
+            return self.ranked
+        return tuple(row for row in self.ranked if not row.has_diverged) or self.ranked
+
+    def is_ahead(self, first: AlgorithmSummary, other: AlgorithmSummary) -> bool:
+        """Return whether `first` leads `other` in what is ranked, even if that lead is uncertain."""
+        if self.has_target:
+            return is_ahead(first, other, self.resolution)
+        return scores_ahead(first, other, self.metric)
 
     @cached_property
     def leaders(self) -> list[AlgorithmSummary]:
-        """The fastest algorithm and any that are not significantly slower; empty if all miss the target."""
+        """The best algorithm and any that are not significantly worse; empty if all miss the target."""
         return find_leaders(self)
 
     @cached_property
@@ -141,9 +176,11 @@ class Summary(RestoresDefaults):
 
     @cached_property
     def winning_control(self) -> AlgorithmSummary | None:
-        """The control, if it is at least as fast as every algorithm."""
+        """The control, if it is at least as good as every algorithm."""
         if self.is_timing_only or self.learned_nothing:
             return None
+        if not self.has_target:
+            return find_best_control(self.algorithms, self.metric)
         return find_winning_control(self.algorithms)
 
     @property
@@ -162,10 +199,10 @@ class Summary(RestoresDefaults):
 
     @cached_property
     def fastest(self) -> list[AlgorithmSummary]:
-        """The fastest algorithm and those that tie with it; empty if all miss the target or a rival was stopped.
+        """The best algorithm and those that tie with it; empty if all miss the target or a rival was stopped.
 
         With fixed seeds, the following leaders tie if their range over seeds overlaps its own. Any other leader is
-        slower in every seed, but there are too few seeds to be certain. Under `seeds: auto`, the leaders tie only
+        worse in every seed, but there are too few seeds to be certain. Under `seeds: auto`, the leaders tie only
         once every one of them is known to be within the margin.
         """
         if not self.leaders or self.stopped_rivals:
@@ -178,7 +215,7 @@ class Summary(RestoresDefaults):
 
         winners = []
         for row in self.ranked:
-            if is_ahead(first, row, self.resolution):
+            if self.is_ahead(first, row):
                 break
             winners.append(row)
         return winners
@@ -189,40 +226,56 @@ class Summary(RestoresDefaults):
         if self.learned_nothing:
             return Verdict.NOT_LEARNED
         if control := self.winning_control:
-            return judge_control(control)
+            return self._judge_control(control)
         if self.stopped_rivals:
             return Verdict.UNDECIDED
         if not self.winners:
             return Verdict.MISSED
         if len(self.winners) > 1:
             return Verdict.TIE
-        if len(self.ranked) == 1 and not self.unfinished:
+        if len(self.contenders) == 1 and not self.unfinished:
             return Verdict.UNOPPOSED
-        if len(self.leaders) > 1 or self.unfinished or not have_enough_seeds(*self.ranked):
+        if len(self.leaders) > 1 or self.unfinished or not have_enough_seeds(*self.contenders):
             return Verdict.UNCERTAIN
         return Verdict.SIGNIFICANT
 
+    def _judge_control(self, control: AlgorithmSummary) -> Verdict:
+        """Return the verdict for a winning control. It needs an average if its workers' own models would not win."""
+        if self.has_target:
+            return judge_control(control)
+        own = control.scores.get(WORKERS)
+        best = get_final(self.ranked[0], self.metric)
+        if own and self.metric.sign * (best - own.final) > SCORE_TOLERANCE:
+            return Verdict.ONE_AVERAGE
+        return Verdict.NO_COMMUNICATION
+
     def get_verdict(self, other: AlgorithmSummary) -> Verdict:
-        """Return the verdict on the fastest algorithm and one other."""
+        """Return the verdict on the best algorithm and one other."""
         if not self.winners:
             return self.verdict
         if other in self.winners:
             return Verdict.TIE
         if other in self.leaders or not have_enough_seeds(self.winners[0], other):
             return Verdict.UNCERTAIN
+        if other not in self.contenders:
+            return Verdict.UNOPPOSED
         return Verdict.SIGNIFICANT
 
     @cached_property
     def is_shown_tie(self) -> bool:
-        """Whether there are several winners, whose times are shown to be close or are equal in every seed."""
+        """Whether there are several winners, whose results are shown to be close or are equal in every seed."""
         if len(self.winners) < 2:
             return False
         first, *others = self.winners
+        if not self.has_target:
+            return all(have_equal_finals(first, row) for row in others)
         return all(are_equal(first, row) or are_close(first, row) for row in others)
 
     @cached_property
     def unresolved(self) -> list[AlgorithmSummary]:
         """The fastest row and those that only more frequent evaluations can separate from it; empty if none."""
+        if not self.has_target:  # the final score does not depend on the interval
+            return []
         if self.winning_control and is_coarse(self.winning_control):
             first = self.winning_control
             rivals = list(self.ranked)
@@ -249,6 +302,8 @@ class Summary(RestoresDefaults):
         if len(distinct) < len(self.algorithms):  # more seeds would not separate identical results
             return replace(self, algorithms=distinct).is_settled
         if self.verdict is Verdict.TIE:
+            if not self.has_target:
+                return self.is_shown_tie and have_enough_seeds(*self.winners)
             first, *others = self.winners
             return first.sequential is not None or all(are_close(first, row) for row in others)
         return self.verdict is not Verdict.UNCERTAIN
@@ -324,7 +379,27 @@ class Summary(RestoresDefaults):
     @property
     def shows_speedups(self) -> bool:
         """Whether outputs state speedups. They do not if a time to target may only be the end of its run."""
-        return not any(caveat.kind == "few evaluations" for caveat in self.caveats)
+        return self.has_target and not any(caveat.kind == "few evaluations" for caveat in self.caveats)
+
+    @property
+    def shows_own_models(self) -> bool:
+        """Whether tables give the final score of each algorithm's own model beside that of the ranked average."""
+        if self.score == WORKERS or (self.score == CONSENSUS and self.has_target):
+            return False
+        return any(row.scores for row in self.algorithms)
+
+    def get_traffic(self, row: AlgorithmSummary) -> tuple[float | None, float | None]:
+        """Return the bytes between all hosts and between sites: up to the target, or else in the whole run."""
+        if self.has_target:
+            return row.bytes_to_target, row.bytes_between_sites
+        return row.total_bytes, row.total_bytes_between_sites
+
+    @property
+    def shows_site_traffic(self) -> bool:
+        """Whether the total traffic misleads, because the algorithms send very different shares of it between sites."""
+        amounts = map(self.get_traffic, self.ranked)
+        shares = [between / total for total, between in amounts if total and between is not None]
+        return bool(shares) and max(shares) > MAX_SHARE_RATIO * min(shares)
 
     @property
     def learned_nothing(self) -> bool:
@@ -361,10 +436,12 @@ def judge_control(control: AlgorithmSummary) -> Verdict:
 
 
 def find_leaders(summary: Summary) -> list[AlgorithmSummary]:
-    """Return the fastest algorithm and any that are not significantly slower; empty if all miss the target."""
+    """Return the best algorithm and any that are not significantly worse; empty if all miss the target."""
     if not summary.ranked:
         return []
-    first, *others = summary.ranked
+    first, *others = summary.contenders
+    if not summary.has_target:
+        return [first, *(other for other in others if not is_significantly_better(first, other, summary.metric))]
     if math.isinf(first.time.value):
         return []
     return [first, *(other for other in others if not is_significantly_faster(first, other, summary.resolution))]

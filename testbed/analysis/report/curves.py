@@ -9,7 +9,12 @@ import numpy as np
 import plotly.graph_objects as go
 
 from testbed.analysis.comparison import Comparison, Curve
-from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, find_first_outage, get_score_limits
+from testbed.analysis.figures.drawing.metric_axis import (
+    choose_level,
+    describe_off_scale,
+    find_first_outage,
+    get_score_limits,
+)
 from testbed.analysis.figures.drawing.styles import LOG_SCALE_RATIO
 from testbed.analysis.measures.failures.outages import compute_downtime_profile
 from testbed.analysis.measures.summary import Summary
@@ -60,11 +65,13 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     metric, wide = summary.metric, column == "time"
     y: dict[str, Any] = {"tickformat": ".0%"} if metric.is_percentage else {}
     is_loss = not (metric.higher_is_better or metric.custom)
-    if is_loss and steps["score"].replace(math.inf, 0).max() > LOG_SCALE_RATIO * summary.target:
+    if is_loss and steps["score"].replace(math.inf, 0).max() > LOG_SCALE_RATIO * choose_level(
+        steps, metric, summary.target
+    ):
         y["type"] = "log"
     else:
         y["range"] = get_score_limits(steps, metric, summary.target, find_first_outage(results))
-        if metric.is_fraction and not any(row.num_reached for row in summary.algorithms):
+        if metric.is_fraction and summary.has_target and not any(row.num_reached for row in summary.algorithms):
             y["range"] = 0.0, y["range"][1]  # the region near the target is empty
     x: dict[str, Any] = {"title": {"text": axis}, "rangemode": "tozero"}
     if not wide and ends and max(ends) > LOG_SCALE_RATIO * min(ends):
@@ -73,7 +80,8 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     if wide and not profile and (start := find_log_start(summary, max(ends, default=0.0))):
         x = build_log_axis(f"{axis}, logarithmic", start, max(ends))
     above = not metric.higher_is_better or steps["score"].max() > summary.target
-    shapes = [_build_target_line(summary, above), *(_build_event_ticks(results) if wide else [])]
+    shapes = [_build_target_line(summary, above)] if summary.has_target else []
+    shapes += _build_event_ticks(results) if wide else []
     traces += build_stall_markers(results, steps, summary, y.get("range")) if wide else []
     figure = build_figure(traces, 340 if wide else 280, xaxis=x, yaxis=y, shapes=shapes)
     if profile:
@@ -85,7 +93,7 @@ def _plot_score(comparison: Comparison, column: str) -> Chart:
     notes = [capitalise(clipped)]
     if wide and any(curve.num_seeds > 1 for curve in curves):
         notes.append("Median and range over seeds")
-    if wide and summary.leaders:
+    if wide and summary.has_target and summary.leaders:
         notes.append("Circles mark where the target is reached")
     if wide and summary.stalls:
         notes.append("Crosses mark stalled runs")

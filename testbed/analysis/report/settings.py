@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
@@ -109,18 +110,21 @@ def _describe_horizon(run: RunSpec) -> Iterable[str]:
     if horizon.open_end == GROWING:
         interval += f" at first, and later at up to {1 / DOUBLING_PERIOD:.0%} of the elapsed time"
     limit = "" if horizon.open_end else f" within {format_time(horizon.time)}"
-    yield f"target {METRICS[horizon.metric].format_target(horizon.target)}{limit}{interval}"
+    if horizon.has_target:
+        yield f"target {METRICS[horizon.metric].format_target(horizon.target)}{limit}{interval}"
+    else:
+        yield f"{METRICS[horizon.metric].label} after {' or '.join(horizon.format_limits())}{interval}"
     if horizon.evaluation == "adaptive":
         yield "adaptive evaluation: scores far from the target use a subsample of the test set"
     yield from filter(None, state_stopping_rules(run))
 
 
-def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric) -> Table:
+def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric, has_target: bool = True) -> Table:
     """Build the table of an algorithm's trials, in the order in which they ran."""
     horizon = max((trial.time_limit for trial in trials), default=0.0)
 
     def read_repeat_time(trial: Trial) -> Cell | None:
-        return None if trial.repeat_time is None else format_time_cell(trial.repeat_time, horizon)
+        return None if trial.repeat_time is None or not has_target else format_time_cell(trial.repeat_time, horizon)
 
     def build_column(key: str) -> Column[Trial]:
         def read(trial: Trial) -> Cell | None:
@@ -133,7 +137,7 @@ def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric) -> Tab
 
     columns: list[Column[Trial]] = [
         ("Trial", lambda trial: Cell(str(trial.number), trial.number)),
-        ("Time to target", lambda trial: format_time_cell(trial.time, trial.time_limit)),
+        ("Time to target", lambda trial: format_time_cell(trial.time, trial.time_limit) if has_target else None),
         *map(build_column, dict.fromkeys(key for trial in trials for key in trial.settings)),
         (f"Final {metric.name}", lambda trial: format_score_cell(metric, trial.score)),
         (f"Mean {metric.name} at the end", lambda trial: format_score_cell(metric, trial.tail_score)),
@@ -147,7 +151,9 @@ def build_trial_table(name: str, trials: Sequence[Trial], metric: Metric) -> Tab
 def build_trial_tables(comparison: Comparison) -> list[Table]:
     """Build a table of trials for each tuned algorithm."""
     results, names = comparison.results, comparison.display_names
-    return [
-        build_trial_table(names.get(label, PUBLISHED_NAMES.get(label, label)), trials, METRICS[results.horizon.metric])
-        for label, trials in read_trials(results).items()
-    ]
+    tables = []
+    for label, trials in read_trials(results).items():
+        name = names.get(label, PUBLISHED_NAMES.get(label, label))
+        has_target = results.horizon.has_target or any(math.isfinite(trial.time) for trial in trials)  # `tune.target`
+        tables.append(build_trial_table(name, trials, METRICS[results.horizon.metric], has_target))
+    return tables

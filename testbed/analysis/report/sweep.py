@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 
 import numpy as np
 import plotly.graph_objects as go
 
+from testbed.analysis.figures.drawing.metric_axis import pad_limits
 from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.analysis.report.plotly_helpers import Chart, build_figure, build_log_axis, escape
 from testbed.analysis.sweep import MAX_ALGORITHMS_SHOWN, AxisValues, SweepSummary, group_by_leader
-from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_time_label
+from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_score_label, format_time_label
 from testbed.analysis.text.link_speed import format_bandwidth
 
 MAX_PANELS = 12
@@ -29,7 +30,7 @@ class Panel:
     x_label: str
     ticks: Sequence[str]
     series: Mapping[str, FloatArray]
-    """For each algorithm, a row per tick with the median and its interval: NaN if missing, infinite if censored."""
+    """For each algorithm, a row per tick with the value and its interval: NaN if missing, infinite if censored."""
 
 
 def list_plotted(sweep: SweepSummary) -> list[str]:
@@ -43,7 +44,7 @@ def format_configuration(values: AxisValues) -> str:
 
 
 def list_panels(sweep: SweepSummary) -> list[Panel]:
-    """Return the times to target along the axis with the most values."""
+    """Return the times to target, or else the final scores, along the axis with the most values."""
     axes, labels = sweep.axes, list_plotted(sweep)
     x_axis = max(axes, key=lambda axis: len(axes[axis]))
     x_label, ticks = format_axis(x_axis, axes[x_axis], sweep.axis_links.get(x_axis, ""))
@@ -52,7 +53,7 @@ def list_panels(sweep: SweepSummary) -> list[Panel]:
         series = panels.setdefault(format_configuration({axis: values[axis] for axis in axes if axis != x_axis}), {})
         for row in (row for row in summary.algorithms if row.algorithm in labels):
             times = series.setdefault(row.algorithm, np.full((len(ticks), 3), np.nan))
-            times[axes[x_axis].index(values[x_axis])] = astuple(row.time)
+            times[axes[x_axis].index(values[x_axis])] = sweep.get_plotted(summary, row)
     return [Panel(title, x_label, ticks, series) for title, series in panels.items()]
 
 
@@ -62,6 +63,11 @@ def compute_time_limits(sweep: SweepSummary, panels: Sequence[Panel]) -> tuple[f
     times, top = values[np.isfinite(values) & (values > 0)], MARGIN * max(item.horizon for _, item in sweep.configs)
     high = top if np.isinf(values).any() or not len(times) else times.max()
     return times.min(initial=high / 2) / MARGIN, high * MARGIN
+
+
+def compute_score_limits(panels: Sequence[Panel]) -> tuple[float, float]:
+    """Return the limits of a linear axis for all panels."""
+    return pad_limits(np.concatenate([rows.ravel() for panel in panels for rows in panel.series.values()]))
 
 
 def list_utilisation_panels(sweep: SweepSummary) -> list[Panel]:
@@ -84,7 +90,10 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
     low, high = compute_time_limits(sweep, panels)
     top = high / MARGIN if is_time else 100.0
     y_axis: dict[str, object] = {"title": {"text": "Compute utilisation (%)"}, "range": [0, 102]}
-    if is_time:
+    if is_time and sweep.plots_scores:
+        low, top = compute_score_limits(panels)
+        y_axis = {"title": {"text": escape(format_score_label(sweep))}, "range": [low, top]}
+    elif is_time:
         y_axis = build_log_axis(escape(format_time_label(sweep)), low, high)
     names, charts = sweep.display_names, []
     for index, panel in enumerate(panels[:MAX_PANELS]):
@@ -100,6 +109,8 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
         charts.append(Chart(f"sweep-{index}", panel.title, figure, wide=len(panels) == 1))
     num_seeds = max(row.num_seeds for _, summary in sweep.configs for row in summary.algorithms)
     notes = [f"Whiskers show {describe_interval(num_seeds)}."] if num_seeds > 1 else []
+    if is_time and sweep.plots_scores and num_seeds > 1:
+        notes.insert(0, "Markers show the mean over seeds.")
     if any(np.isinf(rows[:, 0]).any() for panel in panels for rows in panel.series.values()):
         notes.append("Triangles at the top: target not reached.")
     if panels[MAX_PANELS:] or sweep.algorithms[MAX_ALGORITHMS_SHOWN:]:

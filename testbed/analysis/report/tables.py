@@ -22,10 +22,11 @@ from testbed.analysis.tables import (
 from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, list_bandwidth_notes
 from testbed.analysis.text.sweep import format_sweep_rows
+from testbed.analysis.text.sweep_scores import describe_score_table, format_score_rows
 
 
 def build_result_table(summary: Summary) -> Table | None:
-    """Build the main table of an experiment, fastest first."""
+    """Build the main table of an experiment, best first."""
     if not summary.algorithms:
         return None
     rows = [ResultRow(summary, result) for result in summary.algorithms]
@@ -60,7 +61,9 @@ def build_cost_table(comparison: Comparison) -> Table | None:
         if name in comparison.milestones:
             columns += list_columns(name, heading, formatter)
     columns.append((f"Final {summary.metric.name}: range", format_finals))
-    note = f"Medians and ranges over seeds until {summary.goal} is reached. Each algorithm counts its own rounds."
+    note = "Medians and ranges over seeds."
+    if summary.has_target:
+        note = f"Medians and ranges over seeds until {summary.goal} is reached. Each algorithm counts its own rounds."
     table = build_table("Costs", list(comparison.ranking), columns, note)
     if len(table.headings) < 2:
         return None
@@ -76,12 +79,23 @@ def build_sweep_overview(sweep: SweepSummary) -> Table | None:
         notes = ["Bandwidth required for each compute utilisation.", *list_bandwidth_notes(curves)]
         return convert_rows("Required bandwidth", rows, " ".join(notes))
     note = f"Median time to {sweep.goal}. A speedup is that of the fastest algorithm over the second fastest."
-    rows = format_sweep_rows(sweep)
+    return _convert_sweep_rows(sweep, "Configurations", format_sweep_rows(sweep), note)
+
+
+def build_sweep_scores(sweep: SweepSummary) -> Table | None:
+    """Build the table with the final scores of each configuration, unless they cannot be compared."""
+    return _convert_sweep_rows(sweep, "Final scores", format_score_rows(sweep), describe_score_table(sweep))
+
+
+def _convert_sweep_rows(sweep: SweepSummary, title: str, rows: list[list[str]], note: str) -> Table | None:
+    """Convert rows that start with the values of the axes, and move the units of those to the headings."""
+    if not rows:
+        return None
     for column, (axis, values) in enumerate(sweep.axes.items()):
         rows[0][column], ticks = format_axis(axis, values)
-        for row, (configuration, _) in zip(rows[1:], sweep.configs, strict=True):
-            row[column] = ticks[values.index(configuration[axis])]
-    return convert_rows("Configurations", rows, note, keep_case=True)
+        for row in rows[1:]:
+            row[column] = ticks[values.index(row[column])]
+    return convert_rows(title, rows, note, keep_case=True)
 
 
 def _build_axis_column(axis: str, values: list[str]) -> Column[ResultRow]:

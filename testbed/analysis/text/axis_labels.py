@@ -33,6 +33,13 @@ def format_time_label(summary: Summary | SweepSummary) -> str:
     return f"Time to {goal} (s)"
 
 
+def format_score_label(sweep: SweepSummary) -> str:
+    """Return the label of an axis of final scores, such as "Final test accuracy (%)"."""
+    if sweep.metric is None:
+        return "Final score"
+    return f"Final {sweep.metric.label}{' (%)' if sweep.metric.is_percentage else ''}"
+
+
 def format_axis(axis: str, values: Sequence[str], link: str = "") -> tuple[str, list[str]]:
     """Return the label and the ticks of a matrix axis, such as "Bandwidth (Mbit/s)" and ["2", "1000"]."""
     if link:  # the only link that the axis varies

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
+from testbed.analysis.measures.inference.final_scores import is_always_better
 from testbed.analysis.measures.inference.significance import compute_energy_ratio, compute_gap, have_enough_seeds
 from testbed.analysis.measures.inference.speedup import round_time_bound
 from testbed.analysis.measures.inference.ties import are_close, get_margin, is_at_first_evaluation
@@ -16,6 +17,7 @@ from testbed.analysis.quantities import (
 )
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
+from testbed.analysis.text.final_scores import describe_divergences, describe_runner_up, state_best_score
 from testbed.analysis.text.outcomes import MAX_TIED_NAMES, describe_winning_control
 from testbed.analysis.text.plan_options import describe_steps
 from testbed.listing import join_names, join_truncated, list_names, spell_count
@@ -38,6 +40,8 @@ def state_verdict(summary: Summary) -> str:
         return describe_steps(summary.ranked, MAX_NAMED)
     if summary.verdict is Verdict.NOT_LEARNED:
         return "Nothing was learned"
+    if not summary.has_target:
+        return state_best_score(summary)
     if control := summary.winning_control:
         return describe_winning_control(control, summary.goal)
     if summary.verdict is Verdict.UNDECIDED:
@@ -125,6 +129,8 @@ def _describe_identical(summary: Summary) -> list[str]:
 
 def _format_limit(summary: Summary) -> str:
     """Describe how long the runs had: "6 s", or "2.4 s to 6 s (limited by horizon.samples)"."""
+    if summary.budget:
+        return summary.budget
     longest = format_time(min(summary.horizon, max(row.limit for row in summary.ranked)))
     stopped = [row for row in summary.ranked if row.stopped_by]
     if not stopped:
@@ -159,17 +165,28 @@ def _describe_ranking(summary: Summary, advice: bool) -> list[str]:
     sentences = [f"{state_verdict(summary)}."]
     if summary.is_timing_only or not summary.ranked:
         return sentences
-    if control := summary.winning_control:
+    if not summary.has_target:
+        sentences += _describe_final_scores(summary)
+    elif control := summary.winning_control:
         return sentences + _describe_beaten_algorithms(summary, control, advice)
-
-    if summary.verdict is Verdict.MISSED:
+    elif summary.verdict is Verdict.MISSED:
         sentences.append(_describe_closest(summary))
     elif summary.winners:
         sentences += _describe_winners(summary)
     for caveat in select_caveats(summary.caveats):
-        if caveat.kind == "control":  # it is slower by less than can be measured
+        if caveat.kind == "control" and not summary.winning_control:  # it is behind by less than can be measured
             sentences.append(f"{caveat}." if advice else f"{caveat.text}.")
     return sentences
+
+
+def _describe_final_scores(summary: Summary) -> list[str]:
+    """Describe the rivals of the winners, and the certainty of a lead, if there is no target."""
+    sentences = [describe_runner_up(summary)]
+    if summary.verdict in (Verdict.SIGNIFICANT, Verdict.UNCERTAIN):
+        sentences.append(_describe_certainty(summary))
+    elif summary.winning_control and summary.winning_control.num_seeds == 1:
+        sentences.append("With one seed, this order is uncertain.")
+    return [*sentences, describe_divergences(summary)]
 
 
 def _describe_beaten_algorithms(summary: Summary, control: AlgorithmSummary, advice: bool) -> list[str]:
@@ -221,18 +238,23 @@ def _describe_certainty(summary: Summary) -> str:
         return "With one seed, the lead is uncertain."
     if summary.unfinished:
         return f"The lead is uncertain until {join_truncated(summary.unfinished)} can be compared."
-    few = [row for row in summary.ranked if not have_enough_seeds(row)]
+    few = [row for row in summary.contenders if not have_enough_seeds(row)]
     if few and first not in few:
         return f"The lead is uncertain, because {few[0].algorithm} has only {spell_count(few[0].num_seeds, 'seed')}."
     if first.sequential:
         if first.num_seeds >= first.sequential.rule.max_seeds:
             return f"The lead is uncertain after {first.num_seeds} seeds, the maximum."
         return f"The lead is uncertain after {first.num_seeds} seeds."
-    slowest = max(first.times.values())
-    if all(compute_gap(slowest, _get_earliest_time(row)) > 0 for row in rivals):
+    if all(_leads_in_every_seed(summary, first, row) for row in rivals):
         seeds = "both" if first.num_seeds == 2 else f"all {first.num_seeds}"
         return f"The lead holds in {seeds} seeds, which are too few to be certain."
     return "The lead is uncertain."
+
+
+def _leads_in_every_seed(summary: Summary, first: AlgorithmSummary, other: AlgorithmSummary) -> bool:
+    if summary.has_target:
+        return compute_gap(max(first.times.values()), _get_earliest_time(other)) > 0
+    return is_always_better(first, other, summary.metric)
 
 
 def _get_earliest_time(row: AlgorithmSummary) -> float:

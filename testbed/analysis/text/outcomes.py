@@ -19,7 +19,7 @@ from testbed.spec.metric import Metric
 MAX_TIED_NAMES = 5
 """Number of tied algorithms that a verdict names before it counts the others."""
 CONTROL_NEEDS = {Verdict.NO_COMMUNICATION: "no communication", Verdict.ONE_AVERAGE: "only one final average"}
-"""What reaching the target needs, for each verdict in favour of the control."""
+"""What the target or the best score needs, for each verdict in favour of the control."""
 
 
 def format_outcome(result: AlgorithmSummary) -> str:
@@ -99,6 +99,33 @@ def format_score(metric: Metric, final: Estimate | None, num_seeds: int, target:
         return MISSING
     notes = format_score_range(metric, final, num_seeds, target)
     return add_remarks(metric.format_score(final.value, target), notes)
+
+
+def format_final(summary: Summary, result: AlgorithmSummary) -> str:
+    """Format the mean final score, or else the reason why there is none."""
+    if result.final is None:
+        return "no score"
+    if not math.isfinite(result.final.value):
+        return "diverged"
+    return summary.format_score(result.final.value)
+
+
+def format_final_cell(summary: Summary, result: AlgorithmSummary, *, interval: bool = True) -> str:
+    """Format the mean final score for a sweep's table, with its `interval` and any seeds that diverged or stalled."""
+    if result.final is None or not math.isfinite(result.final.value):
+        return format_final(summary, result)
+    notes = format_score_range(summary.metric, result.final, result.num_seeds, summary.target) if interval else []
+    return add_remarks(format_final(summary, result), [*notes, *list_score_doubts(result)])
+
+
+def list_score_doubts(result: AlgorithmSummary) -> list[str]:
+    """Count the seeds whose final score is that of a run that diverged or stalled, as in "1 of 3 diverged"."""
+    counts = {"diverged": len(result.diverged_seeds), "stalled": len(result.incidents.stalls)}
+    doubts = []
+    for word, count in counts.items():
+        if count:
+            doubts.append(word if count == result.num_seeds else f"{count} of {result.num_seeds} {word}")
+    return doubts
 
 
 def format_score_range(metric: Metric, final: Estimate, num_seeds: int, target: float | None = None) -> list[str]:

@@ -35,12 +35,10 @@ def _name_metric(summary: Summary) -> str:
 
 def describe_scores(summary: Summary) -> str:
     """Name the score, and explain the table's column "Own model" if those models are not the ones that count."""
-    if summary.score != AVERAGE:
+    if not summary.shows_own_models:
         has_both_kinds = len({bool(row.scores) for row in summary.ranked}) > 1
         return describe_score_gap(summary) or (name_score(summary) if has_both_kinds else "")
-    if name := name_score(summary):
-        return f"{name} {_explain_own_model(summary)}"
-    return ""
+    return f"{name_score(summary)} {_explain_own_model(summary)}"
 
 
 def _explain_own_model(summary: Summary) -> str:
@@ -125,14 +123,17 @@ def format_score_table(summary: Summary) -> list[list[str]]:
     rows = [["algorithm"]]
     for score, name in NAMES.items():
         name += " (ranked)" if score == summary.ranked_score else ""
-        rows[0] += [f"{name}: time to {summary.short_goal}", f"{name}: final {summary.metric.name}"]
+        if summary.has_target:
+            rows[0].append(f"{name}: time to {summary.short_goal}")
+        rows[0].append(f"{name}: final {summary.metric.name}")
     for result in summary.algorithms:
         if result.scores:
             rows.append([result.algorithm])
             for score in NAMES:
                 outcome, bound = result.scores[score], summary.get_score_bound(result, score)
-                time = format_time_or_failure(result, outcome.time, bound)
-                rows[-1] += [time, summary.format_score(outcome.final)]
+                if summary.has_target:
+                    rows[-1].append(format_time_or_failure(result, outcome.time, bound))
+                rows[-1].append(summary.format_score(outcome.final))
     return rows if len(rows) > 1 else []
 
 

@@ -75,7 +75,7 @@ def list_next_steps(
 def _misses_target(sweep: SweepSummary) -> bool:
     from testbed.analysis.measures.summary import Verdict
 
-    if sweep.bandwidth_curves or any(summary.is_timing_only for _, summary in sweep.configs):
+    if sweep.bandwidth_curves or any(item.is_timing_only or not item.has_target for _, item in sweep.configs):
         return False
     return all(summary.verdict in (Verdict.MISSED, Verdict.NOT_LEARNED) for _, summary in sweep.configs)
 
@@ -126,7 +126,9 @@ def _hold_target(sweep: SweepSummary, comparisons: Sequence[Comparison]) -> Iter
         return
     findings = []
     for item in comparisons:
-        if item.summary.winners and (found := find_unheld_target(item.results, item.steps, item.summary)):
+        if not (item.summary.has_target and item.summary.winners):
+            continue
+        if found := find_unheld_target(item.results, item.steps, item.summary):
             findings.append((found, item))
     if not findings:
         return
@@ -178,7 +180,9 @@ def list_settling_steps(sweep: SweepSummary) -> list[NextStep]:
     """Return the step that makes an uncertain verdict certain, if there is one."""
     if sweep.bandwidth_curves:
         return []
-    if not all(summary.shows_speedups for _, summary in sweep.configs):  # a warning gives the interval
+    if any(
+        summary.has_target and not summary.shows_speedups for _, summary in sweep.configs
+    ):  # a warning gives the interval
         return []
     if interval := choose_interval(sweep):
         return [NextStep("Evaluate more often.", "horizon.evaluate_every", interval, needs_replace=True)]

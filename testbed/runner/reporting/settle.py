@@ -18,6 +18,8 @@ REFINEMENT = 10
 """Factor by which the advice shortens the evaluation interval."""
 FIRST_REFINEMENT = 100
 """The same if the first evaluation met the target, which may have been reached much earlier."""
+MIN_ADVISED_SEEDS = 6
+"""The fewest seeds that are advised without a target. Results then have confidence intervals."""
 
 
 def choose_interval(sweep: SweepSummary) -> str:
@@ -42,6 +44,8 @@ def choose_seeds(sweep: SweepSummary) -> str:
     unsettled = [summary for _, summary in sweep.configs if _needs_seeds(summary)]
     if not unsettled or any(axis.startswith("seeds") for axis in sweep.axes):
         return ""
+    if not all(summary.has_target for _, summary in sweep.configs):  # `auto` needs one
+        return _extend_seeds({seed for summary in unsettled for row in summary.ranked for seed in row.times})
     test = unsettled[0].ranked[0].sequential
     rule = test.rule if test else StoppingRule()
     num_seeds = max(summary.ranked[0].num_seeds for summary in unsettled)
@@ -49,6 +53,20 @@ def choose_seeds(sweep: SweepSummary) -> str:
         return "auto"
     margin = "" if rule.margin == StoppingRule.margin else f", margin: {100 * rule.margin:g}%"
     return f"{{auto: {{max_seeds: {2 * num_seeds}{margin}}}}}"
+
+
+def _extend_seeds(seeds: set[int]) -> str:
+    """Return twice as many seeds, including the present ones, or an empty string if these are many already."""
+    from testbed.spec.sections.seeds import StoppingRule
+
+    count = min(max(2 * len(seeds), MIN_ADVISED_SEEDS), StoppingRule.max_seeds)
+    if count <= len(seeds):
+        return ""
+    first = min(seeds)
+    if max(seeds) - first < count:
+        return f"{first}..{first + count - 1}"
+    added = range(max(seeds) + 1, max(seeds) + 1 + count - len(seeds))
+    return str([*sorted(seeds), *added])
 
 
 def read_arguments(root: Path) -> list[str]:

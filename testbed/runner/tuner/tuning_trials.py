@@ -6,6 +6,7 @@ diverges has missed the target.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import math
 from collections.abc import Mapping, Sequence
@@ -161,19 +162,21 @@ def load_result(trial: Trial, results: Path, read_only: bool = True) -> TrialRes
     if any(map(has_diverged, trial.runs, run_dirs)):
         return DIVERGED_RESULT
     stats = [run_dir.table_path("metrics").stat() for run_dir in run_dirs]
-    key = repr((version(), trial.runs[0].horizon, [(stat.st_mtime_ns, stat.st_size) for stat in stats]))
+    state = repr((version(), trial.runs[0].horizon, [(stat.st_mtime_ns, stat.st_size) for stat in stats]))
+    key = hashlib.sha256(state.encode()).hexdigest()
     path = run_dirs[0].path.parent.resolve() / RESULT_FILE
     if (path, key) in _loaded:
         return _loaded[path, key]
     with suppress(ValueError, LookupError, TypeError):
         if (stored := read_json(path))["key"] == key:
             values = stored["result"]
-            scores = float(values["score"]), float(values["final_score"])
-            return TrialResult(float(values["time"]), int(values["num_reached"]), *scores)
+            scores = float(values.get("score", -math.inf)), float(values.get("final_score", -math.inf))
+            return TrialResult(float(values.get("time", math.inf)), int(values["num_reached"]), *scores)
     result = _loaded[path, key] = _score(trial, results)
     if not read_only:
+        values = {name: value for name, value in asdict(result).items() if math.isfinite(value)}  # JSON has no infinity
         with suppress(OSError):
-            write_atomically(path, json.dumps({"key": key, "result": asdict(result)}) + "\n")
+            write_atomically(path, json.dumps({"key": key, "result": values}) + "\n")
     return result
 
 

@@ -15,12 +15,14 @@ from pydantic import (
     TypeAdapter,
 )
 
+from testbed.listing import join_names
 from testbed.spec.catalogue import Catalogue, Context
 from testbed.spec.engines import ENGINES
+from testbed.spec.horizon import ADAPTIVE
 from testbed.spec.loader import without_dataset
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.experiment_name import derive_name
-from testbed.spec.metric import STEP_TIME
+from testbed.spec.metric import METRICS, STEP_TIME
 from testbed.spec.parsing.diagnostics import (
     Issue,
     quote,
@@ -60,6 +62,7 @@ def parse_experiment(
     context = Context(catalogue, tuple(networks), path.parent)
     name = {} if "name" in content else {"name": derive_name(path)}
     experiment = validate_document(document, lambda: Experiment.model_validate({**name, **content}, context=context))
+    _report_issues(document, _iter_target_issues(experiment))
     _report_issues(document, _iter_device_issues(experiment, engine or experiment.engine))
     _report_issues(document, _iter_open_end_issues(experiment, engine or experiment.engine))
     _report_issues(document, without_dataset.iter_token_issues(experiment.compute, lacks_dataset))
@@ -83,6 +86,28 @@ def _report_issues(document: Document, issues: Iterable[Issue]) -> None:
     """Raise `SpecError` with the lines of `issues`, if there are any."""
     if found := list(issues):
         validate_document(document, partial(raise_issues, found))
+
+
+def _iter_target_issues(experiment: Experiment) -> Iterator[Issue]:
+    """Require `horizon.target` for the keys that depend on it."""
+    horizon = experiment.horizon
+    if horizon.has_target or any(entry.is_timing_only for entry in experiment.programs):
+        return
+    needs_target = {
+        "programs": experiment.programs,
+        "seeds: auto": experiment.stopping_rule,
+        "until_target": horizon.until_target,
+        "evaluation: adaptive": horizon.evaluation == ADAPTIVE,
+    }
+    keys = [quote(key) for key, applies in needs_target.items() if applies]
+    if not keys:
+        return
+    metric = METRICS[horizon.target[0]]
+    example = "80%" if metric.name == "accuracy" else f"{{{metric.name}: {'80%' if metric.is_percentage else 0.5}}}"
+    action = f'add e.g. "target: {example}" to horizon'
+    if not experiment.programs:
+        action += f", or remove {'those keys' if keys[1:] else 'that key'}"
+    yield ("horizon", "target"), f"is required with {join_names(keys)}; {action}."
 
 
 def _iter_device_issues(experiment: Experiment, engine: str) -> Iterator[Issue]:

@@ -22,7 +22,7 @@ from pydantic import (
 
 from testbed.spec.builtin_algorithms import resolve_label
 from testbed.spec.catalogue import Context
-from testbed.spec.horizon import ADAPTIVE, AVERAGE, WORKERS
+from testbed.spec.horizon import ADAPTIVE, AVERAGE, NO_TARGET, WORKERS
 from testbed.spec.loader.experiment_name import validate_name
 from testbed.spec.loader.matrix import KEY as MATRIX
 from testbed.spec.metric import METRICS, PERSONAL
@@ -267,6 +267,20 @@ class Experiment(Section):
 
     @field_validator("horizon")
     @classmethod
+    def _choose_metric(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
+        """Without a target, rank by the first of `workload.metrics`, or else by the accuracy, or else by the loss."""
+        workload = info.data.get("workload")
+        if horizon.has_target or workload is None:
+            return horizon
+        metric = "accuracy"
+        if workload.metrics:
+            metric = workload.metrics[0].key
+        elif Context.get(info).catalogue.find_metric_error(workload.to_workload(), metric):
+            metric = "loss"
+        return horizon.model_copy(update={"target": (metric, NO_TARGET)})
+
+    @field_validator("horizon")
+    @classmethod
     def _check_metric(cls, horizon: HorizonSection, info: ValidationInfo) -> HorizonSection:
         metric, workload = horizon.target[0], info.data.get("workload")
         if workload is None or metric in (config.key for config in workload.metrics):
@@ -292,7 +306,8 @@ class Experiment(Section):
         if metric != PERSONAL.name:
             return horizon
         if "score" in horizon.model_fields_set and horizon.score != WORKERS:
-            raise field_error("a personal target always scores the workers' own models; remove this key.", "score")
+            subject = "a personal target" if horizon.has_target else 'a ranking by the metric "personal"'
+            raise field_error(f"{subject} always scores the workers' own models; remove this key.", "score")
         return horizon.model_copy(update={"score": WORKERS})  # it now counts as set, so `fair` keeps it
 
     @field_validator("horizon")
@@ -352,9 +367,14 @@ class Experiment(Section):
         for index, label in enumerate(self.tune.keep):
             if label not in labels:
                 raise field_error(format_unknown(label, "the label of an algorithm", labels), "tune", "keep", index)
-        if self.tune.target and self.tune.target[0] != (metric := self.horizon.target[0]):
-            raise field_error(f"must use the metric of horizon.target, which is {metric}.", "tune", "target")
-        return self
+        metric = self.horizon.target[0]
+        if not self.tune.target or self.tune.target[0] == metric:
+            return self
+        problem = f"must use the metric of horizon.target, which is {metric}."
+        if not self.horizon.has_target:
+            action = f"list {METRICS[self.tune.target[0]].name} first in workload.metrics"
+            problem = f"must use the metric that ranks the algorithms, which is {METRICS[metric].name}; or {action}."
+        raise field_error(problem, "tune", "target")
 
     @model_validator(mode="after")
     def _align_defaults(self, info: ValidationInfo) -> Self:

@@ -190,6 +190,7 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
         if any(getattr(run.horizon, key) for run in programs):
             text = f"horizon.{key} does not stop programs, which run until they exit or until horizon.time"
             yield _describe_unused(text, "stop within the program")
+    yield from _check_target_keys(sweep)
     if not algorithms and any(config.experiment.heartbeats for config in sweep.configs):
         yield _describe_unused("heartbeats does not apply to programs")
     if any(run.tcp.ring_pacing for run in sweep.runs):
@@ -210,6 +211,17 @@ def _check_unused_keys(sweep: Sweep) -> Iterator[Caveat]:
     uses_streams = algorithms or any(run.algorithm.is_timing_only for run in programs)
     if not uses_streams and any(run.tcp.streams > 1 for run in programs):
         yield _describe_unused("network.tcp.streams does not apply to programs, which open their own connections")
+
+
+def _check_target_keys(sweep: Sweep) -> Iterator[Caveat]:
+    """Find keys that apply only to the way to a target, if there is none."""
+    experiments = [config.experiment for config in sweep.configs]
+    if any(item.horizon.has_target for item in experiments):
+        return
+    if any(item.horizon.sustain > 1 and not (item.tune and item.tune.target) for item in experiments):
+        yield _describe_unused("horizon.sustain has no effect without a target", "remove it, or add horizon.target")
+    if any(item.prices for item in experiments):
+        yield _describe_unused("prices have no effect without a target", "remove them, or add horizon.target")
 
 
 def _check_batch_sizes(sweep: Sweep) -> Iterator[Caveat]:

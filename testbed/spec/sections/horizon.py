@@ -14,7 +14,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticKnownError
 
-from testbed.spec.horizon import FIXED, GROWING, MAX_EVALUATIONS, OPEN_TIME, TIME_RTOL, Horizon
+from testbed.spec.horizon import FIXED, GROWING, MAX_EVALUATIONS, NO_TARGET, OPEN_TIME, TIME_RTOL, Horizon
 from testbed.spec.parsing.section import Section
 from testbed.spec.parsing.units import Duration
 from testbed.spec.sections.target import TargetKey
@@ -41,8 +41,8 @@ class HorizonSection(Section):
     """Maximum duration. It is optional with `epochs`, `samples` or `rounds`."""
     evaluate_every: Annotated[Duration, Field(gt=0, examples=["2 s"])] = Field(default=_OMITTED, validate_default=True)
     """Interval between evaluations. Defaults to 1/200 of `time`, and grows with the elapsed time without it."""
-    target: TargetKey
-    """Target test accuracy, or the target value of a named metric."""
+    target: TargetKey = Field(default_factory=lambda: ("accuracy", NO_TARGET))
+    """Target test accuracy, or the target value of a named metric. Without one, the final scores are compared."""
     until_target: bool = False
     """Whether to stop shortly after reaching the target."""
     score: Annotated[Literal["average", "consensus", "workers"], Field(examples=["average"])] = "consensus"
@@ -103,6 +103,11 @@ class HorizonSection(Section):
             problem = f"{sustain} exceeds the number of evaluations ({num_evals})"
             raise ValueError(f"{problem}; reduce it or evaluate_every.")
         return sustain
+
+    @property
+    def has_target(self) -> bool:
+        """Whether the file gives `target`."""
+        return self.target[1] != NO_TARGET
 
     @property
     def is_open_ended(self) -> bool:

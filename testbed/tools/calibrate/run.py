@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.errors import UserError
 from testbed.record.annotations.calibration import PROBES_DIR, Calibration, write_calibration
 from testbed.record.run_dir import lock_experiment
 from testbed.runner.events import Listener
@@ -69,7 +70,9 @@ def calibrate(file: Path, results: Path, jobs: int | None, timeout: float, liste
 def _read_tuned(file: Path, engine: str, results: Path) -> tuple[Experiment, list[RunSpec]]:
     """Read a single experiment, apply its tuned learning rates, and return the experiment and its runs."""
     sweep = read_experiment(file, engine, results=results)
-    require_single(sweep, file)
+    experiment, _ = require_single(sweep, file)
+    if not experiment.horizon.has_target:
+        raise UserError(f"{file}: calibrate compares times to a target, but there is none; add horizon.target")
     return require_single(apply_tuning(sweep, results), file)
 
 

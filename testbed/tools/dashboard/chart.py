@@ -12,9 +12,16 @@ from matplotlib.ticker import MaxNLocator
 from testbed.analysis.figures.drawing.metric_axis import compute_limits
 from testbed.analysis.figures.drawing.styles import CONTROL_GREY, assign_styles
 from testbed.analysis.report.plotly_helpers import choose_log_ticks
-from testbed.analysis.report.sweep import MAX_PANELS, compute_time_limits, list_panels, list_utilisation_panels
+from testbed.analysis.report.sweep import (
+    MAX_PANELS,
+    compute_score_limits,
+    compute_time_limits,
+    list_panels,
+    list_utilisation_panels,
+)
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.axis_labels import format_time_label
+from testbed.analysis.text.axis_labels import format_score_label, format_time_label
+from testbed.spec.horizon import NO_TARGET
 from testbed.spec.metric import Metric
 from testbed.tools.dashboard.summary import Curve
 
@@ -89,7 +96,7 @@ def plot_curves(
     x_label: str = "Time (s)", log_start: float = 0.0,
 ) -> Chart:  # fmt: skip
     """Plot curves on shared axes, clipping outliers. With `log_start`, the x-axis is logarithmic and starts there."""
-    goals = sorted(set(targets))
+    goals = sorted(set(targets) - {NO_TARGET})
     profiles = {id(curve.downtime): curve.downtime for _, curve in curves}.values()
     horizon = max([horizon, *(float(profile.edges[-1]) for profile in profiles if profile)])
     horizon = horizon or 1.0  # zero if only the initial models were evaluated
@@ -139,21 +146,27 @@ def plot_curves(
 
 
 def plot_sweep_panels(sweep: SweepSummary) -> list[Chart]:
-    """Plot the median times to target, or the utilisation, against a matrix axis. A censored time has no marker."""
-    is_time = not sweep.bandwidth_curves
-    panels = list_panels(sweep) if is_time else list_utilisation_panels(sweep)
+    """Plot the times to target, the final scores or the utilisation against an axis. A censored time has no marker."""
+    is_time = not (sweep.bandwidth_curves or sweep.plots_scores)
+    panels = list_utilisation_panels(sweep) if sweep.bandwidth_curves else list_panels(sweep)
     panels = panels[:MAX_PANELS]
     styles = assign_line_styles(sweep.algorithms, sweep.controls)
-    low, high = compute_time_limits(sweep, panels)
     names = sweep.display_names
+    if sweep.bandwidth_curves:
+        low, high = 0.0, 100.0
+        quantity, levels = "Compute utilisation (%)", [0.0, 50.0, 90.0]
+    elif sweep.plots_scores:
+        low, high = compute_score_limits(panels)
+        quantity, levels = format_score_label(sweep), _choose_ticks(low, high)
+    else:
+        low, high = compute_time_limits(sweep, panels)
+        quantity, levels = format_time_label(sweep), choose_log_ticks(low, high)
 
     def to_y(value: float) -> float:
         if not is_time:
-            return round(100 - value, 1)
+            return round(100 * (high - value) / (high - low), 1)
         return round(100 * math.log(high / max(value, low), high / low), 1)
 
-    quantity = format_time_label(sweep) if is_time else "Compute utilisation (%)"
-    levels = choose_log_ticks(low, high) if is_time else [0.0, 50.0, 90.0]
     charts = []
     for panel in panels:
         xs, lines = [round(100 * (index + 0.5) / len(panel.ticks), 1) for index in range(len(panel.ticks))], []

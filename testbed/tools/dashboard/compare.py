@@ -151,6 +151,8 @@ def format_headings(experiment: Experiment) -> tuple[str, ...]:
     if experiment.data.summary is None:
         return ("time to target", "time per epoch", "final score", "runs")
     goal, metric = experiment.data.summary.goal, experiment.data.summary.metric
+    if not experiment.data.summary.has_target:
+        return ("time per epoch", f"{metric.name} after {experiment.data.summary.budget}")
     return (f"time to {goal}", "time per epoch", f"final {metric.name}", "runs reaching target")
 
 
@@ -173,16 +175,18 @@ def _format_cells(data: PageData, label: str) -> list[Cell]:
     summary = data.summary
     matches = [result for result in summary.algorithms if result.algorithm == label] if summary is not None else []
     if summary is None or not matches:
-        return [(MISSING, "")] * 4
+        return [(MISSING, "")] * (4 if summary is None or summary.has_target else 2)
     result, metric, final = matches[0], summary.metric, matches[0].final
     score_range = "".join(format_score_range(metric, final, result.num_seeds, summary.target)) if final else ""
     notes = *format_time_range(result), format_short_stalls(result.incidents)
-    return [
-        (format_outcome(result), "; ".join(filter(None, notes))),
+    cells = [
         (f"{format_number(result.epoch.value)} s" if result.epoch else MISSING, ""),
         (summary.format_score(final.value) if final else MISSING, score_range),
-        (f"{result.num_reached} of {result.num_seeds}", ""),
     ]
+    if not summary.has_target:
+        return cells
+    time = format_outcome(result), "; ".join(filter(None, notes))
+    return [time, *cells, (f"{result.num_reached} of {result.num_seeds}", "")]
 
 
 def diff_settings(experiments: Sequence[Experiment]) -> dict[str, list[str]]:

@@ -58,7 +58,7 @@ def build_run_table(experiments: Sequence[Experiment], root: str, algorithm: str
         return format_score_cell(METRICS[spec.horizon.metric], score, spec.horizon.target) if spec else None
 
     def format_outcome(row: _Row) -> Cell | None:
-        if row.outcome is None:
+        if row.outcome is None or (row.experiment.spec and not row.experiment.spec.horizon.has_target):
             return None
         if row.outcome.failure and math.isinf(row.outcome.time):
             return Cell(row.outcome.failure, math.inf)

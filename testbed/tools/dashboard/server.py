@@ -260,6 +260,7 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
         "legend": list(merge_legends(charts).values()),
         "job_table": build_job_table(sweep.configs),
         "table": tables.build_sweep_overview(sweep),
+        "final_table": tables.build_sweep_scores(sweep),
         "details": tables.build_sweep_table(sweep),
     }
 

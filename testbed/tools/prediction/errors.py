@@ -9,7 +9,6 @@ from statistics import median
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
-from testbed.analysis.measures.inference.significance import is_ahead
 from testbed.analysis.measures.summary import Summary
 from testbed.tools.prediction.pairing import Pairing
 
@@ -81,4 +80,4 @@ def _leads(first: AlgorithmSummary, second: AlgorithmSummary, summary: Summary) 
         return first.timing.seconds < second.timing.seconds
     if first in summary.fastest and second in summary.fastest:
         return False
-    return is_ahead(first, second, summary.resolution)
+    return summary.is_ahead(first, second)

@@ -33,13 +33,16 @@ LABEL_ROOM = 1.5
 
 
 @escape_text
-def plot_predictions(pairings: Sequence[Pairing], rows: Sequence[Row], title: str, target: str) -> Figure:
-    """Plot the times in bars, below the learning curves if there is one configuration with a `target`."""
+def plot_predictions(
+    pairings: Sequence[Pairing], rows: Sequence[Row], title: str, target: str, trains: bool = False
+) -> Figure:
+    """Plot the times in bars, below the learning curves if there is one configuration. See `build_table`."""
+    trains = trains or bool(target)
     layout = [["round", "target"] if target else ["round"]]
     heights = [0.5 + ROW_HEIGHT * len(rows)]
-    has_curves = bool(target) and len(pairings) == 1
+    has_curves = trains and len(pairings) == 1
     if has_curves:
-        layout.insert(0, ["curves", "curves"])
+        layout.insert(0, ["curves"] * len(layout[0]))
         heights.insert(0, CURVES_HEIGHT)
     figure = Figure(figsize=(WIDTH, sum(heights) + 1.0), facecolor="white", layout="constrained")
     FigureCanvasAgg(figure)
@@ -50,7 +53,7 @@ def plot_predictions(pairings: Sequence[Pairing], rows: Sequence[Row], title: st
     colours = {label: style.colour for label, style in styles.items()}
     if has_curves:
         _draw_curves(panels["curves"], pairings[0], colours)
-    heading = "Round time (s)" if target else "Step time (s)"
+    heading = "Round time (s)" if trains else "Step time (s)"
     _draw_bars(panels["round"], rows, [row.round_time for row in rows], colours, heading)
     names = [", ".join(filter(None, (row.name, row.configuration))) for row in rows]
     panels["round"].set_yticks(range(len(rows)), names)
@@ -71,7 +74,8 @@ def _draw_curves(axes: Axes, pairing: Pairing, colours: Mapping[str, str]) -> No
         name = pairing.real.display_names[curve.label]
         handles += axes.step(curve.x, curve.median, where="post", color=colours[curve.label], lw=1.2, label=name)
     handles.append(Line2D([], [], color=GREY, lw=4, alpha=PREDICTED_OPACITY, label="Predicted"))
-    axes.axhline(horizon.target, color=GREY, lw=0.8, ls=":")
+    if horizon.has_target:
+        axes.axhline(horizon.target, color=GREY, lw=0.8, ls=":")
     set_score_axis(axes, pairing.real.steps, metric, horizon.target)
     style_axes(axes)
     axes.set_xlim(left=0)

@@ -37,11 +37,14 @@ def show_predictions(comparison: DirectoryComparison, results: Path, name: str) 
 
     rows = [row for pairing in pairings for row in list_rows(pairing)]
     real = pairings[0].real.results
-    target = "" if real.lacks_dataset else METRICS[real.horizon.metric].format_target(real.horizon.target)
+    trains = not real.lacks_dataset
+    target = ""
+    if trains and real.horizon.has_target:
+        target = METRICS[real.horizon.metric].format_target(real.horizon.target)
     heading = f"Predicted and real ({describe_source(pairings, rows)})."
     sentences = [heading, *describe_rankings(pairings)]
-    show_blocks([" ".join(sentences), build_table(rows, target)])
-    figure = plot_predictions(pairings, rows, " ".join(sentences[:2]), target)
+    show_blocks([" ".join(sentences), build_table(rows, target, trains)])
+    figure = plot_predictions(pairings, rows, " ".join(sentences[:2]), target, trains)
     png, *_ = save_figure(figure, comparison.path, FIGURE)
     echo("")
     echo_unwrapped(f"Predicted and real: {png}")

@@ -70,10 +70,10 @@ def format_error(times: Times) -> str:
     return "" if error is None else f"{round(error, 3) + 0.0:+.1%}"  # adding 0.0 removes the sign of -0.0
 
 
-def build_table(rows: Sequence[Row], target: str) -> Table:
-    """Build the table. `target` is the formatted target, or empty if the runs only time their steps."""
+def build_table(rows: Sequence[Row], target: str, trains: bool = False) -> Table:
+    """Build the table. `target` is the formatted target, if any. Without it or `trains`, the runs only time steps."""
     has_matrix = any(row.configuration for row in rows)
-    values = ["Round\npredicted" if target else "Step\npredicted", "real", "error"]
+    values = ["Round\npredicted" if target or trains else "Step\npredicted", "real", "error"]
     if target:
         values += [f"Time to {target}\npredicted", "real", "error"]
     table = create_table(["Configuration", "Algorithm"] if has_matrix else ["Algorithm"], values)

@@ -80,6 +80,8 @@ def find_gains(
     if len(sweep.configs) > 1:
         example = " ".join(f'--only "{axis}={value}"' for axis, value in sweep.configs[0].values.items())
         raise UserError(f"{sweep.name} has {len(sweep.configs)} configurations; select one, as in {example}")
+    if not sweep.first.horizon.has_target:
+        raise UserError(f"{sweep.name}: what-if compares times to a target, but there is none; add horizon.target")
     install_builtin_datasets(sweep)
     warn_about_ignored_settings(sweep)
     experiment = _prepare(tune_experiment(sweep, results, options, listener).first, request)

@@ -10,7 +10,9 @@ import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.ticker import FuncFormatter, MaxNLocator, NullFormatter
 
+from testbed.analysis.measures.time_intervals import FloatArray
 from testbed.record.results import Results
+from testbed.spec.horizon import NO_TARGET
 from testbed.spec.metric import Metric
 
 MARGIN = 0.05
@@ -28,11 +30,19 @@ def find_first_outage(results: Results) -> float:
     return min(times, default=math.inf)
 
 
+def choose_level(steps: pd.DataFrame, metric: Metric, target: float) -> float:
+    """Return the score near which the axis zooms in: the target, or else the best final score."""
+    if target != NO_TARGET:
+        return target
+    finals = [score for score in _get_final_scores(steps) if math.isfinite(score)]
+    return max(finals, key=lambda score: metric.sign * score, default=_get_initial_loss(steps))
+
+
 def get_score_limits(
     steps: pd.DataFrame, metric: Metric, target: float, outage: float = math.inf
 ) -> tuple[float, float]:
     """Return the axis limits for a frame of score curves. They include every run's score at the time `outage`."""
-    low, high = _zoom_in(steps, metric, target)
+    low, high = _zoom_in(steps, metric, choose_level(steps, metric, target))
     if math.isinf(outage):
         return low, high
     scores = steps[steps["time"] <= outage].groupby(["algorithm", "seed"])["score"].last()
@@ -93,8 +103,18 @@ def compute_limits(
     return best - MARGIN * (high - best), high
 
 
+def pad_limits(scores: FloatArray) -> tuple[float, float]:
+    """Return the limits of a linear axis that has room around all finite `scores`."""
+    finite = scores[np.isfinite(scores)]
+    if not len(finite):
+        return 0.0, 1.0
+    margin = 2 * MARGIN * (np.ptp(finite) or abs(finite[0]) or 1.0)
+    return float(finite.min() - margin), float(finite.max() + margin)
+
+
 def set_score_axis(axes: Axes, steps: pd.DataFrame, metric: Metric, target: float, outage: float = math.inf) -> None:
     """Set the limits and tick format of the y-axis. See `get_score_limits`."""
+    target = choose_level(steps, metric, target)
     if metric.is_percentage:
         axes.yaxis.set_major_locator(MaxNLocator(8, steps=[1, 2, 5, 10]))
         axes.yaxis.set_major_formatter(FuncFormatter(_format_percentage))

@@ -55,7 +55,7 @@ def get_outcome_style(label: str, style: Style, summary: Summary) -> dict[str, A
     line = {**style.line, "markersize": 4.0}
     if label in _list_missed(summary):
         line["markerfacecolor"] = "white"
-    elif all(row.algorithm != label for row in (*summary.ranked, *summary.winning_rows)):
+    elif not summary.has_target or all(row.algorithm != label for row in (*summary.ranked, *summary.winning_rows)):
         line["marker"] = ""
     return line
 
@@ -68,6 +68,8 @@ def describe_curves(summary: Summary) -> list[str]:
         place += f" and held for {summary.sustain} evaluations"
     if any(row.num_seeds > 1 for row in summary.algorithms):
         clauses.append("lines show the median over seeds and bands the range, with finished runs at their last score")
+    if not summary.has_target:
+        return [*clauses, "hollow markers end the curves"]
     if summary.leaders or summary.winning_control:
         clauses.append(f"filled markers show {place}")
     if _list_missed(summary):

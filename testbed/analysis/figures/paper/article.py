@@ -19,7 +19,7 @@ from testbed.analysis.text.setup import format_paragraph
 from testbed.atomic_write import write_atomically
 from testbed.record.results import Results
 
-MAIN_PLOTS = ("over_time", "time_to_target", "speedups")
+MAIN_PLOTS = ("over_time", "time_to_target", "final_scores", "speedups")
 """The figures of an experiment that the file includes."""
 # After \begin{document}, LaTeX gives \documentclass and \usepackage the same meaning, which is to report an error.
 _PREAMBLE = r"""% Compile this file with pdflatex, or \input it with this directory on the \graphicspath.

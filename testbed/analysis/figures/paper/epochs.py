@@ -21,14 +21,14 @@ Samples = Mapping[str, tuple[Mapping[int, float], Estimate]]
 
 
 def plot_epochs(results: Results | Comparison, width: float = PAGE_WIDTH) -> PaperFigure | None:
-    """Plot time per epoch and epochs to target, fastest first. Return None if the dataset size is unknown."""
+    """Plot time per epoch and epochs to target, fastest first. Return None without a target or the dataset's size."""
     comparison = Comparison.of(results)
     results = comparison.results
     if results.done.empty:
         return None
     summary = comparison.summary
     ranked = [row for row in summary.ranked if row.epoch]
-    if not ranked:
+    if not (ranked and summary.has_target):
         return None
     seeds = max(row.num_seeds for row in ranked)
     notes = ["At constant throughput, their product is the time to target"]

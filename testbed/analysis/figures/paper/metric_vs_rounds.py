@@ -11,7 +11,7 @@ from testbed.analysis.figures.drawing.metric_axis import describe_off_scale, set
 from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, PAGE_WIDTH, PaperFigure
 from testbed.analysis.figures.drawing.styles import get_styles
 from testbed.analysis.figures.drawing.target_markers import describe_curves, mark_outcomes
-from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handle
+from testbed.analysis.figures.metric_vs_time import draw_curves, draw_target, make_curve_handles, make_target_handles
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import capitalise
 from testbed.record.results import Results
@@ -44,7 +44,7 @@ def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WID
     off_scale = describe_off_scale(steps, grid[0].get_ylim(), metric, get_display_names(results))
     paper.set_caption(fig, title, [subject, *describe_curves(summary), off_scale])
     fig.supylabel(capitalise(metric.label), fontsize=LABEL_SIZE)
-    paper.add_legend(fig, [*make_curve_handles(comparison).values(), make_target_handle(summary.short_goal)])
+    paper.add_legend(fig, [*make_curve_handles(comparison).values(), *make_target_handles(summary)])
     return fig
 
 
@@ -55,6 +55,8 @@ def compute_progress_curves(results: Results) -> pd.DataFrame:
 
 def _format_title(summary: Summary) -> str:
     """Describe the figure. It names no leader, since differences in rounds and samples are not tested."""
+    if not summary.has_target:
+        return f"{capitalise(summary.metric.label)} against rounds and samples, in runs of {summary.budget}"
     if all(row.rounds is None for row in summary.ranked):
         return f"Rounds and samples: no algorithm reaches {summary.goal}"
     return f"Rounds and samples to reach {summary.goal}"

@@ -17,6 +17,7 @@ from testbed.analysis.figures.metric_vs_time import plot_metric_vs_time
 from testbed.analysis.figures.outages import plot_update_shares
 from testbed.analysis.figures.paper.breakdown import plot_breakdown
 from testbed.analysis.figures.paper.epochs import plot_epochs
+from testbed.analysis.figures.paper.final_scores import plot_final_scores
 from testbed.analysis.figures.paper.local_steps import plot_local_steps
 from testbed.analysis.figures.paper.metric_vs_rounds import plot_metric_vs_rounds
 from testbed.analysis.figures.paper.speedups import plot_speedups
@@ -36,6 +37,7 @@ PlotFunction: TypeAlias = Callable[..., PaperFigure | None]
 
 EXPERIMENT_PLOTS: dict[str, PlotFunction] = {
     "time_to_target": plot_time_to_target,
+    "final_scores": plot_final_scores,
     "epochs": plot_epochs,
     "over_time": plot_metric_vs_time,
     "speedups": plot_speedups,

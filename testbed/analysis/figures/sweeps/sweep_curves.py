@@ -45,7 +45,9 @@ def plot_sweep_curves(summary: SweepSummary, configs: Configurations) -> Figure:
     labels = sorted(summary.algorithms)
     title = f"Learning curves by {' and '.join(summary.axes)}"
     height = 0.6 + 1.8 * math.ceil(len(labels) / COLUMNS)
-    key = "Median and range over seeds; the black line is the target"
+    key = "Median and range over seeds"
+    if summary.has_target:
+        key += "; the black line is the target"
     fig = create_screen_figure(describe_setup(summary, results), title, height, [key], key=key)
     panels = dict(zip(labels, paper.add_panels(fig, len(labels), COLUMNS, sharey=True), strict=True))
     handles = {}

@@ -16,6 +16,7 @@ from testbed.analysis.quantities import format_time
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.axis_labels import format_axis
 from testbed.analysis.text.formatting import format_label
+from testbed.analysis.text.outcomes import format_final
 from testbed.analysis.text.sweep import describe_lead, format_fastest
 
 ROW_HEIGHT = 0.52
@@ -29,6 +30,7 @@ BOLD_CHAR_WIDTH = 0.75
 MAX_SPEEDUP = 4.0
 """Speedup over the runner-up at which the bar's colour saturates."""
 GRID_KEY = "Bars: shortest median time to target, blue if the lead is clear"
+SCORE_GRID_KEY = "Cells: best mean final score, blue if the lead is clear"
 
 
 def get_grid_height(sweep: SweepSummary) -> float:
@@ -46,7 +48,8 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
     axes: Axes = fig.subplots()
     axes.set_xlim(0, len(columns))
     axes.set_ylim(len(rows), 0)
-    max_time = max((row.time.value for _, summary in sweep.configs for row in summary.winning_rows[:1]), default=0.0)
+    times = [row.time.value for _, summary in sweep.configs for row in summary.winning_rows[:1]]
+    max_time = max(filter(math.isfinite, times), default=0.0)
     for values, summary in sweep.configs:
         row, column = _locate_cell(sweep, values)
         _draw_cell(axes, columns.index(column), rows.index(row), summary, width, max_time or 1.0)
@@ -64,21 +67,21 @@ def draw_winners(fig: FigureLike, sweep: SweepSummary) -> None:
 
 
 def _draw_cell(axes: Axes, x: int, y: int, summary: Summary, width: float, max_time: float) -> None:
-    """Draw a cell that is `width` points wide. A bar of `max_time` seconds fills it."""
+    """Draw a cell that is `width` points wide. A bar of `max_time` seconds fills it, as does any final score."""
     best = summary.leaders if summary.winners else summary.winning_rows
     is_clear = len(best) == 1 and not summary.winning_control
     title = format_fastest(summary)
     shade = 0.0
-    if is_clear:
+    if is_clear and summary.has_target:
         runner_up = min((result.time.value for result in summary.ranked[1:]), default=math.inf)
         shade = min(math.log(max(runner_up / max(best[0].time.value, 1e-9), 1.0)) / math.log(MAX_SPEEDUP), 1.0)
     corner = x + 0.02, y + 0.05
     if best:
         colour = CMAP(0.2 + 0.25 * shade) if is_clear else "#DDDDDD"
-        axes.add_patch(Rectangle(corner, 0.96 * best[0].time.value / max_time, 0.9, facecolor=colour))
-        time = format_time(best[0].time.value)
-        fits = BOLD_CHAR_WIDTH * LABEL_SIZE * len(f"{title}: {time}") <= width
-        title += f": {time}" if fits else f"\n{time}"
+        axes.add_patch(Rectangle(corner, 0.96 * min(1.0, best[0].time.value / max_time), 0.9, facecolor=colour))
+        value = format_time(best[0].time.value) if summary.has_target else format_final(summary, best[0])
+        fits = BOLD_CHAR_WIDTH * LABEL_SIZE * len(f"{title}: {value}") <= width
+        title += f": {value}" if fits else f"\n{value}"
     axes.add_patch(Rectangle(corner, 0.96, 0.9, fill=False, edgecolor=GREY, linewidth=0.5))
     left = x + 0.02 + 3 / width
     size = min(LABEL_SIZE, width / (BOLD_CHAR_WIDTH * max(map(len, title.splitlines()))))

@@ -61,6 +61,19 @@ def compute_interval(values: Sequence[float], statistic: Statistic = median) -> 
     return float(ordered[0]), float(ordered[-1])
 
 
+def compute_difference_interval(values: Sequence[float], others: Sequence[float], paired: bool) -> tuple[float, float]:
+    """Return the 95% t interval of the amount by which the mean of `values` exceeds that of `others`.
+
+    It is unbounded with a single seed or an infinite value. `paired` samples have the same seeds in the same order.
+    """
+    sample, other = np.asarray(values, float), np.asarray(others, float)
+    if min(len(sample), len(other)) < 2 or not np.isfinite([*sample, *other]).all():
+        return -math.inf, math.inf
+    difference = float(sample.mean() - other.mean())
+    margin = _t_margin(sample - other) if paired else _t_margin(sample, other)
+    return difference - margin, difference + margin
+
+
 def compute_ratio_interval(
     values: Sequence[float],
     others: Sequence[float],

@@ -156,7 +156,7 @@ def state_containers(results: Results) -> str:
 def state_stopping_rules(run: RunSpec) -> list[str]:
     """Describe each way of stopping, in a fixed order, with "" for those that do not apply."""
     rules = dict.fromkeys(["target", "rounds", "samples"], "")
-    if run.horizon.sustain > 1:
+    if run.horizon.sustain > 1 and run.horizon.has_target:
         rules["target"] = f"the target must hold for {run.horizon.sustain} consecutive evaluations"
         if run.stops_at_target:
             rules["target"] += "; runs then stop"
