@@ -19,7 +19,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
     - "Bring your model": bring-a-model.md
     - "Fine-tune a pretrained model": fine-tuning.md
     - "Train ResNet-18 on CIFAR-10": resnet18.md
-    - "Choose a target": targets.md
+    - "Choose a target or a deadline": targets.md
     - "Write an algorithm": write-an-algorithm.md
     - "Make training faster": what-if.md
     - "Run torchrun, MPI or Flower": run-a-program.md

@@ -155,13 +155,13 @@ def export_sweep(sweep: SweepSummary, folder: Path) -> list[Path]:
     return [write_atomically(folder / name, "\n".join(tables)) for name, tables in files.items()]
 
 
-def _list_sweep_tables(sweep: SweepSummary) -> list[tuple[list[list[str]], str]]:
+def _list_sweep_tables(sweep: SweepSummary, separator: str = " ") -> list[tuple[list[list[str]], str]]:
     """Return the rows and the caption of the times to target and of the final scores, as far as there are any."""
     tables = []
     if sweep.has_target:
         tables.append((format_sweep_rows(sweep), _describe_sweep_table(sweep)))
     if sweep.has_final_scores:
-        tables.append((format_score_rows(sweep), describe_score_table(sweep)))
+        tables.append((format_score_rows(sweep, separator=separator), describe_score_table(sweep)))
     return tables
 
 
@@ -174,7 +174,7 @@ def _describe_sweep_table(sweep: SweepSummary) -> str:
 def format_sweep_table(sweep: SweepSummary) -> str:
     """Return a sweep's tables as wide LaTeX floats, with captions instead of the verdict and the caveats."""
     floats = []
-    for name, (rows, caption) in zip(("sweep", "scores"), _list_sweep_tables(sweep), strict=False):
+    for name, (rows, caption) in zip(("sweep", "scores"), _list_sweep_tables(sweep, "\n"), strict=False):
         for index, values in enumerate(sweep.axes.values()):
             names = dict(zip(values, name_values(values), strict=True))
             for row in rows[1:]:
@@ -228,8 +228,8 @@ def _describe_narrow_table(summary: Summary) -> list[str]:
         goal = f"{summary.short_goal} {summary.metric.label}"
     if summary.ranked_score == CONSENSUS and any(row.scores for row in summary.ranked):
         goal += " (averaged model)" if summary.score == AVERAGE else " (global or averaged model)"
-    subject = "Target" if summary.has_target else "Ranked by"
-    sentences = ["Values are per step." if summary.is_timing_only else f"{subject}: {goal}."]
+    subject = "Target:" if summary.has_target else "Ranked by the"
+    sentences = ["Values are per step." if summary.is_timing_only else f"{subject} {goal}."]
     sentences += _describe_seeds(summary)
     if len(summary.ranked) > 1 and summary.fastest and summary.baseline:
         sentences.append(f"Baseline: {summary.get_name(summary.baseline)}.")

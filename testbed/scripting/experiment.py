@@ -30,7 +30,7 @@ class Experiment:
         workload: Dataset, model and optimiser settings.
         compute: Step times of the workers.
         algorithms: Algorithms to compare: names, paths, classes, or mappings with hyperparameters.
-        horizon: Duration, evaluation interval and target. Optional if the workload is a parameter count.
+        horizon: Duration, evaluation interval and any target. Optional if the workload is a parameter count.
         **further: Other sections, such as `seeds`, `tune` or `matrix`.
 
     Example:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 from rich.box import SIMPLE_HEAD
@@ -14,7 +15,13 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING, format_joules, format_megabytes, format_number, format_speedup_interval
 from testbed.analysis.text.failures import OUTAGE_NOTE, format_outage_table, format_short_stalls
 from testbed.analysis.text.headline import format_headline
-from testbed.analysis.text.outcomes import format_outcome, format_score_range, format_short_speedup, format_time_range
+from testbed.analysis.text.outcomes import (
+    format_final,
+    format_outcome,
+    format_score_range,
+    format_short_speedup,
+    format_time_range,
+)
 from testbed.analysis.text.scores import format_score_note, format_score_table
 from testbed.listing import format_count
 from testbed.record.caveat import select_caveats
@@ -107,6 +114,8 @@ def _format_row(row: AlgorithmSummary, summary: Summary) -> list[Text]:
         scores = [summary.format_score(final.value), *format_score_range(metric, final, row.num_seeds, summary.target)]
     if replicas := row.replicas:
         scores += [f"worst {summary.format_score(replicas.worst).rstrip(' %')}", f"dist. {replicas.distance:.2g}"]
+    if not (summary.has_target or (final and math.isfinite(final.value))):
+        scores = [format_final(summary, row)]
     name = _stack(Text(row.algorithm, style="bold"), format_count(row.num_seeds, "seed"))
     epoch = MISSING if row.epoch is None else format_number(row.epoch.value)
     if not summary.has_target:

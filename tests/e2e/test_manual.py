@@ -84,8 +84,9 @@ def check_equal_time(page: Path, results: Path) -> None:
     constant, cosine = (tb.load(results / name).summary.set_index("algorithm") for name in ("deadline", "cosine"))
     gains = cosine["final"] - constant["final"]
     assert gains["ssgd"] > 0 >= gains["nbsync"]
-    epoch_times = cosine["epoch"]
-    assert [float(epochs) * epoch_times[label] for label, epochs in lengths] == pytest.approx([10, 10], rel=0.02)
+    for runs in (constant, cosine):
+        completed = runs["epochs_completed"].to_dict()
+        assert {label: float(epochs) for label, epochs in lengths} == pytest.approx(completed, rel=0.02)
 
 
 RECIPE_CHECKS = {

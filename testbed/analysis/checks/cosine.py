@@ -1,4 +1,4 @@
-"""Check for a cosine decay whose length may have cost an algorithm the target."""
+"""Check for a cosine decay whose length may have cost an algorithm the target, or a part of its final score."""
 
 from __future__ import annotations
 
@@ -38,7 +38,8 @@ def check_cosines(comparison: Checked) -> Iterator[Caveat]:
         ratio = _format_ratio(samples / length)
         findings.append(f"{comparison.display_names[label]} ran for {ratio} the schedule's length")
     if counts and not any(caveat.kind == "learning" for caveat in check_learning(comparison)):
-        text = f"lr_cosine may be why the target was missed: {join_names(findings)}"
+        effect = "be why the target was missed" if results.horizon.has_target else "lower the final scores"
+        text = f"lr_cosine may {effect}: {join_names(findings)}"
         yield Caveat("cosine", "warning", text, tuple(counts), _advise_lengths(results, counts))
 
 

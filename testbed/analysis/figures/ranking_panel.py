@@ -106,7 +106,7 @@ def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
         note = f"{result.num_reached} of {result.num_seeds} seeds reach it"
     elif not result.num_reached:
         note = f"ends at {summary.format_score(result.final.value)}" if result.final else "not evaluated"
-    if _beats_rivals(result, summary):
+    if summary.ranked[1:] and any(row.algorithm == result.algorithm for row in summary.winners):
         text += f" ({name_verdict(summary)})"
     seeds = list(result.times.values())
     return Row(result.algorithm, text, result.time.value, seeds, result.limit, [note], bound=result.bounds.value)
@@ -115,16 +115,8 @@ def _describe_time(result: AlgorithmSummary, summary: Summary) -> Row:
 def _describe_score(result: AlgorithmSummary, comparison: Comparison) -> Row:
     if result.final is None or not math.isfinite(result.final.value):
         return Row(result.algorithm, "diverged" if result.final else "not evaluated")
-    summary = comparison.summary
-    text = summary.format_score(result.final.value)
-    notes = [name_verdict(summary)] if _beats_rivals(result, summary) else []  # the bars leave no room beside them
-    if result.has_diverged:
-        notes.append(f"{len(result.diverged_seeds)} of {result.num_seeds} runs diverged")
-    return Row(result.algorithm, text, result.final.value, list(result.finals.values()), notes=notes)
-
-
-def _beats_rivals(result: AlgorithmSummary, summary: Summary) -> bool:
-    return len(summary.ranked) > 1 and any(row.algorithm == result.algorithm for row in summary.winners)
+    text = comparison.summary.format_score(result.final.value)
+    return Row(result.algorithm, text, result.final.value, list(result.finals.values()))
 
 
 def _describe_lost_runs(results: Results, label: str) -> str:

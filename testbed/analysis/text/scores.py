@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 
+from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.outcomes import format_time_or_failure
@@ -73,12 +74,12 @@ def describe_score_gap(summary: Summary) -> str:
 
 
 def describe_winner_score(summary: Summary) -> str:
-    """Say if a winner reaches the target only with an averaged model that no node holds; otherwise ""."""
+    """Say if a winner has its result only with an averaged model that no node holds; otherwise ""."""
     if summary.ranked_score != CONSENSUS:
         return ""
     for row in summary.winners:
         held = row.scores.get(WORKERS)
-        if held and not summary.metric.meets_target(held.final, summary.target, 0.0):
+        if held and _falls_short(summary, row, held.final):
             name = summary.get_name(row.algorithm)
             final = summary.format_score(held.final)
             averaged = [summary.get_name(other.algorithm) for other in summary.ranked if other.scores]
@@ -90,6 +91,14 @@ def describe_winner_score(summary: Summary) -> str:
                 holder = "its server's model ends" if held.has_server else "individually, they end"
             return f"{subject}; {holder} at {final}"
     return ""
+
+
+def _falls_short(summary: Summary, row: AlgorithmSummary, score: float) -> bool:
+    """Return whether a score misses the target or, without one, is visibly worse than the ranked score."""
+    if summary.has_target or row.final is None:
+        return not summary.metric.meets_target(score, summary.target, 0.0)
+    is_worse = not summary.metric.meets_target(score, row.final.value, 0.0)
+    return is_worse and summary.format_score(score) != summary.format_score(row.final.value)
 
 
 def name_scored_model(summary: Summary) -> str:

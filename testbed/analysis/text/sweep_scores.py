@@ -18,8 +18,11 @@ MAX_TIED = 3
 """Maximum number of algorithms that are named as tied."""
 
 
-def describe_best_scores(sweep: SweepSummary) -> str:
-    """Say in one sentence who has the best final score in how many configurations. Labels are shown as they are."""
+def describe_best_scores(sweep: SweepSummary, *, brief: bool = False) -> str:
+    """Say in one sentence who has the best final score in how many configurations. Labels are shown as they are.
+
+    `brief` gives only the most frequent outcome.
+    """
     summaries = [summary for _, summary in sweep.configs]
     budget, *others = {summary.budget for summary in summaries}
     start = "At the end" if others else f"After {budget}"
@@ -40,6 +43,8 @@ def describe_best_scores(sweep: SweepSummary) -> str:
         other_wins = []
         del findings[subject]
     text = f"{start}, {subject} in {count} of {format_count(len(summaries), 'configuration')}"
+    if brief:
+        return f"{text}."
     text += "".join(f", {label} in {count}" for label, count in other_wins)
     return text + "".join(f"; in {count}, {finding}" for finding, count in findings.most_common()) + "."
 
@@ -82,10 +87,13 @@ def describe_score_table(sweep: SweepSummary) -> str:
     return caption
 
 
-def format_score_rows(sweep: SweepSummary, *, best_only: bool = False, intervals: bool = True) -> list[list[str]]:
+def format_score_rows(
+    sweep: SweepSummary, *, best_only: bool = False, intervals: bool = True, separator: str = " "
+) -> list[list[str]]:
     """Return a heading row, and a row of final scores per configuration; empty if they cannot be compared.
 
     Without a target, the verdict and the lead follow. With many algorithms or `best_only`, rows have only one score.
+    `separator` precedes each interval.
     """
     if not sweep.has_final_scores:
         return []
@@ -97,7 +105,9 @@ def format_score_rows(sweep: SweepSummary, *, best_only: bool = False, intervals
     for values, summary in sweep.configs:
         if not summary.has_final_scores:
             continue
-        scores = {row.algorithm: format_final_cell(summary, row, interval=intervals) for row in summary.algorithms}
+        scores = {}
+        for row in summary.algorithms:
+            scores[row.algorithm] = format_final_cell(summary, row, interval=intervals).replace(" (", f"{separator}(")
         cells = [scores.get(label, MISSING) for label in labels]
         if not labels:
             best = _find_best(summary).algorithm

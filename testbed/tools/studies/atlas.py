@@ -101,6 +101,8 @@ def _read_suite(file: Path, engine: str | None, only: Sequence[str]) -> Sweep:
     sweep = read_experiment(file, engine, only)
     if not sweep.has_matrix:
         raise UserError(f"{file} has no matrix; compare its algorithms with: {format_command('run', str(file))}")
+    if not all(config.experiment.horizon.has_target for config in sweep.configs):
+        raise UserError(f"{file}: atlas ranks times to a target, but there is none; add horizon.target")
     return sweep
 
 

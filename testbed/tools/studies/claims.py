@@ -45,6 +45,9 @@ def evaluate_claims(file: Path, results: Path, engine: str | None = None) -> Cla
     if engine:  # the explanations apply only to the original engine
         claims, name = claims.strip_explanations(), f"{name}-{engine}"
     sweeps = {name: read_experiment(file.parent / name, engine, results=results) for name in claims.experiments}
+    for path, sweep in sweeps.items():
+        if not all(config.experiment.horizon.has_target for config in sweep.configs):
+            raise UserError(f"{file}: claims compare times to a target, but {path} has none; add horizon.target")
     for claim in claims.claims:
         _check_speedup_claim(claim, sweeps[claim.experiment], file)  # before anything is written
     for score_claim in claims.endings:

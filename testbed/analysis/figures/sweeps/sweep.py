@@ -29,7 +29,7 @@ from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_score_label, format_time_label
 from testbed.analysis.text.caption import describe_setup
 from testbed.analysis.text.sweep import format_sweep_title, state_sweep_verdict
-from testbed.analysis.text.sweep_scores import name_final_score
+from testbed.analysis.text.sweep_scores import describe_best_scores, name_final_score
 from testbed.record.results import Results
 
 COLUMNS = 3
@@ -51,6 +51,8 @@ def plot_sweep_screen(summary: SweepSummary, reference: Results | Sequence[Resul
     heading = title
     if len(heading) > MAX_TITLE_CHARS:
         heading = state_sweep_verdict(summary)
+    if len(heading) > MAX_TITLE_CHARS and not summary.has_target:
+        heading = describe_best_scores(summary.with_display_names(), brief=True).removesuffix(".")
     if len(heading) > MAX_TITLE_CHARS:
         quantity = f"Time to {summary.goal}" if summary.has_target else name_final_score(summary)
         heading = f"{quantity} in {len(summary.configs)} configurations"

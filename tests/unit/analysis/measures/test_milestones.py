@@ -74,8 +74,9 @@ def test_exports_csv_markdown_and_latex(tmp_path: Path) -> None:
     assert "Medians with the range over seeds; speedups with the 95% confidence interval." in note
     assert heading.startswith("| algorithm | time to 80% (s) | speedup over SSGD |")
     assert fedavg.startswith("| FedAvg | 22 [20, 24] | 2.50 [2.24, 3.05] | 1.0")
-    assert fedavg.endswith("| 2 | 640 |")
-    cells = r"\twolines{\textbf{22}}{[20, 24]} & \twolines{\textbf{2.50}}{[2.24, 3.05]} & \textbf{1.0} \\"
+    assert fedavg.endswith("| 2 | 640 | 92.0% [91.0, 93.0] |")
+    cells = r"\twolines{\textbf{22}}{[20, 24]} & \twolines{\textbf{2.50}}{[2.24, 3.05]} & \textbf{1.0} & "
+    cells += r"\twolines{\textbf{92.0\%}}{[91.0, 93.0]} \\"
     assert r"\textbf{FedAvg} & " + cells in latex.read_text()
 
 
@@ -100,7 +101,7 @@ def test_table_includes_censored_algorithm(tmp_path: Path) -> None:
         FakeRun(label, 1, [(24.0, accuracy)]).write(tmp_path)
     results = load_results(tmp_path, "demo")
     table = format_comparison(results).set_index("algorithm")
-    assert table.loc["slow"].tolist() == ["> 120", "-", "-", "-", "-"]
+    assert table.loc["slow"].tolist() == ["> 120", "-", "-", "-", "-", "50.0%"]
     assert table.loc["fast", "speedup over slow"] == "> 5.00"  # the horizon is 120 s
     assert (
         comparison_frame(results, "slow").set_index(["algorithm", "quantity"]).loc[("fast", "time"), "factor"]
