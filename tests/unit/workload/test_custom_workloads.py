@@ -25,8 +25,6 @@ from testbed.workload.seeding import get_step_seed
 from tests.support.custom_workload import SITES, make_run, score
 from tests.support.planned_warnings import list_workload_warnings
 
-pytestmark = pytest.mark.exhaustive
-
 MARGIN = {"function": "./user.py:margin", "direction": "max"}
 
 
@@ -72,6 +70,7 @@ def test_one_worker_matches_plain_loop(tmp_path):
     assert row.accuracy == pytest.approx((logits.argmax(1) == labels).float().mean().item())
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("model", [":dropout", ":spectral", ":Counting"])
 def test_step_is_independent_of_earlier_jobs(tmp_path, model):
     run = make_run(tmp_path, network=SITES, data=":randomly_split", model=model)
@@ -83,10 +82,12 @@ def test_step_is_independent_of_earlier_jobs(tmp_path, model):
     assert any("reset at every step" in warning for warning in list_workload_warnings(run)) == (model == ":Counting")
 
 
+@pytest.mark.exhaustive
 def test_dropout_differs_by_worker_and_step():
     assert len({get_step_seed(seed, rank, start) for seed in (1, 2) for rank in (0, 1) for start in (0, 1)}) == 8
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("factory", ["norm_in_eval_mode", "norm_without_gradients", "norm_kept_by_train"])
 def test_frozen_batch_norm_keeps_statistics(tmp_path, factory):
     objective = Objective.from_run(make_run(tmp_path, model=f":{factory}"))
@@ -98,6 +99,7 @@ def test_frozen_batch_norm_keeps_statistics(tmp_path, factory):
     assert row.loss == pytest.approx(functional.cross_entropy(net(inputs), labels).item(), rel=1e-5)
 
 
+@pytest.mark.exhaustive
 def test_causal_model_with_tied_weights_and_padding(tmp_path):
     objective = Objective.from_run(make_run(tmp_path, {"perplexity": 2}, data=":sentences", model=":Causal"))
     assert objective.dimension == 7 * 3
@@ -111,6 +113,7 @@ def test_causal_model_with_tied_weights_and_padding(tmp_path):
     assert row.accuracy == pytest.approx(hits.float().mean().item())
 
 
+@pytest.mark.exhaustive
 def test_masks_with_ignored_pixels(tmp_path):
     run = make_run(tmp_path, {"dice": 0.9}, data=":masks", model=":segmenter", ignore_index=255)
     objective = Objective.from_run(run)
@@ -123,6 +126,7 @@ def test_masks_with_ignored_pixels(tmp_path):
     assert row.metrics == {"dice": pytest.approx(dice)}
 
 
+@pytest.mark.exhaustive
 def test_multi_label(tmp_path):
     objective = Objective.from_run(make_run(tmp_path, data=":multi_label", metrics=["auc", "f1"]))
     user, net = load_plain(tmp_path, objective, "linear")
@@ -133,6 +137,7 @@ def test_multi_label(tmp_path):
     assert row.metrics == pytest.approx(expected)
 
 
+@pytest.mark.exhaustive
 def test_probabilities_are_thresholded_at_one_half(tmp_path):
     objective = Objective.from_run(make_run(tmp_path, "80%", model=":probability", loss=":bce"))
     model, _ = objective.train(objective.initial, 0, 0, 30)
@@ -141,6 +146,7 @@ def test_probabilities_are_thresholded_at_one_half(tmp_path):
     assert score(objective, model).accuracy == pytest.approx(((net(inputs) > 0.5) == labels).float().mean().item())
 
 
+@pytest.mark.exhaustive
 def test_custom_metric_as_target(tmp_path):
     run = make_run(tmp_path, {"margin": -4.5}, model="softmax", metrics=["auc", MARGIN])
     metric, objective = METRICS[run.horizon.metric], Objective.from_run(run)
@@ -154,6 +160,7 @@ def test_custom_metric_as_target(tmp_path):
     assert parse_target_option("f1: 0.5", "loss") == parse_target_option("50%", "f1") == ("f1", 0.5)
 
 
+@pytest.mark.exhaustive
 def test_large_dataset_is_read_lazily(tmp_path):
     objective = Objective.from_run(make_run(tmp_path, data=":large"))
     objective.train(objective.initial, 0, 0, 5)
@@ -174,6 +181,7 @@ def build():
 """
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("train_label", "test_label", "test_length"),
     [("i % 2", "torch.tensor(i % 2)", 8), ("i % 2", "i % 2", 12), ("'ab'[i % 2]", "'ab'[i % 2]", 12)],
@@ -187,6 +195,7 @@ def test_training_and_test_samples_need_not_form_a_batch(tmp_path, train_label, 
     assert score(objective, np.zeros_like(model)).loss == pytest.approx(np.log(2))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("position", [0, 1])
 def test_checksums_report_an_unreadable_sample(position):
     batches = []
@@ -201,6 +210,7 @@ def test_checksums_report_an_unreadable_sample(position):
         compute_checksums(read, 50_000)
 
 
+@pytest.mark.exhaustive
 def test_lazy_dataset_is_scanned_for_label_skew(tmp_path):
     run = make_run(tmp_path, network=SITES, data=":medium", partition={"classes": 1})
     labels = [import_file(tmp_path / "user.py").Noisy(400)[index][1] for index in range(400)]
@@ -208,6 +218,7 @@ def test_lazy_dataset_is_scanned_for_label_skew(tmp_path):
     assert sum(row["samples"] for row in count_classes(run) if row["label"]) == sum(labels)
 
 
+@pytest.mark.exhaustive
 def test_datasets_stay_at_their_sites(tmp_path):
     run = make_run(tmp_path, network=SITES, data=":per_site", metrics=[MARGIN])
     for seed in range(4):
@@ -221,6 +232,7 @@ def test_datasets_stay_at_their_sites(tmp_path):
     assert in_lima["margin"] == pytest.approx(user.margin(net(inputs), labels).item())
 
 
+@pytest.mark.exhaustive
 def test_normalisation_is_reported_and_optional(tmp_path):
     (warning,) = list_workload_warnings(make_run(tmp_path, data=":pixels"))
     assert "divided by 255 and standardised" in warning
@@ -230,6 +242,7 @@ def test_normalisation_is_reported_and_optional(tmp_path):
     assert not list_workload_warnings(run)
 
 
+@pytest.mark.exhaustive
 def test_checkpoint_reproduces_plain_score(tmp_path):
     make_run(tmp_path)
     user = import_file(tmp_path / "user.py")
@@ -242,6 +255,7 @@ def test_checkpoint_reproduces_plain_score(tmp_path):
         make_run(tmp_path, model=":spectral", checkpoint="start.pt")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
