@@ -105,8 +105,8 @@ class AgentRun:
         """The last replica, if it must wait in memory until the others have left the disk."""
         self._next_progress = HEARTBEAT_INTERVAL
         self._samples = 0
-        self._is_computing = False
         """The worker's count that rank 0 knows."""
+        self._is_computing = False
         self._bytes_at_start = link.sent_bytes
         self._summary: dict[str, object] | None = None
         """The fields of `done`, once the nodes are gone."""
