@@ -82,7 +82,14 @@ def project(tmp_path):
     return Project(tmp_path, workload=workload, algorithms=["ssgd"])
 
 
+@pytest.fixture
+def unhashed(tmp_path, project):
+    """Make a sample that no run reads unreadable, so that the dataset has no digest of all its samples."""
+    (tmp_path / "samples/3001.txt").write_text("corrupt")
+
+
 @pytest.mark.slow
+@pytest.mark.usefixtures("unhashed")
 def test_edit_of_one_sample_gets_a_warning(tmp_path, project):
     samples = tmp_path / "samples"
     project.run()
@@ -169,6 +176,7 @@ def test_record_with_only_corrupt_entries_counts_as_missing(tmp_path):
 
 
 @pytest.mark.exhaustive
+@pytest.mark.usefixtures("unhashed")
 def test_edit_after_tuning_gets_a_warning_about_the_trials(tmp_path, project, caplog):
     project.edit(tune={"lr": [0.1, 0.2], "seeds": [1001]})
     project.run()
@@ -179,6 +187,7 @@ def test_edit_after_tuning_gets_a_warning_about_the_trials(tmp_path, project, ca
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("loader", [LOADER, REWRITING_LOADER], ids=["reading", "rewriting"])
+@pytest.mark.usefixtures("unhashed")
 def test_edit_after_a_run_on_a_cluster_gets_a_warning(tmp_path, project, loader):
     from tests.support.dask_cluster import dask_cluster
 
@@ -221,17 +230,43 @@ def test_corrupt_entry_does_not_hide_an_edit_of_another_file(tmp_path, entry):
     assert data_files.DataComparer().find_edit(tmp_path) == str(table)
 
 
-def test_copy_is_compared_with_its_own_files_and_added_ones_are_ignored(tmp_path):
+def test_copy_is_compared_with_its_own_files_unless_their_number_has_changed(tmp_path):
     original = tmp_path / "original"
     original.mkdir()
     (original / "1.csv").write_text("1")
-    os.utime(original / "1.csv", (1, 1))
     data_files.write_data_versions(original, [f"{original}/*.csv"])
-    (original / "summary.csv").write_text("new")
     copy = shutil.copytree(original, tmp_path / "copy")
     (copy / "1.csv").write_text("2")
     assert data_files.DataComparer().find_edit(original) == ""
     assert data_files.DataComparer().find_edit(copy) == f"{copy}/*.csv"
+    (copy / "summary.csv").write_text("new")
+    assert data_files.DataComparer().find_edit(copy) == ""
+
+
+@pytest.mark.parametrize("is_older_record", [False, True])
+@pytest.mark.parametrize("has_digest", [False, True])
+def test_only_other_content_is_an_edit(tmp_path, monkeypatch, has_digest, is_older_record):
+    def is_edited():
+        return bool(data_files.DataComparer().find_edit(tmp_path))
+
+    monkeypatch.setattr(data_files, "MAX_HASHED_BYTES", 10**6 if has_digest else 0)
+    file = tmp_path / "1.csv"
+    file.write_text("1")
+    os.utime(file, ns=(5, 5))
+    data_files.write_data_versions(tmp_path, [f"{tmp_path}/*.csv"])
+    if is_older_record:  # which ends with the last modification time
+        record = tmp_path / data_files.VERSIONS_FILE
+        stamp, digest, _ = json.loads(record.read_text())["*.csv"]
+        record.write_text(json.dumps({"*.csv": [stamp, digest, 5]}))
+    (tmp_path / "2.csv").write_text("added")
+    assert not is_edited()
+    (tmp_path / "2.csv").unlink()
+    file.touch()
+    assert not is_edited()
+    file.write_text("2")
+    assert is_edited() == has_digest
+    file.write_text("22")
+    assert is_edited() == (has_digest or not is_older_record)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """The versions of the files from which a run read its samples.
 
-The digest of a lazy dataset covers only some samples, as they were before the run. These versions show other edits.
+The digest of a slow dataset covers only some samples, and a report calls no loader. These versions show other edits.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from functools import cache, lru_cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
@@ -27,9 +27,11 @@ MIN_DATA_BYTES = 4096
 MAX_FILES = 100_000
 """Number of files after which no further directory is examined."""
 MAX_HASHED_BYTES = 2**28
-"""Total size beyond which files are compared only by size and modification time."""
+"""Total size beyond which files are compared only by size."""
 _OPEN_BYTES = 2**14
 """Least size with which a file counts towards that total."""
+_Extent: TypeAlias = tuple[int, int]
+"""Number of files, and their total size."""
 
 
 def find_patterns(paths: Collection[str]) -> list[str]:
@@ -57,7 +59,7 @@ def write_data_versions(run_dir: Path, patterns: Iterable[str]) -> None:
         stamp = _stamp_files(files)
         num_bytes += sum(max(file.size, _OPEN_BYTES) for file in files)
         digest = _hash_files(pattern, stamp) if num_bytes <= MAX_HASHED_BYTES else ""
-        versions[os.path.relpath(pattern, origin)] = [stamp, digest, max(file.mtime for file in files)]
+        versions[os.path.relpath(pattern, origin)] = [stamp, digest, _measure_files(files)]
         num_files += len(files)
         if num_files >= MAX_FILES:
             break
@@ -74,14 +76,17 @@ def copy_data_versions(source: Path, destination: Path) -> bool:
     return bool(versions)
 
 
-def _read_versions(run_dir: Path) -> dict[str, tuple[str, str, int]]:
+def _read_versions(run_dir: Path) -> dict[str, tuple[str, str, _Extent | int]]:
     """Return a run's versions by absolute pattern, without corrupt entries."""
-    versions = {}
+    versions: dict[str, tuple[str, str, _Extent | int]] = {}
     origin = run_dir.resolve()
     for name, version in read_json(run_dir / VERSIONS_FILE).items():
+        pattern = os.path.normpath(origin / name)
         match version:
+            case [str(stamp), str(digest), [int(count), int(size)]]:
+                versions[pattern] = (stamp, digest, (count, size))
             case [str(stamp), str(digest), int(last_mtime)]:
-                versions[os.path.normpath(origin / name)] = (stamp, digest, last_mtime)
+                versions[pattern] = (stamp, digest, last_mtime)
     return versions
 
 
@@ -99,13 +104,23 @@ class DataComparer:
         return ""
 
 
-def _is_edited(pattern: str, stamp: str, digest: str, last_mtime: int) -> bool:
+def _is_edited(pattern: str, stamp: str, digest: str, extent: _Extent | int) -> bool:
+    """Return whether the content of files has changed. Older runs have their last modification time as `extent`."""
     files = _stat_files(pattern)
-    if not files:  # results may outlive their data
+    if not files or stamp == _stamp_files(files):  # results may outlive their data
         return False
-    if stamp == _stamp_files([file for file in files if file.mtime <= last_mtime]):  # files were only added
+    if isinstance(extent, int):
+        if not digest or stamp == _stamp_files([file for file in files if file.mtime <= extent]):  # only additions
+            return False
+    elif extent[0] != len(files):  # a cache, since another number of samples changes the dataset's digest
         return False
-    return not digest or digest != _hash_files(pattern, _stamp_files(files))
+    if not digest:
+        return extent != _measure_files(files)
+    return digest != _hash_files(pattern, _stamp_files(files))
+
+
+def _measure_files(files: list[_File]) -> _Extent:
+    return len(files), sum(file.size for file in files)
 
 
 class _File(NamedTuple):
