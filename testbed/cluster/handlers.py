@@ -117,10 +117,13 @@ def _store_layout(run: RunSpec) -> None:
 
 
 def _update_dataset(name: str, digest: str) -> None:
-    """Make the cached dataset equal to the client's, or raise `UserError`."""
-    refresh_dataset(name)
+    """Make the cached dataset equal to the client's, or raise `UserError`.
+
+    Hashing all samples is left to the client, since it could make the probe time out.
+    """
+    refresh_dataset(name, hash_samples=False)
     if is_user_code(name) and get_dataset_digest(name) != digest:
-        rebuild_custom(name)  # the cache does not track the files that a mirror links
+        rebuild_custom(name, hash_samples=False)  # the cache does not track the files that a mirror links
     if get_dataset_digest(name) != digest:
         hint = "its input files must be identical on every machine"
         raise UserError(f"{restore_client_paths(name)} returns different data on the worker; {hint}")

@@ -6,6 +6,7 @@ The order is numeric. A run records this only if sorting the names as text, as e
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from testbed.runner.importer_version import sample_stored_runs
@@ -21,7 +22,8 @@ def use_numeric_order(sweep: Sweep) -> Sweep:
             continue
         workload = config.experiment.workload.to_workload()
         locations = config.experiment.network.network.worker_locations
-        if find_placement(replace(workload, numeric_order=True), locations) != find_placement(workload, locations):
+        place = partial(find_placement, locations=locations, match_words=False)  # stored specs must remain equal
+        if place(replace(workload, numeric_order=True)) != place(workload):
             configs[index] = _set_order(config, numeric=True)
     return replace(sweep, configs=tuple(configs))
 

@@ -244,7 +244,9 @@ def find_workload_caveats(run: RunSpec) -> Iterator[Caveat]:
     placement = find_placement(workload, run.locations)
     if placement and placement.unmatched:
         assignment = _format_placement(run, placement, placement.unmatched)
-        text = f"workload.data: data that is not named after a site or worker is placed in order: {assignment}"
+        places = format_list([f"{worker} at {site}" for worker, site, *_ in run.locations])
+        subject = f"data that is not named after a site or worker ({places})"
+        text = f"workload.data: {subject} is placed in order: {assignment}"
         yield Caveat("input", "note", text)
     if divides_by_label(workload) and info.lazy and not scores_labels(workload):
         text = "workload.partition: the samples are divided by labels that differ from the targets of training_step"

@@ -7,6 +7,7 @@ import numpy as np
 from testbed.spec.run import Workload
 from testbed.spec.user_code import is_user_code
 from testbed.workload.datasets.base import DataCaveat, Dataset, Modality
+from testbed.workload.datasets.labels import measure_constant_errors
 from testbed.workload.datasets.registry import load_dataset
 from testbed.workload.task import format_list, resolve_task
 
@@ -49,6 +50,20 @@ def score_mean(workload: Workload) -> dict[str, float]:
     if not workload.loss and not workload.training_step and not is_user_code(workload.model):
         scores["loss"] = squared_error / 2
     return scores
+
+
+def score_constants(workload: Workload) -> dict[str, dict[str, float]]:
+    """Return the errors of the mean and the median for any regression. A lazy dataset has only estimates."""
+    info = resolve_task(workload)
+    if (info.num_classes and info.task != "regression") or info.check():
+        return {}
+    if info.lazy:
+        return info.constant_errors
+    data = info.load()
+    if data.class_labels is not None:  # the arrays do not hold the targets
+        return {}
+    train, test = (labels[:: 1 + labels.size // MAX_VALUES] for labels in (data.train_labels, data.test_labels))
+    return measure_constant_errors([train], [test])
 
 
 def _load_arrays(workload: Workload) -> Dataset | None:

@@ -115,6 +115,8 @@ class Strata:
         labels = to_array(target)
         if self._by_group or len(self._sizes) == 1 or labels is None or labels.shape[:1] != rows.shape:
             return self.test_ids[rows]
+        if labels.shape[1:] == (1,):
+            labels = labels[:, 0]
         ids = np.rint(decode_labels(labels, info.encoding, class_axis=1)).astype(np.int64)
         return np.where(ids < 0, self._num_classes, ids).clip(max=len(self._sizes) - 1)
 

@@ -33,6 +33,7 @@ from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.table_reference import strip_options
+from testbed.spec.user_code import is_user_code
 from testbed.spec.user_files import DATA, build_manifest
 from testbed.usercode.ast_digest import hash_code
 from testbed.usercode.manifest import Manifest
@@ -41,6 +42,14 @@ from testbed.usercode.search import find_spec
 Provenance: TypeAlias = Mapping[str, str]
 """Mapping from stable identifiers to revisions, versions or digests. `format_key` returns display names."""
 KERNEL, ARITHMETIC = "guest.kernel", "arithmetic"
+SAMPLES_KEY = "sample_data"
+"""Entry of `env.json` with the digest of all samples of a lazy dataset."""
+PLACEMENT_KEY = "placement"
+"""Entry of `env.json` with a digest of the workers of each group, and of the sites of the test files."""
+EXACT_NAMES = "exact names:"
+"""Prefix of that digest if matching only equal names gives the same. Runs without a digest matched only those."""
+SAMPLES_PREFIX = "samples:"
+PLACEMENT_PREFIX = "placement of:"
 _BOUNDS_PACKAGE = "annotated_types"
 """Package that only declares hyperparameter bounds, and is therefore not tracked."""
 _UNRECORDED = "not recorded"
@@ -69,7 +78,8 @@ def _deserialise(environment: Mapping[str, Any], run: RunSpec) -> Provenance:
     """Extract provenance from a parsed `env.json`. Unrecorded components default to revision 1."""
     stored = {name: str(revision) for name, revision in dict(environment.get("revisions", {})).items()}
     stored |= translate_code(dict(environment["code"]))
-    return dict.fromkeys(_list_all_components(run, stored), "1") | _select_arithmetic(environment) | stored
+    defaults = dict.fromkeys(_list_all_components(run, stored), "1")
+    return defaults | _select_arithmetic(environment) | _select_placement(run, environment) | stored
 
 
 def _list_all_components(run: RunSpec, keys: Iterable[str]) -> list[str]:
@@ -108,11 +118,36 @@ def get_data_key(data: str) -> str:
     return f"data:{Path(data).name}"
 
 
+def get_samples_key(data: str) -> str:
+    """Return the provenance key of the digest of all samples."""
+    return f"{SAMPLES_PREFIX}{Path(data).name}"
+
+
+def has_placement(run: RunSpec) -> bool:
+    """Return whether the names in a run's data can decide where it is trained and scored."""
+    return run.workload.partition == "natural" and is_user_code(run.workload.data) and not run.algorithm.programs
+
+
+def _select_placement(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
+    if not has_placement(run):
+        return {}
+    return {f"{PLACEMENT_PREFIX}{Path(run.workload.data).name}": str(environment.get(PLACEMENT_KEY, EXACT_NAMES))}
+
+
+def omit_other_placement(provenance: Provenance, run: RunSpec, other: RunSpec) -> Provenance:
+    """Return a run's provenance without its placement if the settings of another run explain a different one."""
+    if (run.locations, run.workload.partition_by) == (other.locations, other.workload.partition_by):
+        return provenance
+    return {key: value for key, value in provenance.items() if not key.startswith(PLACEMENT_PREFIX)}
+
+
 def list_content_digests(run: RunSpec, environment: Mapping[str, Any]) -> dict[str, str]:
     """Return the available provenance entries for a run's custom dataset and container image."""
     digests = {get_data_key(run.workload.data): environment.get("data")}
     digests[f"validation split:{Path(run.workload.data).name}"] = environment.get("validation_data")
     digests[f"data objects:{Path(run.workload.data).name}"] = environment.get("object_data")
+    digests[get_samples_key(run.workload.data)] = environment.get(SAMPLES_KEY)
+    digests |= _select_placement(run, environment)
     if run.container is not None:
         digests[f"image:{Path(run.container.image).name}"] = environment.get("image")
     return {key: str(digest) for key, digest in digests.items() if digest}
@@ -172,9 +207,20 @@ def find_changed_keys(old: Provenance, new: Provenance) -> list[str]:
     """Return the keys whose values differ.
 
     Only keys present in both mappings are compared. A removed import is still detected, because the importing file
-    changes.
+    changes. If a dataset has changed, its samples and their placement are not listed too.
     """
-    return [key for key in new if old.get(key, new[key]) != new[key]]
+    changed = [key for key in new if key in old and not _are_equal(key, old[key], new[key])]
+    datasets = [key.partition(":")[2] for key in changed if key.startswith(("data:", "validation split:"))]
+    implied = {prefix + name for name in datasets for prefix in (SAMPLES_PREFIX, PLACEMENT_PREFIX)}
+    return [key for key in changed if key not in implied]
+
+
+def _are_equal(key: str, old: str, new: str) -> bool:
+    if not key.startswith(PLACEMENT_PREFIX):
+        return old == new
+    if EXACT_NAMES in (old, new):  # a run without a digest
+        return old.startswith(EXACT_NAMES) and new.startswith(EXACT_NAMES)
+    return old.removeprefix(EXACT_NAMES) == new.removeprefix(EXACT_NAMES)
 
 
 def diff_provenance(old: Provenance, new: Provenance) -> list[str]:
@@ -185,6 +231,8 @@ def diff_provenance(old: Provenance, new: Provenance) -> list[str]:
 def format_key(key: str) -> str:
     """Return the name of a provenance key in messages."""
     kind, colon, name = key.partition(":")
+    if key.startswith(SAMPLES_PREFIX):
+        kind = "data"
     return f"the {kind} {strip_options(name)}" if colon else _LABELS.get(key, key)
 
 

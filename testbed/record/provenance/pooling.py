@@ -9,14 +9,22 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
-from testbed.record.provenance.collect import ARITHMETIC, Provenance, diff_provenance, find_changed_keys
+from testbed.record.provenance.collect import (
+    ARITHMETIC,
+    PLACEMENT_PREFIX,
+    SAMPLES_PREFIX,
+    Provenance,
+    diff_provenance,
+    find_changed_keys,
+    omit_other_placement,
+)
 from testbed.record.provenance.cpu_types import align_cpu_type
 from testbed.record.spec_diff import diff_site_names, diff_specs, summarise_changes
 from testbed.spec.run import RunSpec
 
 Key: TypeAlias = tuple[str, int]
 """Algorithm label and seed."""
-_DATA_PREFIXES = ("data:", "data objects:", "validation split:")
+_DATA_PREFIXES = ("data:", "data objects:", "validation split:", SAMPLES_PREFIX, PLACEMENT_PREFIX)
 """Prefixes of the provenance keys that describe a custom dataset."""
 
 
@@ -39,7 +47,8 @@ def diff_shared_code(old: FinishedRun, new: FinishedRun) -> list[str]:
         distinct |= {key for key in old.provenance if key.startswith(_DATA_PREFIXES)}
     if bool(old.spec.algorithm.programs) != bool(new.spec.algorithm.programs):
         distinct.add(ARITHMETIC)  # programs choose their own numerical libraries
-    shared = {key: value for key, value in old.provenance.items() if key not in distinct}
+    comparable = omit_other_placement(old.provenance, old.spec, new.spec)
+    shared = {key: value for key, value in comparable.items() if key not in distinct}
     return diff_provenance(align_cpu_type(shared, new.provenance, old.spec), new.provenance)
 
 

@@ -59,12 +59,13 @@ class StoredFiles:
             more_inputs: Content of the run's `MORE_INPUTS_FILE`.
         """
         present = {**self.hash_files(), **self.drop_guesses(current)}
+        changed = {key: present[key] for key in find_changed_keys(stored, present)}
         edits = []
         data_key = get_data_key(self._data)
-        if is_table(self._data) and data_key in find_changed_keys(stored, present):
+        if is_table(self._data) and data_key in changed:
             edits.append(_name_table(self._data))  # the key names neither the directory nor the other files
-            del present[data_key]
-        edits += diff_provenance(stored, present)
+            del changed[data_key]
+        edits += diff_provenance(stored, changed)
         entries = _select_entries(more_inputs)
         digests = {key: str(entry.get("digest")) for key, entry in entries.items()}
         return edits + diff_provenance(digests, self._hash_entries(entries))

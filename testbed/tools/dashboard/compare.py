@@ -18,7 +18,7 @@ from testbed.analysis.text.formatting import capitalise
 from testbed.analysis.text.outcomes import format_outcome, format_score_range, format_time_range
 from testbed.analysis.text.workload import describe_model_size, strip_directory
 from testbed.record.caveat import Caveat, select_caveats
-from testbed.record.provenance.collect import diff_provenance
+from testbed.record.provenance.collect import diff_provenance, omit_other_placement
 from testbed.record.provenance.experiment_file import describe_edited_file
 from testbed.record.run_dir import RunDir
 from testbed.record.spec_diff import find_changes, summarise_changes
@@ -256,14 +256,17 @@ def _describe_scope(experiment: Experiment) -> dict[str, str]:
 def list_version_warnings(experiments: Sequence[Experiment]) -> list[str]:
     """Return a warning for each experiment whose latest run differs in provenance from the first experiment."""
     provenances = {}
+    specs = {}
     for entry in experiments:
         done = [run for run in entry.runs if run.ended]
         if done and entry.spec is not None:
             latest = max(done, key=lambda run: run.mtime_ns)
             provenances[entry.name] = RunDir(latest.path).read_provenance(entry.spec)
+            specs[entry.name] = entry.spec
     lines = []
     for path, provenance in list(provenances.items())[1:]:
         first = next(iter(provenances))
-        if changes := diff_provenance(provenances[first], provenance):
+        comparable = omit_other_placement(provenance, specs[path], specs[first])
+        if changes := diff_provenance(provenances[first], comparable):
             lines.append(f"{path} and {first} were produced by different versions: {summarise_changes(changes)}")
     return lines

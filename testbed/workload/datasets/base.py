@@ -178,6 +178,10 @@ class DatasetInfo:
     """Whether a collate function fails on an odd number of samples."""
     global_rngs: tuple[str, ...] = ()
     """Libraries whose global RNG the loader uses."""
+    constant_errors: dict[str, dict[str, float]] = field(default_factory=dict, hash=False)
+    """Result of `measure_constant_errors` for the inspected samples of a lazy dataset."""
+    pairing_digest: str = ""
+    """Digest of the sites of a table's test rows, if they follow from its paths rather than from equal names."""
 
     @property
     def num_outputs(self) -> int:
@@ -194,6 +198,11 @@ class DatasetInfo:
         """Whether each sample belongs to one class, as opposed to each of its tokens or pixels."""
         is_single = len(self.label_shape) == (self.encoding is Encoding.ONE_HOT)
         return bool(self.classes) and is_single and self.kind is not Modality.TEXT
+
+    @property
+    def has_class_column(self) -> bool:
+        """Whether the labels are classes of shape N x 1. Only a partition by label takes them for one class each."""
+        return bool(self.classes) and self.label_shape == (1,) and self.kind is not Modality.TEXT
 
     @property
     def num_classes(self) -> int:

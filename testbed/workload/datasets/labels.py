@@ -113,6 +113,25 @@ def find_majority(train: Sequence[Array], test: Sequence[Array], fields: dict[st
     return {"majority": tuple(majority), "majority_fractions": tuple(fractions)}
 
 
+def measure_constant_errors(train: Sequence[Array], test: Sequence[Array]) -> dict[str, dict[str, float]]:
+    """Return the test errors of always predicting the mean or the median of batches of training targets."""
+    batches = [*train, *test]
+    if not train or not test or len({batch.shape[1:] for batch in batches}) > 1:
+        return {}
+    if train[0].ndim > 2:  # images would need too much memory
+        return {}
+    if not all(batch.size and np.isrealobj(batch) and np.isfinite(batch).all() for batch in batches):
+        return {}
+    train_targets = np.concatenate(train, dtype=np.float64)
+    test_targets = np.concatenate(test, dtype=np.float64)
+    constants = {"mean_errors": train_targets.mean(axis=0), "median_errors": np.median(train_targets, axis=0)}
+    scores = {}
+    for key, constant in constants.items():
+        errors = np.abs(test_targets - constant)
+        scores[key] = {"mae": float(errors.mean()), "rmse": float(np.sqrt(np.square(errors).mean()))}
+    return scores
+
+
 def fold_name(name: str) -> str:
     """Return a key that is equal for names that differ only in case, spaces or Unicode form."""
     return "".join(unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", name).casefold()).split())

@@ -46,7 +46,7 @@ def partition_dataset(
     return [shards[rank] for rank in range(len(sites))]
 
 
-def find_placement(workload: Workload, locations: Locations) -> GroupPlacement | None:
+def find_placement(workload: Workload, locations: Locations, *, match_words: bool = True) -> GroupPlacement | None:
     """Return the placement of a workload's groups by name, if any. See `place_groups` for exceptions."""
     if workload.partition != "natural" or not is_user_code(workload.data):
         return None
@@ -57,6 +57,7 @@ def find_placement(workload: Workload, locations: Locations) -> GroupPlacement |
         per_site=info.per_site,
         by=workload.partition_by,
         numeric_order=workload.numeric_order,
+        match_words=match_words,
     )
 
 

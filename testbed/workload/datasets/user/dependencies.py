@@ -15,6 +15,8 @@ from testbed.usercode.observation import ignore_data_files
 from testbed.usercode.search import is_library_path
 
 MAX_HASHED_BYTES = 2**24
+MAX_COMPARED_BYTES = 2**28
+"""Total size beyond which the content of files is compared only by its size."""
 
 
 @contextmanager
@@ -39,6 +41,34 @@ def track_dependencies(name: str, opened: set[str] | None = None) -> Iterator[di
 def stamp_paths(paths: Iterable[str]) -> dict[str, str]:
     """Return the current version stamp of each file or directory."""
     return {path: _stamp_path(path) for path in paths}
+
+
+def select_data_paths(paths: Iterable[str]) -> list[str]:
+    """Return the absolute paths that belong neither to the system nor to a library."""
+    return sorted(path for path in paths if os.path.isabs(path) and _is_data(path) and not is_library_path(path))
+
+
+def describe_contents(paths: Iterable[str]) -> dict[str, tuple[int, str]]:
+    """Return the size of each file, and its digest unless the files are too large."""
+    contents = {}
+    num_bytes = 0
+    for size, path in sorted((os.path.getsize(path), path) for path in paths if os.path.isfile(path)):
+        num_bytes += size
+        contents[path] = size, _hash_file(path) if num_bytes <= MAX_COMPARED_BYTES else ""
+    return contents
+
+
+def has_other_content(path: str, size: int, digest: str) -> bool:
+    """Return whether a file differs from its entry in `describe_contents`."""
+    if os.path.getsize(path) != size:
+        return True
+    return bool(digest) and _hash_file(path) != digest
+
+
+def _hash_file(path: str) -> str:
+    with suppress(OSError), open(path, "rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+    return ""
 
 
 def hash_data_files(paths: Iterable[str]) -> str:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import multiprocessing
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import chdir
+from contextlib import chdir, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -41,8 +41,34 @@ def is_lazy(result: object) -> bool:
             return isinstance(result.get("train_inputs"), Mapping)
         return "train" in result or (bool(result) and all(map(_holds_samples, result.values())))
     if isinstance(result, (tuple, list)):
-        return _is_sample_list(result) or (len(result) == 2 and all(map(_holds_samples, result)))
+        return _is_sample_list(result) or _is_pair(result) or _is_bare_client_list(result)
     return _is_dataset(result)
+
+
+def _is_pair(result: Sequence[Any]) -> bool:
+    """Return whether a result is a training set and a test set, each of which may be divided by site."""
+    return len(result) == 2 and all(_holds_samples(split) or _is_divided(split) for split in result)
+
+
+def _is_divided(split: Any) -> bool:
+    return _is_client_list(list(split.values()) if isinstance(split, Mapping) else split)
+
+
+def _is_bare_client_list(result: Any) -> bool:
+    """Return whether a whole result lists clients. A tuple or two items are splits, as three datasets may be."""
+    if not isinstance(result, list) or not _is_client_list(result):
+        return False
+    is_loader = not hasattr(result[0], "__getitem__")
+    return len(result) > 3 or (len(result) == 3 and is_loader)
+
+
+def _is_client_list(value: Any) -> bool:
+    """Return whether a value lists datasets or data loaders. Samples such as graphs can also be indexed."""
+    return isinstance(value, (list, tuple)) and bool(value) and all(map(_has_dataset_class, value))
+
+
+def _has_dataset_class(value: Any) -> bool:
+    return any(cls.__name__ in ("Dataset", "DataLoader", "IterableDataset") for cls in type(value).__mro__)
 
 
 def _holds_samples(value: Any) -> bool:
@@ -60,7 +86,7 @@ def _is_sample_list(value: Any) -> bool:
 
 
 def _is_dataset(value: Any) -> bool:
-    if any(cls.__name__ in ("Dataset", "DataLoader", "IterableDataset") for cls in type(value).__mro__):
+    if _has_dataset_class(value):
         return True
     is_array = isinstance(value, (Mapping, Sequence)) or hasattr(value, "__array__")
     return hasattr(value, "__getitem__") and hasattr(value, "__len__") and not is_array
@@ -113,6 +139,8 @@ class LazySource:
     """Function that gives a dataset the class indices that all parts share."""
     label_indices: Mapping[str, int] = field(default_factory=dict)
     """Class index of each label, if the labels are strings."""
+    flattens_labels: bool = False
+    """Whether labels of shape N x 1 are read as a vector."""
 
     @cached_property
     def evaluation(self) -> LazySource:
@@ -121,7 +149,9 @@ class LazySource:
         fallback = tests.get("")
         parts = [replace(p, dataset=copy_transforms(p.dataset, tests.get(p.site, fallback))) for p in self.parts]
         split = self.validation or LazySource(parts, self.options)
-        return replace(split, renumber=self.renumber, label_indices=self.label_indices)
+        return replace(
+            split, renumber=self.renumber, label_indices=self.label_indices, flattens_labels=self.flattens_labels
+        )
 
     @cached_property
     def datasets(self) -> list[Any]:
@@ -163,12 +193,16 @@ class LazySource:
         inputs, target = split_batch(batch)
         if whole:
             inputs = batch
+        if self.flattens_labels and getattr(target, "shape", ())[1:] == (1,):
+            target = target[:, 0]
         return inputs, default_collate([self.label_indices[name] for name in target]) if self.label_indices else target
 
     def add(self, split: str, value: Any) -> None:
-        """Add a dataset, a data loader, or a dict with one of these per site."""
+        """Add a dataset, a data loader, or a dict or a list with one of these per site."""
         from torch.utils.data import DataLoader
 
+        if _is_client_list(value) and not self._can_collate(value[0]):
+            value = {str(number): item for number, item in enumerate(value)}
         for site, dataset in value.items() if isinstance(value, Mapping) else [("", value)]:
             collate, label = None, f'{split}["{site}"]' if site else split
             loader = dataset if isinstance(dataset, DataLoader) else None
@@ -184,6 +218,14 @@ class LazySource:
             if not len(dataset):
                 raise ValueError(f"{label} is empty; expected at least one sample")
             self.parts.append(_Part(split, str(site), dataset, collate))
+
+    def _can_collate(self, dataset: Any) -> bool:
+        """Return whether the loader's collate function takes a whole dataset for one sample, such as a task."""
+        with suppress(Exception), seed_global_rngs(0):
+            if (collate := self.options.get("collate_fn")) and hasattr(dataset, "__getitem__"):
+                collate([dataset, dataset])
+                return True
+        return False
 
 
 def _open_validation(source: LazySource, key: str, value: Any) -> LazySource:
@@ -212,7 +254,7 @@ def open_source(name: str) -> LazySource:
     allow_process_pools()
     with seed_global_rngs(0), keep_torch_settings():
         result = call_user_function(name, f"calling {name.rpartition(':')[2]}")
-    if isinstance(result, (tuple, list)) and not _is_sample_list(result):
+    if isinstance(result, (tuple, list)) and not _is_sample_list(result) and not _is_bare_client_list(result):
         result = dict(zip(("train", "test"), result, strict=True))
     elif isinstance(result, Mapping) and "train" not in result and "train_inputs" in result:
         if missing := [key for key in REQUIRED_KEYS if key not in result]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import time
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from testbed.errors import UserError
 from testbed.usercode.errors import UserCodeError, format_call_error
 from testbed.usercode.loader import unload
 from testbed.usercode.manifest import Manifest
+from testbed.usercode.observation import ignore_data_files, record_accesses
 from testbed.workload.datasets.base import (
     HELD_OUT,
     PRIVATE_RNG,
@@ -27,7 +29,13 @@ from testbed.workload.datasets.base import (
     Modality,
 )
 from testbed.workload.datasets.batches import map_leaves, open_objects, to_array
-from testbed.workload.datasets.labels import decode_labels, fold_name, infer_labels, merge_names
+from testbed.workload.datasets.labels import (
+    decode_labels,
+    fold_name,
+    infer_labels,
+    measure_constant_errors,
+    merge_names,
+)
 from testbed.workload.datasets.user.checksums import compute_checksums
 from testbed.workload.datasets.user.collation import iter_batches, mixes_samples, needs_even_batches, read_own_labels
 from testbed.workload.datasets.user.containers import (
@@ -47,6 +55,18 @@ NUM_INSPECTED = 256
 """Number of training samples, and of test samples, from which the metadata and the digest are computed."""
 MAX_COMPARED, MAX_COMPARED_BYTES = 4096, 50_000_000
 """Bounds on the samples of each split whose content is compared, to find test samples in the training set."""
+MAX_HASHING_TIME = 10.0
+"""Seconds within which all samples must be read to get a digest of their own."""
+
+
+@dataclass
+class SampleHashes:
+    """The outcome of hashing all samples."""
+
+    digests: dict[str, str] = field(default_factory=dict)
+    """Digest of each of "train", "test" and "val" that could be read completely."""
+    paths: set[str] = field(default_factory=set)
+    """The files and directories that were read meanwhile."""
 
 
 @dataclass
@@ -76,17 +96,22 @@ class _Split:
         return self.targets
 
 
-def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Array], Metadata, str]:
+def inspect_lazy(
+    name: str, *, scan_labels: bool = False, hashes: SampleHashes | None = None
+) -> tuple[dict[str, Array], Metadata, str]:
     """Return the index arrays and the metadata of a lazy dataset, and a digest of the inspected samples.
 
     Args:
         name: Reference to the loader.
-        scan_labels: Whether to read all samples if their classes are not otherwise known.
+        scan_labels: Whether to read all samples if their classes are not otherwise known. Labels of shape N x 1
+            then count as classes.
+        hashes: If given, receives the digests of all samples.
 
     Raises:
         ValueError: If the loader's result is not a valid dataset.
     """
     source = open_source(name)
+    source.flattens_labels = scan_labels
     arrays = _split_indices(source)
     group_names = _assign_groups(source, arrays)
     _number_string_labels(name, source)
@@ -111,6 +136,8 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
     per_token = kind is Modality.TEXT or (kind is Modality.STRUCTURED and _has_tokens_like(*first))
     fields |= _describe_labels(name, splits, arrays, per_token, scan_labels)
     _count_classes(source, arrays, fields)
+    targets = ([array for array in split.targets if np.ndim(array)] for split in splits.values())
+    fields["constant_errors"] = measure_constant_errors(*targets)
     has_labels = "train_labels" in arrays and "test_labels" in arrays
     for key, split in splits.items():
         arrays.setdefault(f"{key}_labels", np.zeros(len(split.indices), np.uint8))
@@ -127,6 +154,8 @@ def inspect_lazy(name: str, *, scan_labels: bool = False) -> tuple[dict[str, Arr
         if not _repeats(name, splits.values(), digest):
             digest = _hash_repeatable_parts(name, splits.values())
             fields |= {"has_unseeded_rng": True, "objects_digest": ""}
+    if hashes is not None and not fields.get("has_unseeded_rng"):
+        _hash_samples(name, all_splits, hashes)
     metadata = Metadata(
         kind, shape, num_samples=len(arrays["train_inputs"]), num_groups=len(group_names), group_names=group_names,
         per_site=bool(source.parts[0].site), lazy_size=int(source.offsets[-1]), has_labels=has_labels,
@@ -222,6 +251,20 @@ def _hash_objects(name: str, splits: Iterable[_Split]) -> str:
         for batch in split.iter_inspected(name):
             digest.update(_fingerprint(open_objects(batch)))
     return digest.hexdigest()
+
+
+def _hash_samples(name: str, splits: Mapping[str, _Split], hashes: SampleHashes) -> None:
+    """Hash one split after another, until the time is up or a sample raises. A run may never read that sample."""
+    deadline = time.monotonic() + MAX_HASHING_TIME
+    with suppress(Exception), record_accesses() as paths, ignore_data_files():
+        hashes.paths = paths
+        for key, split in splits.items():
+            digest = hashlib.sha256()
+            for batch in iter_batches(name, split.source, split.indices):
+                if time.monotonic() > deadline:
+                    return
+                digest.update(_fingerprint(open_objects(batch)))
+            hashes.digests[key] = digest.hexdigest()
 
 
 def _has_sample_classes(fields: Mapping[str, Any]) -> bool:
@@ -347,6 +390,8 @@ def _select_option(source: LazySource, arrays: dict[str, Array], split: str, kin
     if (value := source.options.get(f"{origin}_{kind}")) is None:
         return None
     array = np.array(np.asarray(value).tolist())
+    if array.shape[1:] == (1,):
+        array = array[:, 0]
     sizes = [len(part.dataset) for part in source.parts if part.split == origin]
     if array.shape != (sum(sizes),):
         raise ValueError(

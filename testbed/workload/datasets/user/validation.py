@@ -15,6 +15,8 @@ from testbed.workload.datasets.user.leakage import count_copies, describe_overla
 
 REQUIRED_KEYS = ("train_inputs", "train_labels", "test_inputs", "test_labels")
 GROUP_KEYS = ("train_groups", "test_groups")
+PAIRED_GROUPS = "paired_groups"
+"""Key of the array that replaces `test_groups` if a table's files are paired by their paths."""
 
 
 MAX_MAGNITUDE = 1e30
@@ -61,6 +63,7 @@ class Metadata:
     global_rngs: tuple[str, ...] = ()
     has_unseeded_rng: bool = False
     """Whether the samples differ in every process, so that the digest covers their files instead."""
+    constant_errors: dict[str, dict[str, float]] = field(default_factory=dict)
 
 
 def check_arrays(result: object, *, check_features: bool = True) -> tuple[dict[str, Array], Metadata]:

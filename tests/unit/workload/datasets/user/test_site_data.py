@@ -1,0 +1,317 @@
+"""Each site trains and is scored on its own data, however its files are named and its loaders are returned."""
+
+from __future__ import annotations
+
+import json
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+import yaml
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from testbed.compute.snapshot import Snapshot, evaluate
+from testbed.engines.inputs import collect_user_inputs, describe_data
+from testbed.record.provenance.collect import PLACEMENT_KEY, PLACEMENT_PREFIX
+from testbed.record.provenance.pooling import diff_shared_code
+from testbed.record.run_dir import RunDir
+from testbed.runner.loading import read_experiment
+from testbed.spec.parsing.diagnostics import SpecError
+from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, load_dataset
+from testbed.workload.datasets.user import table
+from testbed.workload.datasets.user.loader import rebuild_custom
+from testbed.workload.objective import Objective
+from testbed.workload.partition.class_counts import count_classes
+from tests.support.custom_workload import make_run
+from tests.support.edited_project import Project
+from tests.support.planned_warnings import list_workload_warnings
+
+SITE_NAMES = ["oslo", "lima", "york", "new-york", "site1", "site10", "testour"]
+LAYOUTS = [
+    "{site}/{split}.csv",
+    "{split}/{site}.csv",
+    "{site}_{split}.csv",
+    "{split}-{site}.csv",
+    "{Site} {Split}ing.csv",
+    "{Site}{Split}.csv",
+    "{site}.{split}.csv",
+    "{site}/{site}_{split}.csv",
+    "{split}/{site}_{split}_2024.csv",
+    "hospital_{site}/{split}.csv",
+    "{site}/{split}/rows.csv",
+]
+LOADERS = """
+import numpy as np
+import torch
+from torch.utils.data import DataLoader, Dataset, TensorDataset, default_collate, random_split
+
+
+def draw(size):
+    inputs = torch.randn(size, 2)
+    return inputs, (inputs[:, :1] > 0.5).long()
+
+
+class Opaque(Dataset):
+    def __init__(self, inputs, labels):
+        self.rows = list(zip(inputs, labels))
+
+    def __len__(self):
+        return len(self.rows)
+
+    def __getitem__(self, index):
+        return self.rows[index]
+
+
+def build(kind, flat=False):
+    (x, y), (test_x, test_y) = draw(400), draw(300)
+    if kind == "signed":
+        y, test_y = 2.0 * y - 1, 2.0 * test_y - 1
+    if flat:
+        y, test_y = y[:, 0], test_y[:, 0]
+    if kind in ("arrays", "signed"):
+        return {"train_inputs": x, "train_labels": y, "test_inputs": test_x, "test_labels": test_y}
+    if kind == "tensors":
+        return {"train": TensorDataset(x, y.float()), "test": TensorDataset(test_x, test_y.float()), "num_classes": 1}
+    result = {"train": Opaque(x, y), "test": Opaque(test_x, test_y), "val": Opaque(x[:300], y[:300])}
+    if kind == "sorted":
+        result["collate_fn"] = lambda batch: default_collate(sorted(batch, key=lambda row: float(row[0][1])))
+    return result | {"listed": {"train_labels": y}, "flat_list": {"train_labels": y.flatten()}}.get(kind, {})
+
+
+def column():
+    return build(KIND)
+
+
+def vector():
+    return build("opaque", flat=True)
+
+
+def client(size):
+    inputs, labels = draw(size)
+    return DataLoader(TensorDataset(inputs, labels[:, 0]), batch_size=4)
+
+
+def clients():
+    train, test = [client(20 + number) for number in range(12)], [client(5) for _ in range(12)]
+    return RESULT
+
+
+def tasks():
+    def collate(batch):
+        return torch.stack([task.tensors[0].mean(0) for task in batch]), torch.tensor([len(task) % 2 for task in batch])
+
+    return {"train": [TensorDataset(*draw(3 + n)) for n in range(20)], "collate_fn": collate}
+
+
+def three_splits():
+    return random_split(TensorDataset(*draw(30)), [20, 5, 5])
+
+
+def skewed():
+    targets = torch.tensor([0.0, 0.0, 0.0, 8.0] * 10)
+    dataset = TensorDataset(torch.randn(40, 2), targets)
+    return dataset, TensorDataset(torch.randn(40, 2), targets)
+
+
+def model():
+    return torch.nn.Linear(2, 1)
+"""
+
+
+@pytest.fixture(autouse=True)
+def cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+
+def make_network(sites):
+    hosts = {site: {"hosts": [f"w{rank}"]} for rank, site in enumerate(sites, 1)}
+    hosts[sites[0]]["hosts"].append("server")
+    links = [{"between": [sites[0], site], "bandwidth": "20 Mbit/s", "rtt": "20 ms"} for site in sites[1:]]
+    return {"sites": hosts, "links": links, "server": "server"}
+
+
+def make_star(workers):
+    return {"preset": "star", "workers": workers, "links": {"bandwidth": "20 Mbit/s", "rtt": "20 ms"}}
+
+
+def write_tables(directory, layout, sites):
+    """Return the `data` key for tables in which the site with index i has 10 + i rows, and i + 1 positive test rows."""
+
+    def name(site, split):
+        return layout.format(site=site, Site=site.title(), split=split, Split=split.title())
+
+    for index, site in enumerate(sites):
+        for split, size, positives in (("train", 10 + index, 5), ("test", 20, index + 1)):
+            file = directory / name(site, split)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text("\n".join(["x,y", *(f"{index + 0.5},{int(row < positives)}" for row in range(size))]))
+    return {"files": name("*", "train"), "test": name("*", "test"), "label": "y"}
+
+
+@settings(max_examples=4, derandomize=True)
+@given(st.lists(st.sampled_from(SITE_NAMES), min_size=2, unique=True))
+def test_usual_names_give_equal_placements_and_scores(sites):
+    for layout in LAYOUTS:
+        with tempfile.TemporaryDirectory() as directory:
+            data = write_tables(Path(directory), layout, sites)
+            run = make_run(Path(directory), network=make_network(sites), data=data, model="softmax")
+            objective = Objective.from_run(run)
+            assert [len(part) for part in objective.parts] == [10 + index for index in range(len(sites))], layout
+            correct = (objective.data.test_labels == 1).astype(float)  # for a model that always predicts 1
+            scores = objective.strata.compute_scores(objective.strata.accumulate(correct, correct, 0))
+            expected = [(index + 1) / 20 for index in range(len(sites))]
+            assert [accuracy for _, accuracy in scores.by_worker] == pytest.approx(expected), layout
+
+
+@pytest.mark.parametrize("test", ["oslo_test.csv", "*_test.csv"], ids=["one file", "a file without a partner"])
+def test_shared_test_set_is_not_paired(tmp_path, test):
+    data = write_tables(tmp_path, "{site}_{split}.csv", ["oslo", "lima", "rome"])
+    (tmp_path / "rome_train.csv").unlink()
+    run = make_run(tmp_path, network=make_network(["oslo", "lima"]), data=data | {"test": test}, model="softmax")
+    assert load_dataset(run.workload.data).test_groups is None
+
+
+def test_pairing_affects_neither_the_digest_nor_other_partitions(tmp_path, monkeypatch):
+    data = write_tables(tmp_path, "{site}_{split}.csv", ["oslo", "lima"])
+    run = make_run(tmp_path, network=make_network(["oslo", "lima"]), data=data, model="softmax", partition="iid")
+    paired = collect_user_inputs(run)
+    monkeypatch.setattr(table, "_pair_files", lambda train, test: [])
+    rebuild_custom(run.workload.data)
+    assert load_dataset(run.workload.data).test_groups is None
+    assert collect_user_inputs(run) == paired
+
+
+def test_note_on_the_order_names_the_sites(tmp_path):
+    data = write_tables(tmp_path, "{site}_{split}.csv", ["a", "b"])
+    run = make_run(tmp_path, network=make_network(["oslo", "lima"]), data=data, model="softmax")
+    assert "(w1 at oslo, w2 at lima) is placed in order: a_train on w1" in list_workload_warnings(run)[0]
+
+
+def make_project(directory, layout, sites):
+    data = write_tables(directory, layout, sites)
+    workload = {"data": data, "model": "softmax", "batch_size": 4, "lr": 0.1}
+    project = Project(directory, workload=workload, algorithms=["ssgd"])
+    set_sites(project, sites)
+    return project
+
+
+def set_sites(project, sites):
+    project.content["network"] = make_network(sites)
+    project.file.write_text(yaml.safe_dump(project.content, sort_keys=False))  # the order gives the ranks
+
+
+def is_repeated(project):
+    end_time = RunDir(project.root / "ssgd/seed=1").end_time
+    project.run()
+    return RunDir(project.root / "ssgd/seed=1").end_time != end_time
+
+
+@pytest.mark.parametrize(
+    ("layout", "sites", "has_changed"),
+    [
+        ("{site}/{split}.csv", ["oslo", "lima"], False),
+        ("hospital_{site}/{split}.csv", ["lima", "oslo"], False),
+        ("hospital_{site}/{split}.csv", ["oslo", "lima"], True),
+        ("{site}_{split}.csv", ["lima", "oslo"], True),
+    ],
+)
+def test_run_without_a_placement_is_repeated_only_if_it_had_another(tmp_path, layout, sites, has_changed):
+    project = make_project(tmp_path, layout, sites)
+    project.run()
+    file = project.root / "ssgd/seed=1/env.json"
+    environment = json.loads(file.read_text())
+    del environment[PLACEMENT_KEY]
+    environment["code"] = {key: value for key, value in environment["code"].items() if PLACEMENT_PREFIX not in key}
+    file.write_text(json.dumps(environment))
+    assert is_repeated(project) == has_changed
+    assert not is_repeated(project)
+
+
+def test_renamed_sites_repeat_a_run_only_if_its_data_moves(tmp_path):
+    project = make_project(tmp_path, "{site}/{split}.csv", ["lima", "oslo"])
+    project.run()
+    set_sites(project, ["north", "south"])
+    assert not is_repeated(project)
+    set_sites(project, ["oslo", "lima"])
+    assert is_repeated(project)
+
+
+def test_other_networks_in_a_sweep_are_not_other_data(tmp_path):
+    project = make_project(tmp_path, "{site}/{split}.csv", ["a", "b", "c"])
+    project.edit(network=make_star(2), matrix={"network.workers": [2, 3]})
+    project.run()
+    specs = read_experiment(project.file).runs
+    runs = [RunDir.for_run(project.root.parent, spec).read_finished_run(spec) for spec in specs]
+    assert runs[0].provenance != runs[1].provenance
+    assert diff_shared_code(*runs) == []
+
+
+def test_matching_words_keeps_the_stored_spec(tmp_path):
+    project = make_project(tmp_path, "{site}_{split}.csv", ["site2", "site10"])
+    assert read_experiment(project.file).runs[0].workload.numeric_order
+
+
+def make_loader_run(directory, data, constants="", **workload):
+    (directory / "user.py").write_text(LOADERS + constants)
+    return make_run(directory, data=data, **{"model": ":model", **workload})
+
+
+@pytest.mark.parametrize("kind", ["arrays", "signed", "tensors", "opaque", "listed", "flat_list", "sorted"])
+def test_column_of_labels_is_partitioned_like_a_vector(tmp_path, kind):
+    options = {"constants": f"KIND = {kind!r}", "network": make_star(2), "partition": {"classes": 1}}
+    run = make_loader_run(tmp_path, ":column", **options)
+    objective = Objective.from_run(run)
+    vector = Objective.from_run(make_loader_run(tmp_path, ":vector", **options))
+    for part, expected in zip(objective.parts, vector.parts, strict=True):
+        assert np.array_equal(part, expected)
+        inputs, labels = objective.reader.read_train(part)
+        assert labels.shape == (len(part), 1)
+        assert np.array_equal(labels > 0, inputs[:, :1] > 0.5)
+        assert len(np.unique(labels)) == 1
+    assert sorted(row["label"] for row in count_classes(run) if row["samples"]) == [0, 1]
+
+    *_, last = evaluate(objective, Snapshot("server", 0.0, 0, 0, np.array([0, 0, 1], np.float32)))  # always positive
+    assert sorted(accuracy for _, accuracy in last.by_worker) == [0, 1]
+    Objective(replace(run.workload, validation=0.2), 2, seed=1)
+
+    iid = replace(run, workload=replace(run.workload, partition="iid"))
+    assert [row["samples"] for row in count_classes(iid)] == [200, 200]  # no classes, as in stored runs
+
+
+@pytest.mark.parametrize(
+    ("result", "equivalent"),
+    [
+        ("{'train': train, 'test': test}", "{'train': dict(enumerate(train)), 'test': dict(enumerate(test))}"),
+        ("tuple(train), test[0]", "{'train': dict(enumerate(train)), 'test': test[0]}"),
+        ("[loader.dataset for loader in train]", "dict(enumerate(train))"),
+    ],
+)
+def test_list_of_clients_is_read_like_a_dict(tmp_path, result, equivalent):
+    options = {"network": make_star(12), "model": "softmax"}
+    runs = []
+    for name, text in (("list", result), ("dict", equivalent)):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "user.py").write_text(LOADERS.replace("RESULT", text))
+        runs.append(make_run(tmp_path / name, data=":clients", **options))
+    assert get_dataset_digest(runs[0].workload.data) == get_dataset_digest(runs[1].workload.data)
+    objective = Objective.from_run(runs[0])
+    names = get_dataset_info(runs[0].workload.data).group_names
+    assert [names[objective.data.train_groups[part[0]]] for part in objective.parts] == list(map(str, range(12)))
+
+
+def test_other_lists_of_datasets_are_not_clients(tmp_path):
+    info = get_dataset_info(make_loader_run(tmp_path, ":tasks", model="softmax").workload.data)
+    assert (info.num_samples, info.per_site) == (16, False)
+    with pytest.raises(SpecError, match="returns"):
+        make_run(tmp_path, data=":three_splits", model="softmax")
+
+
+def test_median_of_a_loaders_targets_can_meet_a_target(tmp_path):
+    run = make_loader_run(tmp_path, ":skewed", target={"mae": 2.5})
+    facts = describe_data(run)
+    assert facts["mean_errors"] == pytest.approx({"mae": 3, "rmse": 12**0.5})
+    assert facts["median_errors"] == pytest.approx({"mae": 2, "rmse": 4})
+    assert any("predicting the median meets the target" in text for text in list_workload_warnings(run))
