@@ -676,7 +676,7 @@ def summarise(results: Results | Comparison, baseline: str | None = None) -> Sum
         program_warnings=get_texts("program"),
         has_tuning=any(row.is_ranked and row.algorithm in tuned for row in algorithms),
         has_final_scores=comparison.has_final_scores,
-        budget="" if horizon.has_target else format_budget(results),
+        budget="" if horizon.has_target else format_budget(results, comparison.incidents),
     )
 
 

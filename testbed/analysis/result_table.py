@@ -353,10 +353,23 @@ def _format_final_score(row: ResultRow, layout: ResultLayout) -> Cell | str | No
     if layout.view is View.PAPER:
         return _format_ranked_score(row, layout) if summary.has_final_scores else None
     is_reached = all(math.isfinite(other.result.time.value) for other in layout.rows)
-    is_needed = summary.has_final_scores and summary.shows_own_models  # the own model's score alone would mislead
-    if layout.view is View.BRIEF and is_reached and not is_needed:
+    if layout.view is View.BRIEF and is_reached and not _needs_both_scores(summary):
         return None
     return format_cell(row.result.final.value, summary.format_score)
+
+
+def _needs_both_scores(summary: Summary) -> bool:
+    """Return whether the own model's final score would mislead without the ranked one."""
+    return summary.has_final_scores and summary.shows_own_models
+
+
+def count_omissible(summary: Summary) -> int:
+    """Return how many `MINOR_COLUMNS` may give way to further columns. None does to those that correct another."""
+    if not summary.has_target or summary.shows_site_traffic:
+        return 0
+    if _needs_both_scores(summary) and all(math.isfinite(row.time.value) for row in summary.algorithms):
+        return 0
+    return len(MINOR_COLUMNS)
 
 
 def _format_ranked_score(row: ResultRow, layout: ResultLayout) -> Cell | str:

@@ -46,14 +46,16 @@ class Plots(ABC):
         return _finalise(plot_metric_vs_time(self._get_only_analysis()))
 
     def plot_times(self) -> Figure | None:
-        """Plot each seed's time to target, with the median and its interval.
+        """Plot each seed's time to target, with the median and its interval. Without a target, plot its final score.
 
         Returns:
             The figure, or None if no run reached the target.
         """
+        from testbed.analysis.figures.paper.final_scores import plot_final_scores
         from testbed.analysis.figures.paper.time_to_target import plot_time_to_target
 
-        return _finalise(plot_time_to_target(self._get_only_analysis()))
+        comparison = self._get_only_analysis()
+        return _finalise(plot_time_to_target(comparison) or plot_final_scores(comparison))
 
     def plot_speedups(self, baseline: str | None = None) -> Figure | None:
         """Plot the speedups in time to target, with 95% confidence intervals.

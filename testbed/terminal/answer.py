@@ -13,7 +13,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.fair_advice import find_unaligned, suggest_fair
 from testbed.analysis.measures.summary import Summary
 from testbed.analysis.quantities import MISSING
-from testbed.analysis.result_table import MINOR_COLUMNS, ResultLayout, ResultRow, View, tabulate_results
+from testbed.analysis.result_table import ResultLayout, ResultRow, View, count_omissible, tabulate_results
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.explanation import describe_bottleneck, explain_speedup
 from testbed.analysis.text.formatting import capitalise
@@ -148,16 +148,24 @@ def _fit_answer_tables(comparison: Comparison, width: int) -> list[Table]:
     summary = comparison.summary
     causes = _name_causes(comparison, amounts=True)
     if not causes:
-        return [build_answer_table(summary)]
+        return [_wrap_headings(build_answer_table(summary), width)]
     short_causes = _name_causes(comparison, amounts=False)
-    for num_omitted, phrases in product(range(len(MINOR_COLUMNS) + 1), (causes, short_causes)):
+    for num_omitted, phrases in product(range(count_omissible(summary) + 1), (causes, short_causes)):
         table = build_answer_table(summary, phrases, num_omitted)
         if measure_width(table) <= width:
             return [table]
     separate = create_table(["Algorithm", CAUSE_HEADING], [])
     for label, phrase in causes.items():
         separate.add_row(Text(summary.get_name(label)), Text(phrase))
-    return [build_answer_table(summary), separate]
+    return [_wrap_headings(build_answer_table(summary), width), separate]
+
+
+def _wrap_headings(table: Table, width: int) -> Table:
+    """Give headings two lines until the table fits `width`, so that its cells need not wrap."""
+    for column in sorted(table.columns, key=lambda column: -len(str(column.header))):
+        if measure_width(table) > width:
+            column.header = Text("\n".join(str(column.header).rsplit(" ", 1)))
+    return table
 
 
 def _name_causes(comparison: Comparison, amounts: bool) -> dict[str, str]:

@@ -15,7 +15,7 @@ import testbed as tb
 from testbed.analysis.text.latex import escape_latex
 from testbed.errors import UserError
 from testbed.runner.loading import read_experiment
-from tests.support.cli import print_comparison, run_cli, run_without_report
+from tests.support.cli import SKIP_REPORT, print_comparison, run_cli, run_without_report
 from tests.support.web_server import read_loaded, serve_results
 
 FILE = {
@@ -216,12 +216,36 @@ def test_tuning_selects_by_the_last_scores_and_conflicts_with_a_new_target(tmp_p
         (["fedavg", "ssgd"], {"rounds": 10, "time": "3 s"}, "3 s or 10 rounds", "horizon.time for FedAvg"),
         (["fedavg", "ssgd"], {"rounds": 1000, "time": "3 s"}, "3 s,", ""),
         (["fedavg", "ssgd"], {"rounds": 1000, "epochs": 1}, "1 epoch,", ""),
+        ([{"fedavg": {"local_steps": 100}}, "ssgd"], {"epochs": 1}, "1 epoch,", "FedAvg processes 4.3x as many"),
     ],
 )
 def test_unequal_budgets_get_one_warning(tmp_path, algorithms, horizon, budget, warning):
     assert f"After {budget}" in run(tmp_path, algorithms=algorithms, horizon=horizon)
     caveats = tb.load(tmp_path / "results" / "demo")._comparison.sweep.caveats
     assert [warning in caveat.text for caveat in caveats if caveat.kind == "limit"] == [True] * bool(warning)
+
+
+@pytest.mark.slow
+def test_stalled_run_keeps_its_score_and_is_no_other_limit(tmp_path):
+    sections = {"algorithms": ["allreduce", "adpsgd"], "failures": {"w2": {"at": "1 s"}}}
+    output = run(tmp_path, horizon={"time": "20 s", "rounds": 40}, **sections)
+    results = tb.load(tmp_path / "results" / "demo")
+    assert results.answer.startswith("After 40 rounds,") and "AllReduce stalled at" in results.answer
+    assert "different limits" not in output
+    last = results.scores.groupby("algorithm")["score"].last()
+    assert results.ranking == list(last.sort_values(ascending=False).index)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", [{}, {"target": "50%"}])
+def test_narrow_terminal_keeps_every_value_on_its_row(tmp_path, target):
+    run(tmp_path, algorithms=["ssgd", "hips", "adpsgd"], seeds=[1, 2], horizon={"epochs": 2, **target})
+    rows = {}
+    for width in ("80", "200"):
+        lines = run_cli(tmp_path, "report", "demo.yaml", COLUMNS=width, **{SKIP_REPORT: "1"}).stdout.splitlines()
+        rows[width] = " ".join(next(line for line in lines if line.startswith("HiPS  ")).split())
+    assert rows["80"].count("MB") == 2
+    assert rows["200"].startswith(rows["80"])
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import pandas as pd
 from testbed.analysis.checks.checked import Ranked
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.inference.control import find_winning_control
-from testbed.analysis.measures.inference.final_scores import find_best_control, get_final, scores_ahead
+from testbed.analysis.measures.inference.final_scores import find_best_control, get_final, scores_ahead, select_control
 from testbed.analysis.measures.inference.significance import is_ahead
 from testbed.analysis.measures.validity.delivery import find_initial_rows
 from testbed.analysis.quantities import format_time
@@ -54,7 +54,7 @@ def describe_control_score(rows: Iterable[AlgorithmSummary], metric: Metric) -> 
     """Warn if no algorithm's final score is clearly better than that of a control. `rows` are in rank order."""
     rows = list(rows)
     ranked = [row for row in rows if row.is_ranked]
-    control = next((row for row in rows if row.is_control and row.final and not row.has_diverged), None)
+    control = select_control(rows)
     if control is None or not ranked:
         return
     if find_best_control(rows, metric) or not any(scores_ahead(row, control, metric) for row in ranked):

@@ -261,7 +261,7 @@ def compare_tuning(lineup: Lineup) -> Iterator[Caveat]:
     text = "Hyperparameters are untuned"
     if untuned != competitors:
         text += f" ({join_truncated([lineup.names[label] for label in untuned])})"
-    action = TUNE_ACTION
+    action = TUNE_ACTION if lineup.first.horizon.has_target else "add tune: {trials: 12} before quoting the ranking"
     if lineup.searched:
         action = "leave a setting for the search to choose"
     entries = [lineup.runs[label].algorithm for label in untuned]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary
 from testbed.analysis.measures.curves import (
     RUN_KEY,
 )
+from testbed.analysis.measures.failures.resilience import Incidents
 from testbed.analysis.measures.inference import confidence_intervals as stats
 from testbed.analysis.measures.program_usage import get_active_ends
 from testbed.record.results import Results
@@ -52,21 +53,22 @@ def find_work_limit(results: Results, label: str, seed: int, end: float) -> str:
     return run.horizon.samples_key
 
 
-def group_by_limit(results: Results) -> dict[str, list[str]]:
-    """Return the labels of the runs that each limit ended, by its key. Runs that diverged are omitted."""
+def group_by_limit(results: Results, incidents: Mapping[str, Incidents]) -> dict[str, list[str]]:
+    """Return the labels of the runs that each limit ended, by its key. Runs that diverged or stalled are omitted."""
     horizon = results.horizon
     labels: dict[str, dict[str, None]] = {key: {} for key in horizon.limits}
     for label, seed in results.done[RUN_KEY].itertuples(index=False, name=None):
+        entry = incidents.get(label, Incidents())
         key = find_work_limit(results, label, seed, results.ends.get((label, seed), horizon.time)) or "horizon.time"
-        if key in labels and (label, seed) not in results.divergences:
+        if key in labels and seed not in entry.divergences and seed not in entry.stalls:
             labels[key][label] = None
     return {key: list(own) for key, own in labels.items() if own}
 
 
-def format_budget(results: Results) -> str:
+def format_budget(results: Results, incidents: Mapping[str, Incidents]) -> str:
     """Format the limits that ended the runs, such as "30 s" or "30 s or 20 rounds"."""
     limits = results.horizon.limits
-    return " or ".join(limits[key] for key in group_by_limit(results) or limits)
+    return " or ".join(limits[key] for key in group_by_limit(results, incidents) or limits)
 
 
 def get_time_resolution(results: Results, label: str, time: float = 0.0) -> float:

@@ -37,8 +37,11 @@ from testbed.record.pickling import RestoresDefaults
 from testbed.spec.horizon import AVERAGE, CONSENSUS, NO_TARGET, WORKERS
 from testbed.spec.metric import SCORE_TOLERANCE, STEP_TIME, Metric
 
-MAX_SHARE_RATIO = 2.0
-"""Factor by which the total traffic may misstate the ratio of two algorithms' traffic between sites."""
+MAX_SHARE_RATIO = 1.9
+"""Factor by which the total traffic may misstate the ratio of two algorithms' traffic between sites.
+
+It is just below 2, which is the saving of a hierarchy with two workers at each site.
+"""
 
 
 class Verdict(StrEnum):

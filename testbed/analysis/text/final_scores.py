@@ -25,7 +25,7 @@ def name_best_score(metric: Metric) -> str:
 def format_lead(lead: float, metric: Metric, *, unit: bool = True) -> str:
     """Format a difference between two scores: "0.9 points" for percentages, and otherwise "0.012"."""
     if not metric.is_percentage:
-        return f"{lead:,.0f}" if abs(lead) >= 100 else f"{lead:.3g}"
+        return metric.format_value(lead) if abs(lead) >= 100 else f"{lead:.3g}"
     points = 100 * lead
     text = f"{points:.1f}" if abs(points) >= 0.1 or not points else f"{points:.1g}"
     return f"{text} points" if unit else text

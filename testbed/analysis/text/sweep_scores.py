@@ -7,6 +7,7 @@ from collections import Counter
 
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, describe_interval
 from testbed.analysis.measures.inference.final_scores import compute_lead, compute_lead_interval, get_final
+from testbed.analysis.measures.inference.significance import have_enough_seeds
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING
 from testbed.analysis.sweep import SweepSummary
@@ -139,8 +140,9 @@ def _format_lead_cells(summary: Summary) -> list[str]:
     if not math.isfinite(lead):
         return []
     ends = compute_lead_interval(first, second, summary.metric)
+    is_tested = have_enough_seeds(first, second) and math.isfinite(ends[0])
     low, high = (format_lead(end, summary.metric, unit=False) for end in ends)
-    return [format_lead(lead, summary.metric), f"[{low}, {high}]" if math.isfinite(ends[0]) else MISSING]
+    return [format_lead(lead, summary.metric), f"[{low}, {high}]" if is_tested else MISSING]
 
 
 def list_score_lead_variants(summary: Summary) -> list[str]:

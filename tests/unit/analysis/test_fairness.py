@@ -94,7 +94,7 @@ def test_outputs_name_the_score_beside_the_held_model(by_score, tmp_path):
 def test_own_model_column_has_a_score_even_if_all_reach_the_target(by_score):
     (comparison,) = by_score["average"].with_targets([0.15])
     heading, *rows = render_plain(build_answer_table(comparison.summary), width=120).strip().splitlines()
-    assert heading.rstrip().endswith("Own model") and "Accuracy" not in heading
+    assert heading.split()[-3:] == ["Accuracy", "Own", "model"]
     (fedavg,) = (row for row in rows if row.startswith("FedAvg"))
     assert fedavg.split()[-1] == f"{comparison.ranking['fedavg'].final.value:.1%}"
 

@@ -52,13 +52,18 @@ def have_equal_finals(first: AlgorithmSummary, other: AlgorithmSummary) -> bool:
     return all(abs(score - other.finals[seed]) <= SCORE_TOLERANCE for seed, score in first.finals.items())
 
 
+def select_control(rows: Collection[AlgorithmSummary]) -> AlgorithmSummary | None:
+    """Return the first control that has a final score and never diverged."""
+    return next((row for row in rows if row.is_control and row.final and not row.has_diverged), None)
+
+
 def find_best_control(rows: Collection[AlgorithmSummary], metric: Metric) -> AlgorithmSummary | None:
     """Return the best control if its mean final score is no worse than that of the best algorithm.
 
     `rows` are in rank order. A control that diverged does not win.
     """
     best = next((row for row in rows if row.is_ranked), None)
-    control = next((row for row in rows if row.is_control and row.final and not row.has_diverged), None)
+    control = select_control(rows)
     if best is None or control is None:
         return None
     if best.has_diverged or compute_lead(best, control, metric) <= SCORE_TOLERANCE:
