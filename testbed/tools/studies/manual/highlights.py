@@ -43,13 +43,16 @@ def format_closest_rival(publication: Publication) -> str:
 
 
 def format_nbsync_rivals(publication: Publication) -> str:
-    """State the range of NBSync's speedups over FedAvg and FedAsync in its tuned study."""
+    """State the range of NBSync's speedups over FedAvg and FedAsync in its tuned study, with the method."""
+    return f"We tuned every algorithm and scored the server's model. {_compare_nbsync(publication)}"
+
+
+def _compare_nbsync(publication: Publication) -> str:
     summaries = [summary for _, summary in publication.sweep.configs]
     fedavg, fedasync = (
         [_compute_speedup(summary, "nbsync", rival) for summary in summaries] for rival in ("fedavg", "fedasync")
     )
     return (
-        "We tuned every algorithm and scored the server's model. "
         f"Depending on the bandwidth and the slowest worker, NBSync is {compare_speed(fedavg, 'FedAvg')}. "
         f"It is {compare_speed(fedasync, 'FedAsync (asynchronous FedAvg)')}."
     )
@@ -124,8 +127,8 @@ def _format_nbsync(publication: Publication) -> str:
     verdicts = {result.verdict for results in grid.values() for result in results}
     verdict = verdicts.pop() if len(verdicts) == 1 else PARTLY
     return (
-        f"**NBSync's claimed speedup is {verdict}** in [{_name_study(publication)}](docs/claims.md#nbsync). "
-        f"{format_nbsync_rivals(publication)}"
+        f"**NBSync's claimed speedup is {verdict}** in [{_name_study(publication)}](docs/claims.md#nbsync), "
+        f"which tunes every algorithm and scores the server's model. {_compare_nbsync(publication)}"
     )
 
 
