@@ -240,6 +240,12 @@ def _open_validation(source: LazySource, key: str, value: Any) -> LazySource:
     return split
 
 
+def _look_like_splits(source: LazySource) -> bool:
+    """Return whether there are three datasets, of which the first has at least half of the samples."""
+    first, *others = (len(part.dataset) for part in source.parts)
+    return len(others) == 2 and first >= sum(others)
+
+
 def allow_process_pools() -> None:
     """Let a loader start processes as a script does, although multiprocessing has started a simulated run."""
     process = multiprocessing.current_process()
@@ -254,7 +260,8 @@ def open_source(name: str) -> LazySource:
     allow_process_pools()
     with seed_global_rngs(0), keep_torch_settings():
         result = call_user_function(name, f"calling {name.rpartition(':')[2]}")
-    if isinstance(result, (tuple, list)) and not _is_sample_list(result) and not _is_bare_client_list(result):
+    is_bare_list = _is_bare_client_list(result)
+    if isinstance(result, (tuple, list)) and not _is_sample_list(result) and not is_bare_list:
         result = dict(zip(("train", "test"), result, strict=True))
     elif isinstance(result, Mapping) and "train" not in result and "train_inputs" in result:
         if missing := [key for key in REQUIRED_KEYS if key not in result]:
@@ -269,6 +276,10 @@ def open_source(name: str) -> LazySource:
     test_key, validation_key, *_ = *(key for key in _TEST_KEYS if key in result), "", ""
     source = LazySource(options={key: value for key, value in result.items() if key in _OPTIONAL_KEYS})
     source.add("train", result["train"])
+    if is_bare_list and _look_like_splits(source):
+        text = "the three loaders are read as clients, but their sizes suggest training, validation and test data"
+        action = 'return {"train": ..., "val": ..., "test": ...}, or for clients, {"train": clients}'
+        source.caveats.append((text, action))
     if test_key:
         source.add("test", result[test_key])
     if validation_key:

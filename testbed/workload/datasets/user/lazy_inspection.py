@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import signal
+import threading
 import time
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Any
@@ -154,8 +156,12 @@ def inspect_lazy(
         if not _repeats(name, splits.values(), digest):
             digest = _hash_repeatable_parts(name, splits.values())
             fields |= {"has_unseeded_rng": True, "objects_digest": ""}
-    if hashes is not None and not fields.get("has_unseeded_rng"):
+    if hashes is not None and PRIVATE_RNG not in source.notes:
         _hash_samples(name, all_splits, hashes)
+    elif hashes is not None and not fields.get("has_unseeded_rng"):
+        with suppress(UserCodeError, UserError):  # a module that cannot be imported twice
+            found = call_confined(_hash_samples_again, name, {key: split.indices for key, split in all_splits.items()})
+            hashes.digests, hashes.paths = found.digests, found.paths
     metadata = Metadata(
         kind, shape, num_samples=len(arrays["train_inputs"]), num_groups=len(group_names), group_names=group_names,
         per_site=bool(source.parts[0].site), lazy_size=int(source.offsets[-1]), has_labels=has_labels,
@@ -214,6 +220,21 @@ def _repeats(name: str, splits: Iterable[_Split], digest: str) -> bool:
 
 
 def _inspect_again(name: str, splits: Iterable[Array]) -> str:
+    source = _reopen(name)
+    return _inspect(name, [_Split(source, indices) for indices in splits])
+
+
+def _hash_samples_again(name: str, indices: Mapping[str, Array]) -> SampleHashes:
+    """Hash all samples with the dataset's own RNG in its first state, so that the inspection's reads do not matter."""
+    source = _reopen(name)
+    splits = {key: _Split(source.evaluation if key == "val" else source, own) for key, own in indices.items()}
+    hashes = SampleHashes()
+    _hash_samples(name, splits, hashes)
+    return hashes
+
+
+def _reopen(name: str) -> LazySource:
+    """Import and call a loader anew, in a forked process."""
     import torch
 
     torch.set_num_threads(1)  # OpenMP's threads do not survive a fork
@@ -221,7 +242,7 @@ def _inspect_again(name: str, splits: Iterable[Array]) -> str:
     open_source(name)  # the first inspection also followed one call
     source = open_source(name)
     _number_string_labels(name, source)
-    return _inspect(name, [_Split(source, indices) for indices in splits])
+    return source
 
 
 def _hash_repeatable_parts(name: str, splits: Iterable[_Split]) -> str:
@@ -256,7 +277,7 @@ def _hash_objects(name: str, splits: Iterable[_Split]) -> str:
 def _hash_samples(name: str, splits: Mapping[str, _Split], hashes: SampleHashes) -> None:
     """Hash one split after another, until the time is up or a sample raises. A run may never read that sample."""
     deadline = time.monotonic() + MAX_HASHING_TIME
-    with suppress(Exception), record_accesses() as paths, ignore_data_files():
+    with suppress(Exception, _Expired), record_accesses() as paths, ignore_data_files(), _interrupt_late_reads():
         hashes.paths = paths
         for key, split in splits.items():
             digest = hashlib.sha256()
@@ -265,6 +286,29 @@ def _hash_samples(name: str, splits: Mapping[str, _Split], hashes: SampleHashes)
                     return
                 digest.update(_fingerprint(open_objects(batch)))
             hashes.digests[key] = digest.hexdigest()
+
+
+class _Expired(BaseException):
+    """The time for hashing is up. A dataset that skips unreadable samples does not catch this."""
+
+
+@contextmanager
+def _interrupt_late_reads() -> Iterator[None]:
+    """Raise `_Expired` in the block after `MAX_HASHING_TIME`, even while a sample hangs. Only a main thread can."""
+
+    def expire(*_: object) -> None:
+        raise _Expired
+
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    handler = signal.signal(signal.SIGALRM, expire)
+    timer = signal.setitimer(signal.ITIMER_REAL, MAX_HASHING_TIME, 1.0)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, *timer)
+        signal.signal(signal.SIGALRM, handler)
 
 
 def _has_sample_classes(fields: Mapping[str, Any]) -> bool:

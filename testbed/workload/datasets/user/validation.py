@@ -120,7 +120,8 @@ def _encode_names(arrays: dict[str, Array], keys: tuple[str, ...], notes: list[s
 def _to_arrays(result: object) -> dict[str, Array]:
     hint = f"expected a dict with keys {', '.join(REQUIRED_KEYS)}"
     if not isinstance(result, dict):
-        raise ValueError(f"returns {describe_type(result)}; {hint}, or PyTorch datasets")
+        example = ', as in {"train": clients, "test": dataset}' if isinstance(result, (tuple, list)) else ""
+        raise ValueError(f"returns {describe_type(result)}; {hint}, or PyTorch datasets{example}")
     if missing := [key for key in REQUIRED_KEYS if key not in result]:
         raise ValueError(f"missing {', '.join(missing)}; {hint}")
     if unknown := [str(key) for key in result if key not in REQUIRED_KEYS + GROUP_KEYS]:

@@ -19,6 +19,7 @@ def place(names):
         (["new_york_train", "site1_train", "york_train"], [[1], [2], [0, 3]]),
         (["trainNewYork", "trainSite_1", "trainYórk2024"], [[1], [2], [0, 3]]),
         (["/york/new york/a/x.csv", "/york/site1/a/x.csv", "/york/york/a/x.csv"], [[1], [2], [0, 3]]),
+        (["NEWYorkTrain", "site01_train", "YORKTrain"], [[1], [2], [0, 3]]),
         (["a_w4", "b_w3", "c_w2", "d_w1"], [[3], [2], [1], [0]]),
         (["a_site1", "new-york_a", "york_w4", "york_w1"], [[2], [1], [3], [0]]),
     ],

@@ -118,6 +118,28 @@ def test_slow_data_has_no_digest(workload, monkeypatch):
     assert hashes.digests == {}
 
 
+def test_sample_that_hangs_leaves_no_digest(directory, workload, monkeypatch):
+    hanging = LOADER.replace(
+        "        value =", "        if index == RARE:\n            time.sleep(1e6)\n        value ="
+    )
+    (directory / "data.py").write_text(f"import time\n{hanging}")
+    monkeypatch.setattr(lazy_inspection, "MAX_HASHING_TIME", 2)
+    hashes = SampleHashes()
+    inspect_lazy(workload.data, hashes=hashes)
+    assert hashes.digests == {}
+
+
+def test_digest_does_not_depend_on_other_reads_from_a_seeded_generator(directory, workload):
+    own = LOADER.replace("torch.rand(2)", "torch.rand(2, generator=RNG)")
+    own = own.replace("RARE =", "RNG = torch.Generator().manual_seed(0)\nRARE =", 1)
+    digests = []
+    for source in (own, own.replace(', "val": Samples(2600, "val.txt")', "")):
+        (directory / "data.py").write_text(source)
+        digests.append(compute_digests(workload)[1])
+    (directory / "train.txt").write_text("0.9")
+    assert digests[0] == digests[1] != compute_digests(workload)[1]
+
+
 def test_cache_without_the_digest_gains_it_if_the_data_still_exists(directory, workload):
     refresh_dataset(workload.data, hash_samples=False)
     digest = get_dataset_digest(workload.data)

@@ -174,6 +174,15 @@ def test_shared_test_set_is_not_paired(tmp_path, test):
     assert load_dataset(run.workload.data).test_groups is None
 
 
+@pytest.mark.parametrize(("target", "count"), [({"worst": "50%"}, 1), ({"personal": "50%"}, 1), ("50%", 0)])
+def test_site_without_a_test_file_is_named_if_its_score_counts(tmp_path, target, count):
+    sites = ["oslo", "lima", "rome"]
+    data = write_tables(tmp_path, "{site}_{split}.csv", sites)
+    (tmp_path / "rome_test.csv").unlink()
+    run = make_run(tmp_path, network=make_network(sites), data=data, model="softmax", target=target)
+    assert sum("no test samples for rome_train," in text for text, _ in describe_data(run)["data_caveats"]) == count
+
+
 def test_pairing_affects_neither_the_digest_nor_other_partitions(tmp_path, monkeypatch):
     data = write_tables(tmp_path, "{site}_{split}.csv", ["oslo", "lima"])
     run = make_run(tmp_path, network=make_network(["oslo", "lima"]), data=data, model="softmax", partition="iid")
@@ -307,6 +316,13 @@ def test_other_lists_of_datasets_are_not_clients(tmp_path):
     assert (info.num_samples, info.per_site) == (16, False)
     with pytest.raises(SpecError, match="returns"):
         make_run(tmp_path, data=":three_splits", model="softmax")
+
+
+@pytest.mark.parametrize(("sizes", "count"), [((80, 10, 10), 1), ((40, 30, 30), 0)])
+def test_three_loaders_with_the_sizes_of_splits_get_a_warning(tmp_path, sizes, count):
+    source = f"\ndef three():\n    return [client(size) for size in {sizes}]\n"
+    run = make_loader_run(tmp_path, ":three", source, model="softmax", network=make_star(3))
+    assert sum("read as clients" in text for text, _ in describe_data(run)["data_caveats"]) == count
 
 
 def test_median_of_a_loaders_targets_can_meet_a_target(tmp_path):
