@@ -29,11 +29,11 @@ LIST_PYTHONS = """
 NEWEST_MINOR=40
 { printf '%s\\n' "$@"; list_candidates; } | while read -r candidate; do
     if [ -x "$candidate" ] && probe_python "$candidate"; then
-        case $probe in *unusual*) ;; *) echo "$version $executable" ;; esac
+        case $probe in *unusual* | *without-ensurepip) ;; *) echo "$version $executable" ;; esac
     fi
 done
 """
-"""Prints the final releases of standard CPython among the arguments and wherever set-up looks."""
+"""Prints the final releases of standard CPython with pip, among the arguments and wherever set-up looks."""
 PYTHON_WARNING = re.compile(r"^.*(?:\w+Warning\b|:\d+: [A-Z]\w+: ).*$", re.MULTILINE)
 """A line that names a category, or has the format of `warnings.showwarning`."""
 
@@ -65,7 +65,9 @@ def find_newest_python(workdir: Path) -> tuple[str, str]:
         run(CONDA, "create", "-qy", "-p", prefix, "--override-channels", "-c", "conda-forge", "python", cwd=workdir)
         candidates.append(prefix / "bin" / "python")
     listing = run("sh", "-c", LIST_PYTHONS, "sh", *candidates, cwd=ROOT)
-    return max(re.findall(r"^(\S+) (.+)$", listing, re.MULTILINE), key=lambda entry: Version(entry[0]))
+    pythons = re.findall(r"^(\S+) (.+)$", listing, re.MULTILINE)
+    assert pythons, "found no Python that can create a virtual environment with pip; install python3-venv"
+    return max(pythons, key=lambda entry: Version(entry[0]))
 
 
 def write_readme_example(directory: Path) -> None:
@@ -81,8 +83,8 @@ def write_readme_example(directory: Path) -> None:
 def test_readme_example_runs_without_warnings(workdir: Path) -> None:
     version, python = find_newest_python(workdir)
     venv = workdir / "venv"
-    run(python, "-m", "venv", "--without-pip", venv, cwd=workdir)
-    print(run(sys.executable, "-m", "pip", "--python", venv / "bin" / "python", "install", ROOT, cwd=workdir))
+    run(python, "-m", "venv", venv, cwd=workdir)
+    print(run(venv / "bin" / "pip", "install", ROOT, cwd=workdir))
     project = workdir / "project"
     write_readme_example(project)
 
