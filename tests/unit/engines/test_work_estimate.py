@@ -6,10 +6,10 @@ import pytest
 
 from testbed.compute.workload_timing import WorkloadTiming
 from testbed.engines.memory import estimate_sim_run
-from testbed.engines.runtime_estimate import estimate_full_runtime, estimate_runtime
+from testbed.engines.runtime_estimate import TIME_PER_MESSAGE, estimate_full_runtime, estimate_runtime
 from testbed.engines.sim.simulate import simulate
 from testbed.engines.work_estimate import count_work
-from testbed.network.model import Channel
+from testbed.network.model import Channel, Tcp
 from testbed.node.algorithm_loader import make_algorithm
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.horizon import Horizon
@@ -107,3 +107,48 @@ def test_steps_are_near_those_of_a_run(name):
         assert ratio > 0.95
     else:
         assert 0.5 < ratio < 2
+
+
+@pytest.mark.parametrize(
+    ("name", "hyper", "messages"),
+    [
+        ("ssgd", {}, 2 * 4),
+        ("fedavg", {"fraction": 0.5}, 2 * 2),
+        ("diloco", {}, 2 * 4 * 3),
+        ("allreduce", {}, 4 * 2 * 4 * 3),
+        ("allreduce", {"chunks": 16}, 16 * 2 * 4 * 3),
+        ("local", {}, 0),
+    ],
+)
+def test_messages_of_a_round(name, hyper, messages):
+    assert count_work(make_run(name, hyper, rounds=100)).messages == pytest.approx(100 * messages)
+
+
+def test_messages_are_limited_by_waiting():
+    """Each of a ring's six steps takes at least 20 ms, so 100 s hold at most 588 rounds, but 2,000 steps."""
+    rounds = count_work(make_run("allreduce", time=100)).messages / (4 * 2 * 4 * 3)
+    assert 200 < rounds < 100 / (0.05 + 6 * 0.02)
+
+
+def test_only_emulation_is_charged_for_messages():
+    def compare_chunks(engine):
+        few, many = (replace(make_run("allreduce", {"chunks": n}, rounds=1000), engine=engine) for n in (1, 2))
+        return estimate_full_runtime(many) - estimate_full_runtime(few)
+
+    assert compare_chunks("sim") == 0
+    assert compare_chunks("virtual") == pytest.approx(1000 * 2 * 4 * 3 * TIME_PER_MESSAGE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("payload", "is_paced"), [(None, False), (2_000_000, False), (2_000_000, True)])
+@pytest.mark.parametrize("workers", [2, 6])
+@pytest.mark.parametrize("name", ["allreduce", "diloco", "ssgd", "fedavg", "adpsgd", "streamed_aggregation"])
+def test_messages_are_near_those_of_a_run(name, workers, payload, is_paced):
+    run = make_small_run(
+        name, network=star(*[Channel(200e6, 0.02)] * workers), engine="sim", compute=Compute(0.1),
+        workload=Workload("digits", "softmax", 10, 0.01, payload=payload), tcp=Tcp(ring_pacing=is_paced),
+        horizon=Horizon(1e6, 100, 0.9, rounds=400 if name == "adpsgd" else 4),
+    )  # fmt: skip
+    result = simulate(run, lambda: make_algorithm(run.algorithm), Objective.from_run(run), lambda snapshot: None)
+    ratio = count_work(run).messages / len(result.rows["messages"].get_column("tag"))
+    assert 0.5 < ratio < 2
