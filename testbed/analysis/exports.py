@@ -17,13 +17,13 @@ from testbed.analysis.result_table import OWN_MODEL_COLUMN, ResultLayout, Result
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.caption import join_sentences
 from testbed.analysis.text.file_names import name_values, strip_paths
+from testbed.analysis.text.final_scores.sweep import describe_score_table, format_score_rows
 from testbed.analysis.text.formatting import FORMULA, capitalise, escape_markdown, format_text_table
 from testbed.analysis.text.headline import format_headline, format_title
 from testbed.analysis.text.latex import format_latex_table, format_table
 from testbed.analysis.text.outcomes import name_verdict
 from testbed.analysis.text.scores import describe_scores, name_score
 from testbed.analysis.text.sweep import format_sweep_headline, format_sweep_rows
-from testbed.analysis.text.sweep_scores import describe_score_table, format_score_rows
 from testbed.atomic_write import write_atomically
 from testbed.listing import format_count
 from testbed.record.caveat import Caveat, select_caveats, select_quoted_caveats, sort_caveats

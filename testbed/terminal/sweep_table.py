@@ -13,9 +13,9 @@ from rich.text import Text
 from testbed.analysis.measures.cost.link_speed import UTILISATION_LEVELS
 from testbed.analysis.quantities import MISSING, format_time
 from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.text.final_scores.sweep import describe_score_rows, format_score_rows
 from testbed.analysis.text.link_speed import FORMULA, MEASURED, build_bandwidth_rows, list_bandwidth_notes
 from testbed.analysis.text.sweep import format_sweep_rows
-from testbed.analysis.text.sweep_scores import describe_score_rows, format_score_rows
 from testbed.terminal.console import CONSOLE, create_table
 
 WRAP_WIDTH = 80

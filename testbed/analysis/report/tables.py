@@ -20,9 +20,9 @@ from testbed.analysis.tables import (
     format_traffic,
 )
 from testbed.analysis.text.axis_labels import format_axis
+from testbed.analysis.text.final_scores.sweep import describe_score_table, format_score_rows
 from testbed.analysis.text.link_speed import build_bandwidth_rows, format_bandwidth, list_bandwidth_notes
 from testbed.analysis.text.sweep import format_sweep_rows
-from testbed.analysis.text.sweep_scores import describe_score_table, format_score_rows
 
 
 def build_result_table(summary: Summary) -> Table | None:

@@ -17,7 +17,7 @@ from testbed.analysis.quantities import (
 )
 from testbed.analysis.text.amounts import format_cost_headline
 from testbed.analysis.text.failures import format_stall_headline
-from testbed.analysis.text.final_scores import describe_divergences, describe_runner_up, state_best_score
+from testbed.analysis.text.final_scores.experiment import describe_divergences, describe_runner_up, state_best_score
 from testbed.analysis.text.outcomes import MAX_TIED_NAMES, describe_winning_control
 from testbed.analysis.text.plan_options import describe_steps
 from testbed.listing import join_names, join_truncated, list_names, spell_count

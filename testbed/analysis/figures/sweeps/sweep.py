@@ -28,8 +28,8 @@ from testbed.analysis.measures.algorithm_summary import describe_interval
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.axis_labels import format_axis, format_axis_value, format_score_label, format_time_label
 from testbed.analysis.text.caption import describe_setup
+from testbed.analysis.text.final_scores.sweep import describe_best_scores, name_final_score
 from testbed.analysis.text.sweep import format_sweep_title, state_sweep_verdict
-from testbed.analysis.text.sweep_scores import describe_best_scores, name_final_score
 from testbed.record.results import Results
 
 COLUMNS = 3

@@ -11,7 +11,7 @@ from testbed.analysis.measures.inference.significance import have_enough_seeds
 from testbed.analysis.measures.summary import Summary, Verdict
 from testbed.analysis.quantities import MISSING
 from testbed.analysis.sweep import SweepSummary
-from testbed.analysis.text.final_scores import format_lead, name_best_score, name_metric
+from testbed.analysis.text.final_scores.experiment import format_lead, name_best_score, name_metric
 from testbed.analysis.text.outcomes import CONTROL_NEEDS, format_final_cell, format_verdict
 from testbed.listing import format_count
 

@@ -1,0 +1,1 @@
+"""The text and the tables that compare final scores."""
