@@ -59,6 +59,8 @@ MAX_COMPARED, MAX_COMPARED_BYTES = 4096, 50_000_000
 """Bounds on the samples of each split whose content is compared, to find test samples in the training set."""
 MAX_HASHING_TIME = 10.0
 """Seconds within which all samples must be read to get a digest of their own."""
+READ_TIMEOUT = 60.0
+"""Further seconds after which the last batch counts as hanging. Interrupting a read can truncate a file it writes."""
 
 
 @dataclass
@@ -277,7 +279,7 @@ def _hash_objects(name: str, splits: Iterable[_Split]) -> str:
 def _hash_samples(name: str, splits: Mapping[str, _Split], hashes: SampleHashes) -> None:
     """Hash one split after another, until the time is up or a sample raises. A run may never read that sample."""
     deadline = time.monotonic() + MAX_HASHING_TIME
-    with suppress(Exception, _Expired), record_accesses() as paths, ignore_data_files(), _interrupt_late_reads():
+    with suppress(Exception, _Expired), record_accesses() as paths, ignore_data_files(), _interrupt_hanging_read():
         hashes.paths = paths
         for key, split in splits.items():
             digest = hashlib.sha256()
@@ -289,12 +291,12 @@ def _hash_samples(name: str, splits: Mapping[str, _Split], hashes: SampleHashes)
 
 
 class _Expired(BaseException):
-    """The time for hashing is up. A dataset that skips unreadable samples does not catch this."""
+    """A read hangs. A dataset that skips unreadable samples does not catch this."""
 
 
 @contextmanager
-def _interrupt_late_reads() -> Iterator[None]:
-    """Raise `_Expired` in the block after `MAX_HASHING_TIME`, even while a sample hangs. Only a main thread can."""
+def _interrupt_hanging_read() -> Iterator[None]:
+    """Raise `_Expired` in the block `READ_TIMEOUT` after the time for hashing is up. Only a main thread can."""
 
     def expire(*_: object) -> None:
         raise _Expired
@@ -303,7 +305,7 @@ def _interrupt_late_reads() -> Iterator[None]:
         yield
         return
     handler = signal.signal(signal.SIGALRM, expire)
-    timer = signal.setitimer(signal.ITIMER_REAL, MAX_HASHING_TIME, 1.0)
+    timer = signal.setitimer(signal.ITIMER_REAL, MAX_HASHING_TIME + READ_TIMEOUT, 1.0)
     try:
         yield
     finally:

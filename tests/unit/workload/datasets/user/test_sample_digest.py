@@ -124,9 +124,25 @@ def test_sample_that_hangs_leaves_no_digest(directory, workload, monkeypatch):
     )
     (directory / "data.py").write_text(f"import time\n{hanging}")
     monkeypatch.setattr(lazy_inspection, "MAX_HASHING_TIME", 2)
+    monkeypatch.setattr(lazy_inspection, "READ_TIMEOUT", 0.1)
     hashes = SampleHashes()
     inspect_lazy(workload.data, hashes=hashes)
     assert hashes.digests == {}
+
+
+def test_slow_sample_finishes_writing_its_cache(directory, workload, monkeypatch):
+    caching = """
+        if index == RARE:
+            with open(HERE / "cache.txt", "w") as file:
+                time.sleep(3)
+                file.write("complete")
+        value ="""
+    (directory / "data.py").write_text("import time\n" + LOADER.replace("\n        value =", caching))
+    monkeypatch.setattr(lazy_inspection, "MAX_HASHING_TIME", 2)
+    hashes = SampleHashes()
+    inspect_lazy(workload.data, hashes=hashes)
+    assert hashes.digests == {}
+    assert (directory / "cache.txt").read_text() == "complete"
 
 
 def test_digest_does_not_depend_on_other_reads_from_a_seeded_generator(directory, workload):
