@@ -46,7 +46,7 @@ def workdir() -> Iterator[Path]:
 
 
 def run(*command: object, cwd: Path) -> str:
-    """Run a command without this session's settings or any configured pins, and return both of its streams."""
+    """Run a command without the tests' own settings or any configured pins, and return both of its streams."""
     inherited = ("PYTHON", "NPY_", "VIRTUAL_ENV", "TESTBED_CLUSTER")
     env = {name: value for name, value in os.environ.items() if not name.startswith(inherited)}
     env["PIP_CONSTRAINT"] = os.devnull

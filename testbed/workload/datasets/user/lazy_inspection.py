@@ -236,7 +236,7 @@ def _hash_samples_again(name: str, indices: Mapping[str, Array]) -> SampleHashes
 
 
 def _reopen(name: str) -> LazySource:
-    """Import and call a loader anew, in a forked process."""
+    """Import and call a loader again, in a forked process."""
     import torch
 
     torch.set_num_threads(1)  # OpenMP's threads do not survive a fork
