@@ -232,7 +232,8 @@ def _require(section: type[Section], optional: Iterable[str] = ()) -> Schema:
     """Return a schema that requires some spelling of each mandatory key."""
     names = [name for name, field in section.model_fields.items() if field.is_required() and name not in optional]
     spellings = [[key for key, target in section._map_keys().items() if target == name] for name in names]
-    return {"allOf": [_unite({"required": [key]} for key in reversed(keys)) for keys in spellings]}
+    conditions = [_unite({"required": [key]} for key in reversed(keys)) for keys in spellings]
+    return {"allOf": conditions} if conditions else {}  # an empty allOf is invalid
 
 
 def _refer(name: str) -> Schema:

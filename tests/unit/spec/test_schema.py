@@ -19,7 +19,7 @@ from testbed.templates.generate import TemplateError, create_experiment, write_s
 from tests.support.manual import PAGES, iter_blocks
 from tests.support.orphans import ROOT
 
-pytestmark = pytest.mark.exhaustive
+pytestmark = pytest.mark.slow
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}
@@ -101,7 +101,8 @@ def test_accepts_its_examples_and_every_default(schema: Any) -> None:
         ("workload.model", "./custom.py:net", "mpl"),
         ("workload.partition", "{dirichlet: 0.1}", "{dirichlet: much}"),
         ("horizon.target", "0.8", "80"),
-        ("horizon", "{time: 1 h, evaluate_every: 1 s, target: {loss: 1}}", "{time: 1 h}"),
+        ("horizon", "{time: 1 h, evaluate_every: 1 s, target: {loss: 1}}", "{time: 1 h, taget: 80%}"),
+        ("horizon", "{time: 1 h}", "{time: 1 h, target: []}"),
         ("algorithms", "[AD-PSGD, ./idea.py, {./idea.py: {x: 1}}, {ssgd: }]", "[fedavgg]"),
         ("algorithms", "[{fedavg: {local_steps: 5, timeout: 2 s, lr: 1}}]", "[{fedavg: {local_step: 5}}]"),
         ("algorithms", "[{use: FedAvg, label: b, local_steps: 1}]", "[{use: FedAvg, local_steps: -1}]"),
