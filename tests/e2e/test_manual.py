@@ -80,10 +80,12 @@ def check_further_site(page: Path, results: Path) -> None:
 
 
 def check_equal_time(page: Path, results: Path) -> None:
-    lengths = re.findall(r"(\w+): \{lr_cosine: (\S+) epochs", page.read_text())
-    constant, cosine = (tb.load(results / name).summary.set_index("algorithm") for name in ("deadline", "cosine"))
+    lengths = re.findall(r"(\w+)\.lr_cosine=(\S+) epochs", page.read_text())
+    names = ("deadline-replaced-1", "cosine")  # the page's last command moves the first results
+    constant, cosine = (tb.load(results / name).summary.set_index("algorithm") for name in names)
     gains = cosine["final"] - constant["final"]
     assert gains["ssgd"] > 0 >= gains["nbsync"]
+    assert gains["ssgd"] == pytest.approx(0.02, abs=0.005)
     for runs in (constant, cosine):
         completed = runs["epochs_completed"].to_dict()
         assert {label: float(epochs) for label, epochs in lengths} == pytest.approx(completed, rel=0.02)
