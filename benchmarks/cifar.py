@@ -95,7 +95,7 @@ def save_equal_time(directories: list[Path], summary: Path, merge: bool) -> int:
     study.write(summary)
 
     for label, name in study.names.items():
-        print(f"{name} ends at {study.compute_accuracy(label):.1%}.")
+        print(f"{name} ends at {study.compute_mean_accuracy(label):.1%}.")
     misfits = [
         run for run in study.runs if abs(run.cosine_epochs - run.epochs[-1]) > MAX_SCHEDULE_ERROR * run.epochs[-1]
     ]

@@ -12,7 +12,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from statistics import median
+from statistics import fmean, median
 from typing import Any
 
 from testbed.analysis.comparison import Comparison
@@ -92,7 +92,7 @@ class CifarStudy:
         return []
 
     def merge(self, other: CifarStudy) -> CifarStudy:
-        """Add the runs of `other`, which replace those with the same label and seed. Rank by final accuracy."""
+        """Add the runs of `other`, which replace those with the same label and seed. Rank by mean accuracy."""
         runs = {(run.label, run.seed): run for run in [*self.runs, *other.runs]}
         merged = replace(self, runs=[runs[key] for key in sorted(runs)])
         names = {**self.names, **other.names}
@@ -103,7 +103,7 @@ class CifarStudy:
         for label in names:
             if len({run.settings for run in merged.get_runs(label) if run.settings}) > 1:
                 raise UserError(f"the seeds of {label} have different settings; run them from the same file")
-        ranking = sorted(names, key=merged.compute_accuracy, reverse=True)
+        ranking = sorted(names, key=merged.compute_mean_accuracy, reverse=True)
         caveats = sorted({*self.caveats, *other.caveats})
         return replace(merged, names={label: names[label] for label in ranking}, caveats=caveats)
 
@@ -118,13 +118,17 @@ class CifarStudy:
         """Return the median final accuracy."""
         return median(run.accuracies[-1] for run in self.get_runs(label))
 
+    def compute_mean_accuracy(self, label: str) -> float:
+        """Return the mean final accuracy, by which the study at equal time ranks."""
+        return fmean(run.accuracies[-1] for run in self.get_runs(label))
+
 
 def summarise_cifar(results: Results, plain: Sequence[float] = ()) -> CifarStudy:
     """Summarise the finished runs."""
     keys = list(zip(results.done["algorithm"], results.done["seed"], strict=True))
     comparison = Comparison(results.only(keys))
     targets = [results.horizon.target, LOWER_TARGET]
-    names = {**comparison.display_names, **EXTENSIONS, ONE_WORKER: "One worker (untuned)"}
+    names = {**comparison.display_names, **EXTENSIONS, ONE_WORKER: "One worker"}
     return CifarStudy(
         targets=targets,
         names={label: names.get(label, label) for label in comparison.ranking},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from statistics import median
+from statistics import fmean, median
 
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
@@ -60,17 +60,17 @@ def format_cifar_headline(study: CifarStudy) -> str:
 
 
 def format_equal_time(study: CifarStudy) -> str:
-    """Format the medians of the study at equal time, and name the version that ran it."""
+    """Format the study at equal time. As in a report, scores are means, and all other values are medians."""
     header = ["Algorithm", "Seeds", "Final accuracy", "Own model"]
     header += [f"Time to {target:.0%}" for target in study.targets]
     header += ["Epochs", "Sent between sites"]
     rows = []
     for label, name in study.names.items():
         runs = study.get_runs(label)
-        accuracy = f"{study.compute_accuracy(label):.1%}"
+        accuracy = f"{study.compute_mean_accuracy(label):.1%}"
         spread = _format_range([run.accuracies[-1] for run in runs], ".1%")
         row = [name, str(len(runs)), accuracy if spread == accuracy else f"{accuracy} ({spread})"]
-        row.append(f"{median(run.own_accuracy for run in runs):.1%}")
+        row.append(f"{fmean(run.own_accuracy for run in runs):.1%}")
         row += [_format_times(study.get_times(label, target), _get_deadline(study)) for target in study.targets]
         row.append(f"{median(run.epochs[-1] for run in runs):.1f}")
         row.append(f"{median(run.bytes_between_sites for run in runs) / 1e9:,.0f} GB")
@@ -81,14 +81,14 @@ def format_equal_time(study: CifarStudy) -> str:
 
 def format_equal_time_headline(study: CifarStudy) -> str:
     """State the range of the final accuracies. It names no leader, since other learning rates change the order."""
-    accuracies = {label: study.compute_accuracy(label) for label in study.names}
+    accuracies = {label: study.compute_mean_accuracy(label) for label in study.names}
     alone = accuracies.pop(ONE_WORKER)
     spread = _format_range(list(accuracies.values()), ".1%")
     return (
         f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, "
         f"{len(accuracies)} distributed algorithms reach {spread} accuracy** "
         f"in [our emulated study](docs/transfer.md), with {_format_seeds(study, study.names)}. "
-        f"One untuned worker reaches {alone:.1%}, but needs all the data at one site. "
+        f"One worker reaches {alone:.1%}, but needs all the data at one site. "
         "ResNet-8's messages are padded from 0.3 MB to 45 MB, and the images are a JPEG copy."
     )
 
@@ -165,9 +165,8 @@ def plot_equal_time(study: CifarStudy) -> Figure:
         style = styles[label]
         for run in study.get_runs(label):
             axes.plot(run.times, run.accuracies, color=style.colour, linestyle=style.dash, linewidth=0.8)
-        axes.plot(
-            [], [], color=style.colour, linestyle=style.dash, label=f"{name}: {study.compute_accuracy(label):.1%}"
-        )
+        entry = f"{name}: {study.compute_mean_accuracy(label):.1%}"
+        axes.plot([], [], color=style.colour, linestyle=style.dash, label=entry)
     deadline = _get_deadline(study)
     axes.hlines(study.targets, 0, deadline, color=GREY, linestyle=":", linewidth=0.7, label="Targets")
 

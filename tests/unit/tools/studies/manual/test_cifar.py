@@ -1,13 +1,14 @@
 """Tests for the stored studies on CIFAR-10."""
 
 import math
+import re
 from dataclasses import replace
 
 import pytest
 import yaml
 
 from testbed.errors import UserError
-from testbed.paths import PROJECT, list_custom_templates
+from testbed.paths import EXPERIMENTS, PROJECT, list_custom_templates
 from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarRun, CifarStudy
 from testbed.tools.studies.manual.cifar_page import (
     format_cifar,
@@ -73,10 +74,10 @@ def make_study(accuracies):
     return replace(STUDY, names={label: label.upper() for label in accuracies}, runs=runs)
 
 
-def test_merge_replaces_only_repeated_runs_and_ranks_by_median_accuracy():
+def test_merge_replaces_only_repeated_runs_and_ranks_by_mean_accuracy():
     merged = STUDY.merge(make_study({"mine": 0.5, "low": 0.70, "high": 0.72}))
     assert [run.accuracies[-1] for run in merged.get_runs("mine")] == [0.5, 0.71, 0.78]
-    assert list(merged.names) == ["high", "mine", "low"]
+    assert list(merged.names) == ["high", "low", "mine"]  # the mean of "mine" is 66.3%, and its median 71%
 
 
 def test_merge_refuses_other_targets_and_seeds_with_other_settings():
@@ -96,7 +97,7 @@ def test_published_schedules_end_at_the_deadline():
 
 
 def test_table_and_figure_at_equal_time_have_every_seed():
-    row = "| Mine | 3 | 76.0% (71.0% to 78.0%) | 70.0% | 1,200 s (300 s to > 1,500 s) | 100 s | 24.0 | 4 GB |"
+    row = "| Mine | 3 | 75.0% (71.0% to 78.0%) | 70.0% | 1,200 s (300 s to > 1,500 s) | 100 s | 24.0 | 4 GB |"
     assert row in format_equal_time(STUDY)
     (axes,) = plot_equal_time(STUDY).axes
     ends = [line.get_xydata()[-1].tolist() for line in axes.lines if len(line.get_xydata())]
@@ -108,15 +109,16 @@ def test_headline_at_equal_time_names_no_leader(netmax, best):
     study = make_study({ONE_WORKER: 0.8, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
     text = format_equal_time_headline(study)
     assert f"After 25 minutes on CIFAR-10, 4 distributed algorithms reach 60.0% to {best} accuracy" in text
-    assert "One untuned worker reaches 80.0%" in text
+    assert "One worker reaches 80.0%" in text
     assert not any(name in text for name in study.names.values())
     assert "JPEG" in text
 
 
-def test_template_at_equal_time_has_the_settings_and_the_pace_of_the_published_study():
+def test_template_at_equal_time_has_the_pace_and_all_settings_but_the_rates_of_the_study_at_equal_epochs():
     def read_entries(template):
         entries = yaml.safe_load(list_custom_templates()[template].read_text())["algorithms"]
-        return {settings.get("label", name): settings for entry in entries for name, settings in entry.items()}
+        entries = {settings.get("label", name): settings for entry in entries for name, settings in entry.items()}
+        return {label: settings | {"lr": None} for label, settings in entries.items()}
 
     old, new = read_entries("cifar"), read_entries("cifar-equal-time")
     epochs = {label: float(settings.pop("lr_cosine").removesuffix(" epochs")) for label, settings in new.items()}
@@ -126,3 +128,21 @@ def test_template_at_equal_time_has_the_settings_and_the_pace_of_the_published_s
         assert settings == old[label]
         for run in study.get_runs(label):
             assert epochs[label] * run.times[-1] / run.epochs[-1] == pytest.approx(1200, rel=0.1)
+
+
+def test_table_of_rates_agrees_with_the_files_and_the_summaries():
+    entries = yaml.safe_load(list_custom_templates()["cifar-equal-time"].read_text())["algorithms"]
+    rates = {label: settings["lr"] for entry in entries for label, settings in entry.items()}
+    alone = yaml.safe_load((EXPERIMENTS / "protocol/cifar-equal-time-alone.yaml").read_text())
+    rates[ONE_WORKER] = alone["workload"]["lr"]
+
+    published = PROJECT / "results/published"
+    study = CifarStudy.read(published / "cifar-equal-time.json")
+    rows = {(study.names[run.label], f"**{rates[run.label]}**"): run for run in study.runs if run.seed == 1}
+    for file in (published / "cifar-rates").glob("*.json"):
+        run = CifarStudy.read(file).runs[0]
+        rows[study.names[run.label], file.stem.removeprefix(f"{run.label}-")] = run
+
+    page = (EXPERIMENTS / "protocol/README.md").read_text()
+    table = re.findall(r"^\| (.+) \| (\S+) \| `virtual` \| (\S+%) \|$", page, re.MULTILINE)
+    assert set(table) == {(name, rate, f"{run.accuracies[-1]:.1%}") for (name, rate), run in rows.items()}
