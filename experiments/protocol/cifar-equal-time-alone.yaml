@@ -2,7 +2,7 @@
 #
 #   testbed run experiments/protocol/cifar-equal-time-alone.yaml
 #
-# The settings are not tuned.
+# Only the learning rate is tuned. README.md lists the rates that were tried.
 
 network: {preset: star, workers: 1, links: {bandwidth: 1 Gbit/s, rtt: 1 ms}}    # carries no traffic
 
@@ -12,7 +12,7 @@ workload:
   data: ../custom/augmented_cifar.py:load
   model: ../custom/resnet8.py:build
   batch_size: 128
-  lr: 0.1
+  lr: 0.3
   momentum: 0.9
   weight_decay: 0.0005
   lr_cosine: 4000 steps    # 1,200 s
