@@ -21,8 +21,8 @@ compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 fair: true    # every algorithm is scored by the average of its workers' models
 
 # Each lr_cosine is about what the algorithm processes in 1,200 s. Measure it again for another network or other workers.
-# The learning rates were compared on this experiment, with seed 1. The other settings are those of the template `cifar`,
-# and were tuned on small images. All-reduce has those of SSGD.
+# NBSync's rate was selected on this experiment. The other settings are those of the template `cifar`, and were tuned on
+# small images. All-reduce has those of SSGD.
 algorithms:
   - nbsync: {lr_cosine: 58 epochs, lr: 1.2, sgd_momentum: 0.5, tuned: true}
   - netmax:
