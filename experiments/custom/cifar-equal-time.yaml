@@ -21,14 +21,14 @@ compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 fair: true    # every algorithm is scored by the average of its workers' models
 
 # Each lr_cosine is about what the algorithm processes in 1,200 s. Measure it again for another network or other workers.
-# NBSync's rate was selected on this experiment. The other settings are those of the template `cifar`, and were tuned on
-# small images. All-reduce has those of SSGD.
+# The learning rates were selected on this experiment. The other settings are those of the template `cifar`, and were
+# tuned on small images. All-reduce has those of SSGD.
 algorithms:
   - nbsync: {lr_cosine: 58 epochs, lr: 1.2, sgd_momentum: 0.5, tuned: true}
   - netmax:
       {lr_cosine: 45 epochs, lr: 0.7, sgd_momentum: 0.9, consensus_fraction: 0.025, period: 10, graph: bipartite, tuned: true}
   - fedavg: {lr_cosine: 17.9 epochs, lr: 0.6, sgd_momentum: 0.9, local_steps: 5, tuned: true}
-  - adpsgd: {lr_cosine: 36 epochs, lr: 0.14, sgd_momentum: 0.9, graph: bipartite, tuned: true}
+  - adpsgd: {lr_cosine: 36 epochs, lr: 0.7, sgd_momentum: 0.9, graph: bipartite, tuned: true}
   - ssgd: {lr_cosine: 5.4 epochs, lr: 0.378, sgd_momentum: 0.9, tuned: true}
   - allreduce: {lr_cosine: 10.4 epochs, lr: 0.378, sgd_momentum: 0.9, tuned: true}
 

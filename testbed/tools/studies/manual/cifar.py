@@ -18,6 +18,8 @@ from typing import Any
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.curves import add_progress, compute_scores, compute_target_scores
 from testbed.analysis.measures.epochs import get_epoch_sizes
+from testbed.analysis.measures.inference.confidence_intervals import compute_difference_interval
+from testbed.analysis.measures.inference.significance import MIN_SEEDS
 from testbed.analysis.measures.milestones import milestones
 from testbed.analysis.measures.network_bytes import get_network_messages, select_inter_site
 from testbed.atomic_write import write_atomically
@@ -31,6 +33,8 @@ from testbed.spec.run import RunSpec
 from testbed.tools.studies.manual.summary_file import read_summary
 
 LOWER_TARGET = 0.65
+MIN_LEAD = 0.01
+"""The smallest difference in final accuracy that counts as a lead."""
 EXTENSIONS = {"nbsync-extended": "NBSync + server lr (extension)"}
 ONE_WORKER = "one-worker-untuned"
 
@@ -121,6 +125,17 @@ class CifarStudy:
     def compute_mean_accuracy(self, label: str) -> float:
         """Return the mean final accuracy, by which the study at equal time ranks."""
         return fmean(run.accuracies[-1] for run in self.get_runs(label))
+
+    def is_ahead(self, first: str, other: str) -> bool:
+        """Return whether `first` ends better by `MIN_LEAD`, and by the rule that a report has for final scores."""
+        if self.compute_mean_accuracy(first) - self.compute_mean_accuracy(other) < MIN_LEAD:
+            return False
+        finals, others = ({run.seed: run.accuracies[-1] for run in self.get_runs(label)} for label in (first, other))
+        if min(finals.values()) > max(others.values()):
+            return True
+        is_paired = list(finals) == list(others)
+        low, _ = compute_difference_interval(list(finals.values()), list(others.values()), is_paired)
+        return min(len(finals), len(others)) >= MIN_SEEDS and low > 0
 
 
 def summarise_cifar(results: Results, plain: Sequence[float] = ()) -> CifarStudy:

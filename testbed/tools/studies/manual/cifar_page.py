@@ -80,16 +80,19 @@ def format_equal_time(study: CifarStudy) -> str:
 
 
 def format_equal_time_headline(study: CifarStudy) -> str:
-    """State the range of the final accuracies. It names no leader, since other learning rates change the order."""
-    accuracies = {label: study.compute_mean_accuracy(label) for label in study.names}
-    alone = accuracies.pop(ONE_WORKER)
-    spread = _format_range(list(accuracies.values()), ".1%")
+    """State which distributed algorithms end best, and whether they beat one worker."""
+    labels = sorted(set(study.names) - {ONE_WORKER}, key=study.compute_mean_accuracy, reverse=True)
+    leaders = [label for label in labels if not study.is_ahead(labels[0], label)]
+    names = " and ".join(study.names[label] for label in leaders)
+    verdict, verb = ("tie for", "reach") if len(leaders) > 1 else ("has", "reaches")
+    control = "beat" if study.is_ahead(labels[0], ONE_WORKER) else "do not beat"
+    accuracies = _format_range([study.compute_mean_accuracy(label) for label in leaders], ".1%")
     return (
-        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, "
-        f"{len(accuracies)} distributed algorithms reach {spread} accuracy** "
-        f"in [our emulated study](docs/transfer.md), with {_format_seeds(study, study.names)}. "
-        f"One worker reaches {alone:.1%}, but needs all the data at one site. "
-        "ResNet-8's messages are padded from 0.3 MB to 45 MB, and the images are a JPEG copy."
+        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {names} {verdict} the best accuracy "
+        f"of {len(labels)} distributed algorithms, and eight workers {control} one that has all the data.** "
+        f"In [our emulated study](docs/transfer.md), {names} {verb} {accuracies} with eight workers, "
+        f"and a single worker reaches {study.compute_mean_accuracy(ONE_WORKER):.1%}. "
+        "The model is a small ResNet-8 whose messages are padded to 45 MB, so other models may rank differently."
     )
 
 
@@ -119,10 +122,11 @@ def _format_times(times: list[float], end: float) -> str:
 
 
 def _format_caption(study: CifarStudy, command: str = "python benchmarks/cifar.py") -> str:
-    versions = " and ".join(sorted({run.version for run in study.runs}))
+    versions = sorted({run.version for run in study.runs})
+    noun = "versions" if len(versions) > 1 else "version"
     minutes = [run.wall_seconds / 60 for run in study.runs]
     return (
-        f"`{command}` with version {versions}. The {len(minutes)} runs took "
+        f"`{command}` with {noun} {' and '.join(versions)}. The {len(minutes)} runs took "
         f"{min(minutes):.0f} to {max(minutes):.0f} minutes each, and {sum(minutes) / 60:.1f} hours in all."
     )
 

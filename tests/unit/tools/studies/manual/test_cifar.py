@@ -104,14 +104,39 @@ def test_table_and_figure_at_equal_time_have_every_seed():
     assert ends == [[1500, 0.76], [1500, 0.71], [1500, 0.78]]
 
 
-@pytest.mark.parametrize(("netmax", "best"), [(0.741, "76.0%"), (0.79, "79.0%")])
-def test_headline_at_equal_time_names_no_leader(netmax, best):
-    study = make_study({ONE_WORKER: 0.8, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
+@pytest.mark.parametrize(
+    ("netmax", "leaders", "control"),
+    [
+        (0.741, "ADPSGD has the best accuracy", "do not beat"),
+        (0.755, "ADPSGD and NETMAX tie for the best accuracy", "do not beat"),
+        (0.785, "NETMAX has the best accuracy", "do not beat"),
+        (0.795, "NETMAX has the best accuracy", "beat"),
+    ],
+)
+def test_headline_at_equal_time_claims_no_lead_below_one_point(netmax, leaders, control):
+    study = make_study({ONE_WORKER: 0.78, "adpsgd": 0.76, "netmax": netmax, "nbsync": 0.7, "allreduce": 0.6})
     text = format_equal_time_headline(study)
-    assert f"After 25 minutes on CIFAR-10, 4 distributed algorithms reach 60.0% to {best} accuracy" in text
-    assert "One worker reaches 80.0%" in text
-    assert not any(name in text for name in study.names.values())
-    assert "JPEG" in text
+    assert f"After 25 minutes on CIFAR-10, {leaders} of 4 distributed algorithms" in text
+    assert f"eight workers {control} one" in text
+    assert f"{max(netmax, 0.76):.1%} with eight workers, and a single worker reaches 78.0%" in text
+
+
+@pytest.mark.parametrize(
+    ("finals", "is_ahead"),
+    [
+        ([0.72, 0.74, 0.76], True),  # the ranges overlap, but every seed gains two points
+        ([0.75, 0.90, 0.75], True),  # the t interval includes 0, but the ranges are disjoint
+        ([0.76, 0.74, 0.72], False),  # the seeds gain 6, 2 and -2 points
+        ([0.705, 0.725, 0.745], False),  # every seed gains only half a point
+    ],
+)
+def test_lead_needs_a_significant_gain_or_disjoint_ranges(finals, is_ahead):
+    runs = [
+        replace(RUN, label=label, seed=seed, accuracies=[final])
+        for label, values in {"first": finals, "other": [0.70, 0.72, 0.74]}.items()
+        for seed, final in enumerate(values, 1)
+    ]
+    assert replace(STUDY, runs=runs).is_ahead("first", "other") == is_ahead
 
 
 def test_template_at_equal_time_has_the_pace_and_all_settings_but_the_rates_of_the_study_at_equal_epochs():
