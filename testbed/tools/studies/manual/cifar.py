@@ -29,6 +29,7 @@ from testbed.record.legacy import omit_new_defaults
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.results import Results
 from testbed.spec.horizon import WORKERS
+from testbed.spec.metric import SCORE_TOLERANCE
 from testbed.spec.run import RunSpec
 from testbed.tools.studies.manual.summary_file import read_summary
 
@@ -128,9 +129,11 @@ class CifarStudy:
 
     def is_ahead(self, first: str, other: str) -> bool:
         """Return whether `first` ends better by `MIN_LEAD`, and by the rule that a report has for final scores."""
-        if self.compute_mean_accuracy(first) - self.compute_mean_accuracy(other) < MIN_LEAD:
+        if self.compute_mean_accuracy(first) - self.compute_mean_accuracy(other) < MIN_LEAD - SCORE_TOLERANCE:
             return False
-        finals, others = ({run.seed: run.accuracies[-1] for run in self.get_runs(label)} for label in (first, other))
+        runs = sorted(self.runs, key=lambda run: run.seed)
+        finals = {run.seed: run.accuracies[-1] for run in runs if run.label == first}
+        others = {run.seed: run.accuracies[-1] for run in runs if run.label == other}
         if min(finals.values()) > max(others.values()):
             return True
         is_paired = list(finals) == list(others)

@@ -12,6 +12,7 @@ from matplotlib.ticker import PercentFormatter
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.styles import BLACK, GREY, assign_styles
 from testbed.analysis.text.formatting import format_markdown_table
+from testbed.listing import join_names
 from testbed.tools.studies.manual.cifar import ONE_WORKER, CifarStudy
 from testbed.tools.studies.published import Publication
 
@@ -81,18 +82,20 @@ def format_equal_time(study: CifarStudy) -> str:
 
 def format_equal_time_headline(study: CifarStudy) -> str:
     """State which distributed algorithms end best, and whether they beat one worker."""
-    labels = sorted(set(study.names) - {ONE_WORKER}, key=study.compute_mean_accuracy, reverse=True)
-    leaders = [label for label in labels if not study.is_ahead(labels[0], label)]
-    names = " and ".join(study.names[label] for label in leaders)
-    verdict, verb = ("tie for", "reach") if len(leaders) > 1 else ("has", "reaches")
+    labels = [label for label in study.names if label != ONE_WORKER]
+    labels.sort(key=study.compute_mean_accuracy, reverse=True)
+    leaders = [study.names[label] for label in labels if not study.is_ahead(labels[0], label)]
+    verdict = "tie for" if len(leaders) > 1 else "has"
     control = "beat" if study.is_ahead(labels[0], ONE_WORKER) else "do not beat"
-    accuracies = _format_range([study.compute_mean_accuracy(label) for label in leaders], ".1%")
+    means = [f"{study.compute_mean_accuracy(label):.1%} for {study.names[label]}" for label in labels]
+    alone = f"{study.compute_mean_accuracy(ONE_WORKER):.1%} for one of the fastest workers alone"
     return (
-        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {names} {verdict} the best accuracy "
-        f"of {len(labels)} distributed algorithms, and eight workers {control} one that has all the data.** "
-        f"In [our emulated study](docs/transfer.md), {names} {verb} {accuracies} with eight workers, "
-        f"and a single worker reaches {study.compute_mean_accuracy(ONE_WORKER):.1%}. "
-        "The model is a small ResNet-8 whose messages are padded to 45 MB, so other models may rank differently."
+        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {join_names(leaders)} {verdict} the best "
+        f"accuracy of {len(labels)} distributed algorithms, and eight workers {control} one that has all the data.** "
+        f"In [our emulated study](docs/transfer.md), the means of {_format_seeds(study, study.names)} are "
+        f"{join_names([*means[: len(leaders) + 1], alone])}. "
+        "We train a small ResNet-8 on a JPEG copy of the images, and pad its messages to 45 MB, "
+        "so other tasks may rank differently."
     )
 
 

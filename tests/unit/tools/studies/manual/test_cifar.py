@@ -118,7 +118,10 @@ def test_headline_at_equal_time_claims_no_lead_below_one_point(netmax, leaders, 
     text = format_equal_time_headline(study)
     assert f"After 25 minutes on CIFAR-10, {leaders} of 4 distributed algorithms" in text
     assert f"eight workers {control} one" in text
-    assert f"{max(netmax, 0.76):.1%} with eight workers, and a single worker reaches 78.0%" in text
+    assert f"{netmax:.1%} for NETMAX" in text
+    assert "76.0% for ADPSGD" in text
+    assert "78.0% for one of the fastest workers" in text
+    assert "JPEG" in text
 
 
 @pytest.mark.parametrize(
@@ -137,6 +140,7 @@ def test_lead_needs_a_significant_gain_or_disjoint_ranges(finals, is_ahead):
         for seed, final in enumerate(values, 1)
     ]
     assert replace(STUDY, runs=runs).is_ahead("first", "other") == is_ahead
+    assert replace(STUDY, runs=[*runs[1:], runs[0]]).is_ahead("first", "other") == is_ahead
 
 
 def test_template_at_equal_time_has_the_pace_and_all_settings_but_the_rates_of_the_study_at_equal_epochs():
