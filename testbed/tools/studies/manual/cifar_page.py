@@ -84,16 +84,18 @@ def format_equal_time_headline(study: CifarStudy) -> str:
     """State which distributed algorithms end best, and whether they beat one worker."""
     labels = [label for label in study.names if label != ONE_WORKER]
     labels.sort(key=study.compute_mean_accuracy, reverse=True)
-    leaders = [study.names[label] for label in labels if not study.is_ahead(labels[0], label)]
+    leaders = [label for label in labels if not study.is_ahead(labels[0], label)]
+    behind = [label for label in labels if label not in leaders]
+    names = join_names([study.names[label] for label in leaders])
     verdict = "tie for" if len(leaders) > 1 else "has"
     control = "beat" if study.is_ahead(labels[0], ONE_WORKER) else "do not beat"
-    means = [f"{study.compute_mean_accuracy(label):.1%} for {study.names[label]}" for label in labels]
+    means = [f"{study.compute_mean_accuracy(label):.1%} for {study.names[label]}" for label in leaders + behind[:1]]
     alone = f"{study.compute_mean_accuracy(ONE_WORKER):.1%} for one of the fastest workers alone"
     return (
-        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {join_names(leaders)} {verdict} the best "
+        f"**After {_get_deadline(study) / 60:.0f} minutes on CIFAR-10, {names} {verdict} the best "
         f"accuracy of {len(labels)} distributed algorithms, and eight workers {control} one that has all the data.** "
         f"In [our emulated study](docs/transfer.md), the means of {_format_seeds(study, study.names)} are "
-        f"{join_names([*means[: len(leaders) + 1], alone])}. "
+        f"{join_names([*means, alone])}. "
         "We train a small ResNet-8 on a JPEG copy of the images, and pad its messages to 45 MB, "
         "so other tasks may rank differently."
     )

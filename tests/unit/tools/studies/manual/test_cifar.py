@@ -143,6 +143,10 @@ def test_lead_needs_a_significant_gain_or_disjoint_ranges(finals, is_ahead):
     assert replace(STUDY, runs=[*runs[1:], runs[0]]).is_ahead("first", "other") == is_ahead
 
 
+def test_lead_of_exactly_one_point_counts_despite_rounding():
+    assert make_study({"netmax": 0.57, "adpsgd": 0.56}).is_ahead("netmax", "adpsgd")
+
+
 def test_template_at_equal_time_has_the_pace_and_all_settings_but_the_rates_of_the_study_at_equal_epochs():
     def read_entries(template):
         entries = yaml.safe_load(list_custom_templates()[template].read_text())["algorithms"]
