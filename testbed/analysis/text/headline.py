@@ -22,6 +22,7 @@ from testbed.analysis.text.outcomes import MAX_TIED_NAMES, describe_winning_cont
 from testbed.analysis.text.plan_options import describe_steps
 from testbed.listing import join_names, join_truncated, list_names, spell_count
 from testbed.record.caveat import select_caveats
+from testbed.spec.metric import SCORE_TOLERANCE
 
 MAX_NAMED = 3
 """Number of algorithms whose step times are named."""
@@ -309,6 +310,10 @@ def _describe_follower(row: AlgorithmSummary, leader: AlgorithmSummary | None, i
 def _describe_missed_target(summary: Summary) -> str:
     """Describe an experiment in which no median time to target is within the horizon."""
     target = summary.goal
+    finals = [row.final.value for row in summary.ranked if row.final]
+    ends_at_target = any(summary.metric.meets_target(final, summary.target, SCORE_TOLERANCE) for final in finals)
+    if ends_at_target and summary.sustain > 1:
+        target += f" for {summary.sustain} consecutive evaluations"
     limit = _format_limit(summary)
     if partial := [row for row in summary.ranked if row.num_reached]:
         counts = join_names([f"{row.algorithm} in {row.num_reached} of {row.num_seeds} seeds" for row in partial])

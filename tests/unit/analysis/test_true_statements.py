@@ -71,6 +71,17 @@ def test_unconfirmed_crossing_limits_the_bound(tmp_path):
     assert format_outcome(write_run(tmp_path, spec, **rows).ranking["ssgd"]) == "> 118 s"
 
 
+@pytest.mark.parametrize(
+    ("final", "goal"),
+    [(0.864, "80% for 3 consecutive evaluations"), (0.8, "80% for 3 consecutive evaluations"), (0.79, "80%")],
+)
+def test_missed_target_names_sustain_if_the_final_score_meets_it(tmp_path, final, goal):
+    spec = replace(make_run_spec("ssgd", 1), horizon=Horizon(120.0, 2.0, 0.8, sustain=3))
+    rows = FakeRun("ssgd", 1, [(116.0, 0.7), (118.0, final), (120.0, final)]).build_rows()
+    headline = format_headline(write_run(tmp_path, spec, **rows).summary)
+    assert headline.startswith(f"SSGD does not reach {goal} within 120 s; it ends at {final:.1%}.")
+
+
 def test_workers_bound_is_the_median_end_of_the_runs(tmp_path):
     ends = {1: 10.0, 2: 20.0, 3: 90.0}
     metrics = compare(tmp_path, [FakeRun("x", seed, [(end, 0.8), (end, 0.6)]) for seed, end in ends.items()])
