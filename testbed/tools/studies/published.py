@@ -32,9 +32,10 @@ from testbed.record.run_dir import RunDir
 from testbed.runner.loading import read_experiment
 from testbed.runner.reporting.finished_runs import load_complete_results
 from testbed.runner.tuner.tuning import apply_tuning, list_trials
+from testbed.spec.hidden_values import mask_hidden_values
 from testbed.spec.loader.expand import expand
+from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.sweep import Sweep
-from testbed.spec.parsing.yaml_loader import read_yaml
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.tools.studies.common import summarise_study
@@ -68,7 +69,7 @@ class Publication:
     num_runs: int
     num_trials: int
     digest: str
-    """Digest of the experiment file, its networks and its search spaces."""
+    """Digest of the runs and the trials into which the file expands."""
     revisions: Mapping[str, int]
     """Revision of each component, which is the oldest one if the runs differ."""
     sweep: SweepSummary
@@ -148,7 +149,7 @@ def publish(
         trajectories = hash_trajectories(main_runs, results)
         software = describe_software(RunDir.for_run(results, main_runs[0]))
     return Publication(
-        file, study.engine, study.num_runs, study.num_trials, _hash_experiment(root / file, sweep),
+        file, study.engine, study.num_runs, study.num_trials, hash_experiment(sweep, root),
         dict(sorted(revisions.items())), study.sweep, engine, tuple(only), figure, _read_selections(sweep, results),
         tuple(settings), _find_kernel_digest(runs, results), trajectories, software,
         {target: _summarise_target(tuned, results, target) for target in targets},
@@ -208,26 +209,35 @@ def _read_selections(sweep: Sweep, results: Path) -> dict[str, dict[str, Selecti
     return selections
 
 
-def _hash_experiment(file: Path, sweep: Sweep) -> str:
-    """Hash the settings of an experiment. Comments, and new settings that are left at their defaults, do not count."""
-    configs = [
-        (
-            serialise(config.experiment.network.network.links),
-            [item.points for item in config.experiment.searches.values()],
-        )
-        for config in sweep.configs
-    ]
-    settings = _omit_tuned(read_yaml(file).value)
-    return hashlib.sha256(json.dumps([settings, configs], default=str).encode()).hexdigest()[:16]
+def hash_experiment(sweep: Sweep, root: Path) -> str:
+    """Hash what an experiment runs. A changed default counts, whereas a default that the file spells out does not."""
+    configs = [(dict(config.values), _describe_experiment(config.experiment)) for config in sweep.configs]
+    text = json.dumps(serialise(configs), sort_keys=True, ensure_ascii=False)
+    relative = text.replace(str(root.resolve()), "")
+    return hashlib.sha256(relative.encode()).hexdigest()[:16]
 
 
-def _omit_tuned(value: Any) -> Any:
-    """Remove `tuned: true` from the entries of an experiment file, since it changes no run."""
-    if isinstance(value, list):
-        return [_omit_tuned(item) for item in value]
-    if isinstance(value, dict):
-        return {key: _omit_tuned(item) for key, item in value.items() if key != "tuned" or item is not True}
-    return value
+def _describe_experiment(experiment: Experiment) -> dict[str, Any]:
+    """Return the runs and the trials of a configuration, and the settings that only its summary uses."""
+    runs = []
+    for run in _expand_first_seed(experiment):
+        algorithm = replace(run.algorithm, stored_traits=None)  # they are part of the code
+        runs.append(mask_hidden_values(replace(run, algorithm=algorithm)))
+    description = {
+        "runs": runs,
+        "seeds": [experiment.get_seeds(entry) for entry in experiment.algorithms],
+        "stopping rule": experiment.stopping_rule,
+        "names": [entry.display_name for entry in experiment.algorithms],
+        "costs": (experiment.pricing, experiment.power),
+    }
+    if tune := experiment.tune:
+        description["tune"] = (tune.seeds, tune.engine, tune.validation, tune.finalists, tune.keep, tune.target)
+        description["trials"] = [search.points for search in experiment.searches.values()] or tune.lr
+    return description
+
+
+def _expand_first_seed(experiment: Experiment) -> list[RunSpec]:
+    return expand(experiment.model_copy(update={"seeds": experiment.seeds[:1]}))
 
 
 def write_publication(path: Path, publication: Publication) -> None:
@@ -272,12 +282,11 @@ def list_changes(publication: Publication, root: Path) -> list[str]:
         )
     except UserError:
         return [f"{publication.file} is missing or invalid"]
-    same = _hash_experiment(root / publication.file, sweep) == publication.digest
+    same = hash_experiment(sweep, root) == publication.digest
     changes = [] if same else [f"the settings of {publication.file} have changed"]
     if publication.engine == "virtual" and publication.kernel != compute_guest_digest():
         changes.append("the patch or configuration of the guest kernel has changed")
-    experiments = (config.experiment for config in sweep.configs)
-    runs = (run for item in experiments for run in expand(item.model_copy(update={"seeds": item.seeds[:1]})))
+    runs = (run for config in sweep.configs for run in _expand_first_seed(config.experiment))
     stored = dict.fromkeys((name for run in runs for name in list_components(run)), 1) | dict(publication.revisions)
     for name, revision in sorted(stored.items()):
         if revision < get_revision(name):

@@ -24,7 +24,14 @@ from testbed.tools.studies.manual.published_tables import format_both_scores
 from testbed.tools.studies.pages.claim_grid import combine_verdicts, format_grid
 from testbed.tools.studies.pages.rankings import format_profile_table, format_time_table
 from testbed.tools.studies.performance_profile import compute_profiles
-from testbed.tools.studies.published import Publication, list_changes, publish, read_publication, write_publication
+from testbed.tools.studies.published import (
+    Publication,
+    hash_experiment,
+    list_changes,
+    publish,
+    read_publication,
+    write_publication,
+)
 from tests.support.cli import run_cli
 from tests.support.manual import PAGES
 from tests.support.timeout import TIMEOUT
@@ -125,6 +132,37 @@ def test_rejects_invalid_selection(selection, message, tmp_path):
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     with pytest.raises(UserError, match=message):
         read_experiment(tmp_path / "x.yaml", only=[selection])
+
+
+def hash_text(directory, text):
+    directory.mkdir(exist_ok=True)
+    (directory / "idea.py").write_text("from algorithms.fedavg import FedAvg\n\nclass Idea(FedAvg): ...\n")
+    (directory / "x.yaml").write_text(text.replace("fedavg]", "./idea.py]"))
+    return hash_experiment(read_experiment(directory / "x.yaml"), directory)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_same"),
+    [
+        ("target: 99%", "target: 99%, sustain: 1", True),
+        ("step: 20 ms", "step: 0.02 s", True),
+        ("[ssgd,", "[{ssgd: {tuned: true}},", True),
+        ("target: 99%", "target: 98%", False),
+        ("engine: sim", "engine: sim\nseeds: 1..2", False),
+        ("trials: 1", "trials: 2", False),
+        ("trials: 1", "trials: 1, validation: 20%", False),
+    ],
+)
+def test_digest_follows_the_runs_wherever_the_file_is(old, new, is_same, tmp_path):
+    edited = hash_text(tmp_path / "elsewhere", EXPERIMENT.replace(old, new))
+    assert (edited == hash_text(tmp_path / "here", EXPERIMENT)) == is_same
+
+
+def test_digest_follows_a_changed_default(tmp_path, monkeypatch):
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("evaluate_every: 0.5 s, ", ""))
+    before = hash_experiment(read_experiment(tmp_path / "x.yaml"), tmp_path)
+    monkeypatch.setattr("testbed.spec.sections.horizon.DEFAULT_EVALUATIONS", 10)
+    assert hash_experiment(read_experiment(tmp_path / "x.yaml"), tmp_path) != before
 
 
 @pytest.mark.exhaustive
