@@ -39,7 +39,6 @@ from testbed.api import GraphOptions, Message, Node, Vector
 
 from ._netmax_planner import Measure, Planner
 from ._netmax_policy import (
-    CONSENSUS_FRACTION,
     MAX_WEIGHT,
     Matrix,
     Policy,
@@ -60,6 +59,10 @@ GRID_OPTIONS = ("grid", "accuracy", "steps", "prune", "unequal_rates")  # settin
 class SolverOptions(Protocol):
     """The hyperparameters of NetMax that the solver reads."""
 
+    @property
+    def solver(self) -> str: ...
+    @property
+    def consensus_fraction(self) -> float: ...
     @property
     def grid(self) -> int: ...
     @property
@@ -100,7 +103,7 @@ class GridSelection(GraphOptions):
         owner = next(cls for cls in type(self).__mro__ if GridSelection in cls.__bases__)  # it declares the defaults
         for name in GRID_OPTIONS:
             is_set = name in given or getattr(self, name) != getattr(owner, name)
-            if is_set and not uses_grid(self):
+            if is_set:
                 object.__setattr__(self, "solver", "grid")
         super().__post_init__()
 
@@ -183,11 +186,6 @@ def fill_unmeasured(times: Matrix) -> Matrix:
     return np.where(times > 0, times, np.diag(times)[:, None])
 
 
-def uses_grid(hyper: object) -> bool:
-    """Return whether hyperparameters select `solver: grid`, as do those of a subclass that lacks the choice."""
-    return getattr(hyper, "solver", "grid") == "grid"
-
-
 def find_best_policy(times: Matrix, hyper: SolverOptions, adj: Matrix | None = None) -> Policy | None:
     """Return the lowest-cost policy for iteration times T (compute times on the diagonal), or None if infeasible.
 
@@ -195,8 +193,8 @@ def find_best_policy(times: Matrix, hyper: SolverOptions, adj: Matrix | None = N
     """
     if adj is None:
         adj = 1.0 - np.eye(len(times))
-    if not uses_grid(hyper):
-        return find_policy(times, adj, getattr(hyper, "consensus_fraction", CONSENSUS_FRACTION))
+    if hyper.solver != "grid":
+        return find_policy(times, adj, hyper.consensus_fraction)
     compute = np.diag(times)[:, None]
     times = np.maximum(times, compute)  # values below the compute time are noise
 

@@ -32,7 +32,14 @@ BUILTIN_NETWORKS = sorted(path.stem for path in NETWORKS.glob("*.yaml"))
 
 def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -> RunSpec:
     """Return a run with the resnet18 payload and steps of 200 ms on a built-in network."""
-    workload = {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.2, "payload": "resnet18", "scale": scale}
+    workload = {
+        "data": "digits",
+        "model": "softmax",
+        "batch_size": 32,
+        "lr": 0.2,
+        "payload": "resnet18",
+        "scale": scale,
+    }
     experiment = {
         "network": {"use": network, "bandwidth": "1 Gbit/s"} if network in DELAY_ONLY_NETWORKS else network,
         "workload": workload,

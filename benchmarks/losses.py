@@ -54,9 +54,9 @@ def build_run(args: argparse.Namespace, engine: str) -> RunSpec:
     sizes = [MSS * packets - HEADER_SIZE for packets in MESSAGES]
     return RunSpec(
         engine, select_probe("one_by_one", "one-by-one", sizes=sizes, messages=list(MESSAGES.values())), args.seed,
-        star([(link, link) for link in links]), Tcp(args.congestion), Workload("digits", "softmax", batch=1, lr=0.1),
-        Compute(0.01), Horizon(HORIZON, HORIZON, 0.99), engine=engine, fidelity=FidelityConfig(flows=0),
-        sim=FlowModel(model=args.model),
+        star([(link, link) for link in links]), Tcp(args.congestion),
+        Workload("digits", "softmax", batch_size=1, lr=0.1), Compute(0.01), Horizon(HORIZON, HORIZON, 0.99),
+        engine=engine, fidelity=FidelityConfig(flows=0), sim=FlowModel(model=args.model),
     )  # fmt: skip
 
 

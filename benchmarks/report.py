@@ -84,7 +84,7 @@ def write_run(results: Path, algorithm: int, seed: int, step: float) -> int:
     channel, label = Channel(10e6, 0.01), f"algorithm{algorithm}"
     run = RunSpec(
         "hour", AlgorithmConfig(label, label), seed, star([(channel, channel)] * NUM_WORKERS), Tcp(),
-        Workload("fashion-mnist", "mlp", batch=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
+        Workload("fashion-mnist", "mlp", batch_size=32, lr=0.1), Compute(0.040), Horizon(HOUR, 2.0, 0.8),
     )  # fmt: skip
     return write_tables(results, run, generate_tables(algorithm, seed, step))
 

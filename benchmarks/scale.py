@@ -92,7 +92,7 @@ def measure(name: str, num_workers: int, gradients: bool = True) -> Measurement:
     channel = Channel(20e6, 0.010)
     run = RunSpec(
         "scale", AlgorithmConfig(name, name), 1, star([(channel, channel)] * num_workers), Tcp(),
-        Workload("fashion-mnist", "softmax", batch=8, lr=0.01), Compute(0.020, jitter=Jitter("lognormal", 0.1)),
+        Workload("fashion-mnist", "softmax", batch_size=8, lr=0.01), Compute(0.020, jitter=Jitter("lognormal", 0.1)),
         Horizon(HORIZON, evaluate_every=1.0, target=0.8), engine="sim",
     )  # fmt: skip
     objective = Objective(run.workload, num_workers, run.seed)

@@ -19,7 +19,7 @@ from testbed.spec.engines import ENGINES, LOCAL_ENGINES
 DEFAULT_ENGINE = next(iter(ENGINES))
 _INDENT = " " * 9
 _JSON_KEYS = ("cores", "free_memory", "runs_at_once", "most_workers", "traffic")
-"""Keys for `--json` output, in `HostCapacity` field order. Frozen for backward compatibility."""
+"""Keys for `--json` output, in `HostCapacity` field order."""
 
 
 @dataclass(frozen=True)

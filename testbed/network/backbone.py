@@ -22,8 +22,6 @@ class Backbone:
     """Latitude and longitude in degrees, by site, where known."""
     routes: str = "least-delay"
     """Routing policy; see `Network.routes`."""
-    aliases: Mapping[str, str] = field(default_factory=dict)
-    """Site names by lower-case alias."""
     note: str = ""
     """Description of any parts of the source file that were skipped."""
     host_rates: Mapping[str, tuple[float, float]] = field(default_factory=dict)

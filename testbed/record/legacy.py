@@ -9,13 +9,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any
 
 from testbed.record.revisions import find_algorithm_component
-from testbed.spec.serialisation import serialise
 
 _KEYS = {
     r"the testbed's own code( for programs)?": "core",
@@ -47,28 +44,9 @@ def translate_key(key: str) -> str:
 
 def translate_digest(component: str, value: str) -> str:
     """Return "1" if `value` is the component's revision 1 digest; otherwise return `value` unchanged."""
-    return "1" if _load("legacy_digests.json").get(component) == value else value
-
-
-def omit_new_defaults(value: Any) -> Any:
-    """Serialise a spec, omitting default-valued fields that were added after version 0.2.637.
-
-    This keeps spec digests stable when new settings are added. `legacy_fields.json` lists the original fields.
-    """
-    if isinstance(value, (list, tuple)):
-        return [omit_new_defaults(item) for item in value]
-    if not is_dataclass(value):
-        return serialise(value)
-    legacy_fields = _load("legacy_fields.json").get(type(value).__name__, ())
-    values = {field: getattr(value, field.name) for field in fields(value)}
-    names = [field.name for field, item in values.items() if field.name in legacy_fields or item != _get_default(field)]
-    return {name: omit_new_defaults(getattr(value, name)) for name in names}
-
-
-def _get_default(field: Field[Any]) -> Any:
-    return field.default if field.default_factory is MISSING else field.default_factory()
+    return "1" if _load_digests().get(component) == value else value
 
 
 @cache
-def _load(name: str) -> dict[str, Any]:
-    return dict(json.loads(Path(__file__).with_name(name).read_bytes()))
+def _load_digests() -> dict[str, str]:
+    return dict(json.loads(Path(__file__).with_name("legacy_digests.json").read_bytes()))

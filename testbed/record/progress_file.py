@@ -40,7 +40,7 @@ Curve: TypeAlias = list[tuple[float, float]]
 
 @dataclass(frozen=True)
 class BatchProcess:
-    """The process that executes a batch of runs. Aliases keep the file format backward compatible."""
+    """The process that executes a batch of runs. Each field is stored under its alias, if it has one."""
 
     pid: int = field(metadata={"alias": "process"})
     """Process ID."""

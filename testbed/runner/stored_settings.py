@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,6 +19,20 @@ if TYPE_CHECKING:
 
 Changes = dict[Path, list[str]]
 """The changed settings of each finished run, by directory; an empty list if the run is not affected."""
+UNMASKED_NAME = "an earlier version named a directory of these results after a credential"
+
+
+def list_unmasked_runs(sweep: Sweep, results: Path) -> list[Path]:
+    """Return the stored runs of a sweep whose directory is named after a credential."""
+    from testbed.spec.loader.matrix import format_cell_name
+
+    paths: list[Path] = []
+    for config in (sweep.whole or sweep).configs:
+        if config.unmasked_values not in ({}, config.values):
+            directory = results / sweep.name / format_cell_name(config.unmasked_values)
+            if os.path.isdir(directory):  # unlike `Path.is_dir`, it accepts a name that is too long
+                paths += directory.glob("*/seed=*")
+    return paths
 
 
 def compare_runs(experiment: Experiment, results: Path) -> Changes:

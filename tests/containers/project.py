@@ -16,8 +16,8 @@ FILES = ("Dockerfile", "docker-compose.yml", ".dockerignore", "LICENSE", "pyproj
 FOLDERS = ("testbed", "algorithms", "topologies", "experiments")
 
 EXPERIMENT = """\
-network: {preset: star, workers: 2, links: {rate: 20 Mbit/s, delay: DELAY}}
-workload: {data: digits, model: softmax, batch: 32, lr: 0.5}
+network: {preset: star, workers: 2, links: {bandwidth: 20 Mbit/s, delay: DELAY}}
+workload: {data: digits, model: softmax, batch_size: 32, lr: 0.5}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1]

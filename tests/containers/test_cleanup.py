@@ -22,8 +22,8 @@ from tests.support.orphans import Command, assert_no_leaks, clean, find_processe
 pytestmark = pytest.mark.serial
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 0 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 0 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 horizon: {time: 1 min, evaluate_every: 1 s, target: 99%}

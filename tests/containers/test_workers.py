@@ -118,7 +118,7 @@ def test_workers_train_in_isolated_containers(daemon: Daemon, image: str, tmp_pa
 def test_enforces_cpu_quota(image: str, tmp_path: Path) -> None:
     """A gradient takes 4 ms of CPU time on any machine, so it takes 40 ms with 0.1 CPUs, instead of the modelled 10."""
     (tmp_path / "busy.py").write_text(BUSY_MODEL)
-    workload = Workload("fashion-mnist", f"{tmp_path}/busy.py:build", batch=32, lr=0.05)
+    workload = Workload("fashion-mnist", f"{tmp_path}/busy.py:build", batch_size=32, lr=0.05)
     run = dataclasses.replace(
         make_container_run(image, cpus=0.1), algorithm=AlgorithmConfig("fedavg", "fedavg", {"local_steps": 20}),
         compute=Compute(0.010, (1.0,) * 4), workload=workload,

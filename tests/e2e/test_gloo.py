@@ -14,8 +14,8 @@ from testbed.record import load_results
 from tests.support.cli import VENV_PATH, run_cli, run_without_report
 
 EXPERIMENT = """
-network: {preset: star, workers: 4, links: {rate: 20 Mbit/s, rtt: 60 ms}}
-workload: {data: digits, model: mlp, batch: 32, lr: 0.1, payload: 203560 B}
+network: {preset: star, workers: 4, links: {bandwidth: 20 Mbit/s, rtt: 60 ms}}
+workload: {data: digits, model: mlp, batch_size: 32, lr: 0.1, payload: 203560 B}
 compute: {step: 40 ms}
 algorithms: [{use: allreduce, chunks: 1}]
 horizon: {time: 20 s, evaluate_every: 10 s, target: 80%}

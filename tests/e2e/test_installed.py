@@ -21,8 +21,8 @@ from tests.support import without_report
 ROOT = Path(__file__).parents[2]
 MATRIX = "rtt_ms,paris,tokyo,lima\nparis,,220,180\ntokyo,220,,250\nlima,180,250,\n"
 EXPERIMENT = """
-network: {matrix: regions.csv, rate: 20 Mbit/s}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {matrix: regions.csv, bandwidth: 20 Mbit/s}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, ./my_idea.py]
 horizon: {time: 4 s, evaluate_every: 1 s, target: 80%}

@@ -51,8 +51,8 @@ class Stuck(Algorithm[NoHyper]):
 '''
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, ./stuck.py]
 seeds: [1, 2]

@@ -22,8 +22,8 @@ from tests.support.cli import run_cli, run_without_report
 NOTEBOOK = Path(__file__).parents[2] / "results" / "analysis.ipynb"
 EXPERIMENT = """
 name: default
-network: {preset: star, workers: 3, links: {rate: 5 Mbit/s, rtt: 40 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 3, links: {bandwidth: 5 Mbit/s, rtt: 40 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms, slowdown: {w3: 4}}
 algorithms: [nbsync, {netmax: {period: 2}}, fedavg, adpsgd, ssgd, local]
 seeds: [1, 2]

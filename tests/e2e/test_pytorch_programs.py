@@ -10,8 +10,8 @@ import pytest
 from tests.support.cli import VENV_PATH, run_cli
 
 NETWORK = """
-network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}
-compute: {step: 40 ms, slowdown: [1, 1, 3], changes: [{at: 1 s, worker: w1, slow: 2}]}
+network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}
+compute: {step: 40 ms, slowdown: [1, 1, 3], changes: [{at: 1 s, worker: w1, slowdown: 2}]}
 """
 SCRIPT = """
 import time

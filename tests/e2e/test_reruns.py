@@ -45,8 +45,8 @@ class Idea(Algorithm[NoHyper]):
 '''
 EXPERIMENT = """\
 name: x
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 1 s}
 algorithms: [./idea.py]
 horizon: {time: 100 s, evaluate_every: 50 s, target: {loss: 0.001}}
@@ -151,7 +151,9 @@ def check_failure_then_success(root: Path, *options: str, code: int = 1) -> None
     assert {files["algorithm.py"] for files in read_runs(root)} == {(root / "idea.py").read_bytes()}
 
 
-@pytest.mark.parametrize(("extra", "code"), [("matrix: {workload.batch: [8, 16]}", 1), ("tune: {lr: [0.05, 0.1]}", 2)])
+@pytest.mark.parametrize(
+    ("extra", "code"), [("matrix: {workload.batch_size: [8, 16]}", 1), ("tune: {lr: [0.05, 0.1]}", 2)]
+)
 def test_sweeps_and_trials(tmp_path: Path, extra: str, code: int) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + extra)
     write_algorithm(tmp_path, 1)

@@ -54,9 +54,9 @@ def run_with_limits(cwd: Path, *arguments: str, seconds: int, memory: int, **env
 
 def test_check_with_3000_sites(tmp_path: Path) -> None:
     sites = "".join(f"    s{n}: {{hosts: [w{n}]}}\n" for n in range(3000))
-    links = "".join(f"    - {{between: [hub, s{n}], rate: 20 Mbit/s, rtt: 20 ms}}\n" for n in range(3000))
+    links = "".join(f"    - {{between: [hub, s{n}], bandwidth: 20 Mbit/s, rtt: 20 ms}}\n" for n in range(3000))
     network = f"network:\n  server: server\n  sites:\n    hub: {{hosts: [server]}}\n{sites}  links:\n{links}"
-    workload = "workload: {data: fashion-mnist, model: softmax, batch: 8, lr: 0.1}"
+    workload = "workload: {data: fashion-mnist, model: softmax, batch_size: 8, lr: 0.1}"
     (tmp_path / "x.yaml").write_text(network + workload + COMMON_SECTIONS + "engine: sim\n")
     result = run_with_limits(tmp_path, "check", "x.yaml", seconds=10, memory=GB)
     assert (result.code, result.output.partition(" workers")[0]) == (0, "x.yaml: 1 run of fedavg over 1 seed, 3,000"), (
@@ -71,10 +71,11 @@ def test_report_with_100_configurations(tmp_path: Path) -> None:
     """
     rates = ", ".join(f"{1000 + index} kbit/s" for index in range(100))
     (tmp_path / "x.yaml").write_text(
-        "network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 20 ms}}\n"
-        "workload: {data: digits, model: softmax, batch: 32, lr: 0.1}\ncompute: {step: 40 ms}\nalgorithms: [fedavg]\n"
+        "network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}\n"
+        "workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}\n"
+        "compute: {step: 40 ms}\nalgorithms: [fedavg]\n"
         "horizon: {time: 120 s, evaluate_every: 2 s, target: 80%}\nengine: sim\n"
-        f"matrix: {{network.links.rate: [{rates}]}}\n"
+        f"matrix: {{network.links.bandwidth: [{rates}]}}\n"
     )
     rows = FakeRun("fedavg", 1, [(float(t), t / 100) for t in range(0, 90, 2)], [(1.0, 1000)]).build_rows()
     for run in read_experiment(tmp_path / "x.yaml").runs:
@@ -101,8 +102,8 @@ def load():
 
 def test_large_custom_dataset_is_not_duplicated_in_memory(tmp_path: Path) -> None:
     (tmp_path / "mine.py").write_text(DATA_LOADER)
-    network = "network: {preset: star, workers: 4, links: {rate: 100 Mbit/s, rtt: 20 ms}}\n"
-    workload = 'workload: {data: "./mine.py:load", model: softmax, batch: 16, lr: 0.1}'
+    network = "network: {preset: star, workers: 4, links: {bandwidth: 100 Mbit/s, rtt: 20 ms}}\n"
+    workload = 'workload: {data: "./mine.py:load", model: softmax, batch_size: 16, lr: 0.1}'
     (tmp_path / "x.yaml").write_text(network + workload + COMMON_SECTIONS + "engine: sim\n")
     with TemporaryDirectory(dir=tmp_path) as cache:  # pytest would otherwise retain the 2 GB cached dataset
         result = run_with_limits(tmp_path, "run", "x.yaml", seconds=200, memory=3 * GB, XDG_CACHE_HOME=cache)
@@ -116,8 +117,8 @@ def test_virtual_run_with_250_workers(tmp_path: Path) -> None:
     """The guest has 48 MB of memory per worker process."""
     if find_kernel() is None:
         pytest.skip("the guest kernel is not built: make setup")
-    network = "network: {preset: star, workers: 250, links: {rate: 20 Mbit/s, rtt: 20 ms}}\n"
-    workload = "workload: {data: digits, model: softmax, batch: 4, lr: 0.1}"
+    network = "network: {preset: star, workers: 250, links: {bandwidth: 20 Mbit/s, rtt: 20 ms}}\n"
+    workload = "workload: {data: digits, model: softmax, batch_size: 4, lr: 0.1}"
     (tmp_path / "x.yaml").write_text(network + workload + COMMON_SECTIONS)
     result = run_with_limits(tmp_path, "run", "x.yaml", seconds=1000, memory=4 * GB)
     assert result.code == 0, result.output

@@ -13,10 +13,10 @@ from testbed.record.tables import TABLES
 from tests.support.cli import run_cli
 
 SWEEP = """
-network: {preset: star, workers: 4, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: mlp, batch: 16, lr: 0.1}
+network: {preset: star, workers: 4, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms, jitter: {lognormal: 0.1}}
-matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s]}
+matrix: {network.links.bandwidth: [5 Mbit/s, 50 Mbit/s]}
 algorithms: [ssgd, {fedavg: {local_steps: 5}}]
 tune: {lr: [0.1, 0.2]}
 seeds: [1]

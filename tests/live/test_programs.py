@@ -12,7 +12,7 @@ from testbed.record.tables import EXIT_CODE
 from tests.support.cli import VENV_PATH, run_cli
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 40 Mbit/s, rtt: 0 ms}}
+network: {preset: star, workers: 2, links: {bandwidth: 40 Mbit/s, rtt: 0 ms}}
 compute: {step: 400 ms}
 programs: {overlapping: python train.py ddp, sequential: python train.py}
 horizon: {time: 30 s, target: 99%}
@@ -50,8 +50,8 @@ def test_step_time_matches_virtual_engine(tmp_path: Path) -> None:
 
 OUTAGES = """
 network:
-  sites: {hub: {hosts: [server, w1, w2]}, clinic: {hosts: [w3], nat: {idle: 1 s}}}
-  links: [{between: [hub, clinic], rate: 4 Mbit/s, rtt: 0 ms}]
+  sites: {hub: {hosts: [server, w1, w2]}, clinic: {hosts: [w3], nat: {idle_timeout: 1 s}}}
+  links: [{between: [hub, clinic], bandwidth: 4 Mbit/s, rtt: 0 ms}]
   server: server
 failures:
   w1: [{at: 1 s, duration: 1 s}, {at: 3 s, duration: 1 s, kind: silent}]

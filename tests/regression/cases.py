@@ -19,15 +19,17 @@ from testbed.workload.models.registry import MODELS
 
 Case = dict[str, Any]
 
-LINK = {"rate": "10 Mbit/s", "delay": "7 ms"}
+LINK = {"bandwidth": "10 Mbit/s", "delay": "7 ms"}
 BASE: Case = {
     "engine": "sim",
     "network": {
         "preset": "star",
         "workers": 4,
-        "links": [{"rate": f"{rate} Mbit/s", "delay": f"{ms} ms"} for rate, ms in ((50, 2), (23, 3), (17, 5), (11, 7))],
+        "links": [
+            {"bandwidth": f"{rate} Mbit/s", "delay": f"{ms} ms"} for rate, ms in ((50, 2), (23, 3), (17, 5), (11, 7))
+        ],
     },
-    "workload": {"data": "digits", "model": "mlp", "batch": 16, "lr": 0.05},
+    "workload": {"data": "digits", "model": "mlp", "batch_size": 16, "lr": 0.05},
     "compute": {"step": "21 ms", "slowdown": [1, 1.13, 1.37, 2.11]},
     "algorithms": [{"fedavg": {"local_steps": 3}}],
     "horizon": {"time": "2 s", "evaluate_every": "0.5 s", "target": {"loss": 0.01}},
@@ -79,8 +81,8 @@ def use_model(model: str, data: str) -> Case:
     """Return a case with one step of two workers and two evaluations."""
     lr = 1.0 if model in ("lenet", "lstm", "./custom.py:bigram") else 0.01  # the step must move the loss measurably
     return {
-        "network": {"workers": 2, "links": {"rate": "10 Gbit/s", "delay": "1 ms"}},
-        "workload": {"model": model, "data": data, "batch": 4, "lr": lr},
+        "network": {"workers": 2, "links": {"bandwidth": "10 Gbit/s", "delay": "1 ms"}},
+        "workload": {"model": model, "data": data, "batch_size": 4, "lr": lr},
         "compute": {"step": "1.1 s", "slowdown": 1},
         "horizon": {"evaluate_every": "1 s"},
         **use_algorithm("ssgd"),
@@ -92,23 +94,23 @@ AVERAGE = {"horizon": {"score": "average"}}
 WEIGHTED = {"workload": {"weighting": "samples", "partition": {"quantity": 1.5}}}
 CLIP = {"workload": {"clip": 0.3}}
 DECAY = {"workload": {"weight_decay": 0.05}}
-PAYLOAD = {"workload": {"payload": "resnet18"}, "network": {"links": {"rate": "10 Gbit/s", "delay": "1 ms"}}}
+PAYLOAD = {"workload": {"payload": "resnet18"}, "network": {"links": {"bandwidth": "10 Gbit/s", "delay": "1 ms"}}}
 LARGE_PACKETS = {
     "workload": {"payload": "20 MB"},
-    "network": {"links": {"rate": "2 Gbit/s", "delay": "2 ms", "queue": "10 MB"}},
+    "network": {"links": {"bandwidth": "2 Gbit/s", "delay": "2 ms", "queue": "10 MB"}},
     "horizon": {"rounds": 2},
 }
-SLOW_LINK = {"network": {"events": [{"at": "0.2 s", "site": "site4", "slow": 5, "lasts": "1 s"}]}}
+SLOW_LINK = {"network": {"events": [{"at": "0.2 s", "site": "site4", "slowdown": 5, "duration": "1 s"}]}}
 IDLE_LINKS = {
     "preset": None, "links": None, "use": "aws10-hundredth", "workers": {"virginia": 2, "tokyo": 2},
-    "events": [{"every": "0.4 s", "slow": [2, 10]}],
+    "events": [{"every": "0.4 s", "slowdown": [2, 10]}],
 }  # fmt: skip
 UNUSED_LINK = {
     "preset": None, "workers": None, "server": "ps",
     "sites": {"a": {"hosts": ["ps", "paris", "lyon"]}, "b": {"hosts": ["rome"]}, "c": {"hosts": ["berlin"]}},
     "links": [
         {"between": ["a", "b"], **LINK}, {"between": ["a", "c"], **LINK},
-        {"between": ["b", "c"], "rate": "10 Mbit/s", "delay": "50 ms", "loss": "3%"},
+        {"between": ["b", "c"], "bandwidth": "10 Mbit/s", "delay": "50 ms", "loss": "3%"},
     ],
 }  # fmt: skip
 LIMITS = {
@@ -117,11 +119,11 @@ LIMITS = {
     "processing": {"throughput": "30 Mbit/s", "per_message": "2 ms"},
 }
 STOCK_BUFFERS = {
-    "network": {"links": {"rate": "1 Gbit/s", "delay": "20 ms"}, "tcp": {"buffer": "default"}},
+    "network": {"links": {"bandwidth": "1 Gbit/s", "delay": "20 ms"}, "tcp": {"buffer": "default"}},
     "workload": {"payload": "20 MB"},
 }
 RING_PIECES = {
-    "network": {"links": {"rate": "100 Mbit/s", "delay": "5 ms"}},
+    "network": {"links": {"bandwidth": "100 Mbit/s", "delay": "5 ms"}},
     "workload": {"payload": "2 MB"},
     **use_algorithm("allreduce"),
 }
@@ -132,7 +134,7 @@ CASES: dict[str, Case] = {
     **{f"algorithm.{name}.{key}={value}": use_algorithm(name, **{key: value}) for name, key, value in VARIANTS},
     "algorithm.netmax.total_time": {
         "algorithms": ["netmax"],
-        "network": {"events": [{"at": "0 s", "site": "site4", "slow": 10}]},
+        "network": {"events": [{"at": "0 s", "site": "site4", "slowdown": 10}]},
     },
     **{f"algorithm.fedavg.{name}": use_algorithm("fedavg", local_steps=3, **hyper) for name, hyper in OPTIONS.items()},
     **{
@@ -219,8 +221,8 @@ CASES: dict[str, Case] = {
     "compute.lognormal": {"compute": {"jitter": {"lognormal": 0.3}}},
     "compute.pareto": {"compute": {"jitter": {"pareto": 2}}},
     "compute.trace": {"compute": {"jitter": {"trace": "./steps.csv"}}},
-    "compute.stragglers": {"compute": {"stragglers": {"slow": 3, "on": "0.2 s", "off": "0.5 s"}}},
-    "compute.changes": {"compute": {"changes": [{"at": "0.5 s", "worker": "w1", "slow": 4}]}},
+    "compute.stragglers": {"compute": {"stragglers": {"slowdown": 3, "on": "0.2 s", "off": "0.5 s"}}},
+    "compute.changes": {"compute": {"changes": [{"at": "0.5 s", "worker": "w1", "slowdown": 4}]}},
     "compute.throughputs": {"compute": {"compression": "2 MB/s", "aggregation": "1 MB/s"}, **use_algorithm("powersgd")},
     "compute.failures": {"failures": {"w2": "0.7 s"}, **use_algorithm("asgd")},
     "compute.failures.sampling": {
@@ -237,7 +239,7 @@ CASES: dict[str, Case] = {
         f"network.{preset}": {"network": {"preset": preset, "links": None, "link": LINK}}
         for preset in ("ring", "mesh", "two-racks")
     },
-    "network.lan": {"network": {"lan": {"rate": "20 Mbit/s", "delay": "1 ms"}}},
+    "network.lan": {"network": {"lan": {"bandwidth": "20 Mbit/s", "delay": "1 ms"}}},
     "network.limits": {"network": LIMITS},
     "network.stock_buffers": STOCK_BUFFERS,
     "network.stock_buffers.large_payload": STOCK_BUFFERS
@@ -248,15 +250,15 @@ CASES: dict[str, Case] = {
     "network.unused_links": {"network": UNUSED_LINK, **use_algorithm("prague")},
     "network.loss": {"network": {"links": LINK | {"loss": "3%"}}},
     "network.events": SLOW_LINK,
-    "network.cut": {"network": {"events": [{"at": "0.3 s", "site": "site1", "cut": True, "lasts": "0.5 s"}]}},
-    "network.random_events": {"network": {"events": [{"every": "0.4 s", "slow": [2, 10]}]}},
+    "network.cut": {"network": {"events": [{"at": "0.3 s", "site": "site1", "cut": True, "duration": "0.5 s"}]}},
+    "network.random_events": {"network": {"events": [{"every": "0.4 s", "slowdown": [2, 10]}]}},
     "network.events.idle_links": {"network": IDLE_LINKS},
     "network.trace": {"network": {"events": [{"trace": "./rates.csv", "site": "site4"}]}},
-    "network.traffic": {"network": {"traffic": [{"between": ["w1", "w4"], "rate": "6 Mbit/s"}]}},
+    "network.traffic": {"network": {"traffic": [{"between": ["w1", "w4"], "bandwidth": "6 Mbit/s"}]}},
     "network.streams": {"network": {"tcp": {"streams": 3}}},
     "network.reno": {"network": {"tcp": {"congestion": "reno"}, "links": LINK | {"loss": "3%"}}},
     "network.long_paths": {
-        "network": {"links": {"rate": "100 Mbit/s", "delay": "40 ms"}},
+        "network": {"links": {"bandwidth": "100 Mbit/s", "delay": "40 ms"}},
         "workload": {"payload": "10 MB"},
         "horizon": {"time": "12 s", "evaluate_every": "3 s"},
     },
@@ -264,7 +266,7 @@ CASES: dict[str, Case] = {
     "network.flow_model.window": {"sim": {"model": "flow"}, "network": {"tcp": {"buffer": "16 kB"}}},
     "network.flow_model.congestion": {
         "sim": {"model": "flow"},
-        "network": {"preset": "two-racks", "links": None, "link": {"rate": "100 Mbit/s", "delay": "40 ms"}},
+        "network": {"preset": "two-racks", "links": None, "link": {"bandwidth": "100 Mbit/s", "delay": "40 ms"}},
         "workload": {"payload": "4 MB"},
         "horizon": {"time": "12 s", "evaluate_every": "3 s"},
     },
@@ -280,14 +282,14 @@ CASES: dict[str, Case] = {
     "virtual.arithmetic": VIRTUAL | use_algorithm("powersgd"),
     "virtual.large_payload": VIRTUAL | PAYLOAD | {"horizon": {"rounds": 1}},
     "virtual.large_packets": VIRTUAL | LARGE_PACKETS,
-    "virtual.lan": VIRTUAL | {"network": {"lan": {"rate": "8 Mbit/s", "delay": "1 ms"}}},
+    "virtual.lan": VIRTUAL | {"network": {"lan": {"bandwidth": "8 Mbit/s", "delay": "1 ms"}}},
     "virtual.limits": VIRTUAL | {"network": LIMITS},
     "virtual.stock_buffers": VIRTUAL | STOCK_BUFFERS,
     "virtual.events": VIRTUAL | SLOW_LINK,
-    "virtual.fq_codel": VIRTUAL | {"network": {"links": LINK | {"discipline": "fq_codel"}}},
+    "virtual.fq_codel": VIRTUAL | {"network": {"links": LINK | {"qdisc": "fq_codel"}}},
     "virtual.limits_with_traffic": {
         **VIRTUAL,
-        "network": {"traffic": [{"between": ["w1", "w4"], "rate": "6 Mbit/s"}]},
+        "network": {"traffic": [{"between": ["w1", "w4"], "bandwidth": "6 Mbit/s"}]},
         "horizon": {"rounds": 4},
     },
     "virtual.sdn": VIRTUAL | {"network": {"forwarding": "sdn"}},

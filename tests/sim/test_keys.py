@@ -42,7 +42,7 @@ SECTIONS = {
 }  # fmt: skip
 EFFECTIVE = {
     "algorithms": ["ssgd"], "seeds": [2], "failures": {"w1": "0.5 s"}, "workload.weighting": "equal",
-    "workload.model": "mlp", "workload.batch": 4, "workload.lr": 0.2, "workload.lr_drops": {"320": 0.1},
+    "workload.model": "mlp", "workload.batch_size": 4, "workload.lr": 0.2, "workload.lr_drops": {"320": 0.1},
     "workload.lr_warm_up": 500, "workload.lr_cosine": 500, "workload.optimiser": "adam", "workload.momentum": 0.5,
     "workload.betas": [0.5, 0.9], "workload.weight_decay": 0.1, "workload.clip": 0.01,
     "workload.partition": {"dirichlet": 0.3}, "workload.partition_by": "site", "workload.payload": "400 kB",
@@ -57,7 +57,6 @@ EFFECTIVE = {
 """A value of each key that changes the messages or the models."""
 CONTEXTS = {
     "heartbeats": {"failure_timeout": "0.2 s"},
-    "workload.batch": {"workload": {"batch_size": None, "batch": 8}},
     "workload.weighting": {"workload": {"partition": {"quantity": 1.0}}},
     "workload.betas": {"workload": {"optimiser": "adam"}},
     "workload.partition_by": {"workload": {"partition": {"dirichlet": 0.3}}},

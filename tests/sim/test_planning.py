@@ -43,7 +43,14 @@ PLAN = {
 }
 TRAINING = {
     "engine": "sim",
-    "workload": {"parameters": None, "precision": None, "data": "digits", "model": "softmax", "batch": 32, "lr": 0.5},
+    "workload": {
+        "parameters": None,
+        "precision": None,
+        "data": "digits",
+        "model": "softmax",
+        "batch_size": 32,
+        "lr": 0.5,
+    },
     "horizon": {"time": "100 s", "evaluate_every": "1 s", "target": "70%"},
     "total_steps": None,
 }

@@ -75,7 +75,7 @@ def count_steps(result: Trial, min_time: float) -> float:
     """Return the total step count at the last snapshot, asserting that it was taken after `min_time`."""
     snapshot = max(result.snapshots, key=lambda snapshot: snapshot.samples)
     assert snapshot.time > min_time
-    return snapshot.samples / WORKLOAD.batch
+    return snapshot.samples / WORKLOAD.batch_size
 
 
 class CountingQuadratic(Quadratic):

@@ -65,7 +65,7 @@ def generate_run(name: str, seed: int, engine: str = "sim") -> RunSpec:
         seed,
         network,
         Tcp(),
-        Workload("digits", "softmax", batch=16, lr=0.02, payload=300_000),
+        Workload("digits", "softmax", batch_size=16, lr=0.02, payload=300_000),
         Compute(0.03, tuple(rng.uniform(1, 2, size).tolist()), Jitter("lognormal", 0.2)),
         Horizon(60.0, 0.25, 0.999, samples=16 * size * NUM_STEPS),
         engine,

@@ -23,7 +23,7 @@ def make_run(algorithm: str = "ssgd", **changes: Any) -> RunSpec:
     links = tuple(Link("hub", name, Channel(RATE), Channel(RATE)) for name in ("a", "b"))
     run = RunSpec(
         "small", AlgorithmConfig(algorithm, algorithm), 1, Network("star", sites, links, ("w1", "w2"), "server"), Tcp(),
-        Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.040, (1.0, 2.0)),
+        Workload("digits", "mlp", batch_size=16, lr=0.1), Compute(0.040, (1.0, 2.0)),
         Horizon(time=3, evaluate_every=1, target=0.8), engine="live", fidelity=REAL_TIME_TOLERANCES,
     )  # fmt: skip
     return dataclasses.replace(run, **changes)

@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.support.cli import run_without_report
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 0 ms}, forwarding: FORWARDING}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 0 ms}, forwarding: FORWARDING}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 50 ms}
 algorithms: [ssgd]
 seeds: [1]

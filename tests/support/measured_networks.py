@@ -163,7 +163,7 @@ def time_round(path: Path, algorithm: str, model_size: int) -> float:
         seed=1,
         network=topology.network,
         tcp=topology.tcp,
-        workload=Workload("digits", "softmax", batch=32, lr=0.01, payload=model_size),
+        workload=Workload("digits", "softmax", batch_size=32, lr=0.01, payload=model_size),
         compute=Compute(0.001),
         horizon=Horizon(3600, 3600, 0.999, rounds=NUM_ROUNDS),
         engine="virtual",

@@ -15,7 +15,7 @@ sites:
   hub: {hosts: [s, w1]}
   paris: {hosts: [w2]}
 links:
-  - {between: [hub, paris], rate: 1 Mbit/s, delay: 1 ms}
+  - {between: [hub, paris], bandwidth: 1 Mbit/s, delay: 1 ms}
 """
 
 

@@ -16,10 +16,10 @@ EXPERIMENT = """
 network:
   sites:
     hub: {hosts: [server, crash, silent, pause, late]}
-    clinic: {hosts: [private, neighbour], nat: {idle: 2 s}}
-  links: [{between: [hub, clinic], rate: 4 Mbit/s, rtt: 0 ms}]
+    clinic: {hosts: [private, neighbour], nat: {idle_timeout: 2 s}}
+  links: [{between: [hub, clinic], bandwidth: 4 Mbit/s, rtt: 0 ms}]
   server: server
-  traffic: [{between: [private, crash], rate: 1 Mbit/s}, {between: [server, private], rate: 1 Mbit/s}]
+  traffic: [{between: [private, crash], bandwidth: 1 Mbit/s}, {between: [server, private], bandwidth: 1 Mbit/s}]
 compute: {step: 1 s}
 failures:
   crash: [{at: 2.5 s, duration: 1 s}, {at: 5 s, duration: 1 s}]

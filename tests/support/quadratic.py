@@ -14,7 +14,7 @@ from testbed.spec.run import AlgorithmConfig, Compute, Jitter, Workload
 from testbed.workload.layout import count_parameters, get_layout
 from testbed.workload.optimiser import Optimiser
 
-WORKLOAD = Workload("digits", "softmax", batch=16, lr=0.1)
+WORKLOAD = Workload("digits", "softmax", batch_size=16, lr=0.1)
 """Default workload. The model only determines the parameter layout."""
 Reference = npt.NDArray[np.float64]
 

@@ -62,7 +62,7 @@ def generate_run(seed: int, engine: str) -> RunSpec:
     fields = {field.name for field in dataclasses.fields(find_algorithm(AlgorithmConfig(name, name)).Hyper)}
     if "fraction" in fields and extra.random() < 0.6:
         hyper["fraction"] = float(extra.choice([0.3, 0.5, 0.7]))
-    workload = Workload("digits", "softmax", batch=16, lr=0.02, momentum=0.5, **extra.choice(SCHEDULES))
+    workload = Workload("digits", "softmax", batch_size=16, lr=0.02, momentum=0.5, **extra.choice(SCHEDULES))
     network = build_random_star(size, seed)
     hosts = [host for host in network.workers if rng.random() < 0.6] or [network.workers[0]]
     if rng.random() < 0.25:

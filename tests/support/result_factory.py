@@ -37,7 +37,7 @@ def make_run_spec(label: str, seed: int, experiment: str = "demo", network: Netw
         seed=seed,
         network=network or build_star(),
         tcp=Tcp(),
-        workload=Workload("mnist", "mlp", batch=32, lr=0.1),
+        workload=Workload("mnist", "mlp", batch_size=32, lr=0.1),
         compute=Compute(step=0.04, slowdown=(1.0, 3.0)),
         horizon=Horizon(HORIZON, evaluate_every=2.0, target=TARGET),
     )

@@ -21,7 +21,7 @@ def assert_sample_limit(run_dir: RunDir) -> None:
     assert run_dir.failure is None, run_dir.failure
     spans = pd.read_parquet(run_dir.table_path("spans"))
     ends = spans[spans["phase"] == "compute"]["end"].sort_values().to_list()
-    num_steps = -(-1000 // SAMPLES.workload.batch)
+    num_steps = -(-1000 // SAMPLES.workload.batch_size)
     end = pd.read_parquet(run_dir.table_path("links"))["time"].max()
     assert ends[num_steps - 1] < end < ends[num_steps - 1] + 0.1 < 100
 
@@ -43,7 +43,7 @@ def assert_progress_matches(run: RunSpec, run_dir: RunDir, last: Progress) -> No
     steps = spans[spans["phase"] == "compute"]
     failure_times = {failure.host: failure.time for failure in run.failures}
     completed = steps[steps["end"] < steps["node"].map(lambda node: failure_times.get(node, last.time)) - 1e-3]
-    assert last.samples == (run.workload.batch * completed.groupby("node").size()).to_dict()
+    assert last.samples == (run.workload.batch_size * completed.groupby("node").size()).to_dict()
     utilisation = (completed["end"] - completed["start"]).groupby(completed["node"]).sum() / last.time
     assert last.computing == pytest.approx(utilisation.to_dict(), abs=1e-3)
     assert len(set(last.samples.values())) > 1 and len(last.fullest) == 3

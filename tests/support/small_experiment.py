@@ -50,8 +50,8 @@ FILE = """\
 network:
   preset: star
   workers: 2
-  links: {rate: 10 Mbit/s, delay: 10 ms}
-workload: {data: digits, model: mlp, batch: 32, lr: 0.1}
+  links: {bandwidth: 10 Mbit/s, delay: 10 ms}
+workload: {data: digits, model: mlp, batch_size: 32, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [ssgd]
 seeds: [1]

@@ -22,7 +22,7 @@ def make_qdisc_star() -> Network:
     sites = tuple(Site(f"site{i}", (f"h{i}",)) for i in range(4))
     kinds = enumerate(("fifo", "fq_codel", "red"), 1)
     links = tuple(
-        make_symmetric_link("site0", f"site{i}", Channel(5e6, 0.020, 100_000, discipline=kind)) for i, kind in kinds
+        make_symmetric_link("site0", f"site{i}", Channel(5e6, 0.020, 100_000, qdisc=kind)) for i, kind in kinds
     )
     return Network("queues", sites, links, ("h1", "h2", "h3"), "h0")
 

@@ -39,7 +39,7 @@ def make_small_run(
     """Build a short run; `overrides` replace fields of the `RunSpec`."""
     run = RunSpec(
         "small", AlgorithmConfig(algorithm, algorithm, hyper or {}), seed, LOSSLESS_STAR, Tcp(),
-        Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02, (1.0, 1.0, 2.0), Jitter("lognormal", 0.1)),
+        Workload("digits", "mlp", batch_size=16, lr=0.1), Compute(0.02, (1.0, 1.0, 2.0), Jitter("lognormal", 0.1)),
         Horizon(time=6, evaluate_every=1, target=0.8),
     )  # fmt: skip
     return dataclasses.replace(run, **overrides)
@@ -51,7 +51,7 @@ def make_scenario_run(file: str, seconds: float, hyper: dict[str, Any] | None = 
         file, file, hyper or {}, str(Path(__file__).parents[1] / "virtual" / "scenarios" / f"{file}.py")
     )
     overrides.setdefault("compute", Compute(0.02, (1.0, 1.0, 2.0)))
-    overrides.setdefault("workload", Workload("digits", "mlp", batch=16, lr=0.1, momentum=0.9))
+    overrides.setdefault("workload", Workload("digits", "mlp", batch_size=16, lr=0.1, momentum=0.9))
     return dataclasses.replace(make_small_run(horizon=Horizon(seconds, seconds, 0.8), **overrides), algorithm=choice)
 
 

@@ -29,8 +29,8 @@ from tests.support.manual import PAGES, STUDY_PAGES, Block, iter_blocks, write_f
 from tests.support.orphans import ROOT
 
 DEFAULT_SECTIONS = {
-    "network": "{preset: star, workers: 4, links: {rate: 10 Mbit/s, rtt: 40 ms}}",
-    "workload": "{data: digits, model: softmax, batch: 16, lr: 0.1}",
+    "network": "{preset: star, workers: 4, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}",
+    "workload": "{data: digits, model: softmax, batch_size: 16, lr: 0.1}",
     "compute": "{step: 20 ms}",
     "algorithms": "[ssgd, fedavg]",
     "horizon": "{time: 10 min, evaluate_every: 10 s, target: 80%}",

@@ -16,7 +16,7 @@ from tests.support.small_runs import make_small_run, run_virtual
 
 pytestmark = pytest.mark.exhaustive
 
-WORKLOAD = Workload("fashion-mnist", "softmax", batch=16, lr=0.02)
+WORKLOAD = Workload("fashion-mnist", "softmax", batch_size=16, lr=0.02)
 HORIZON = Horizon(2, 0.2, 0.2, score="workers", evaluation="adaptive")
 RUNS = [make_small_run(name, workload=WORKLOAD, horizon=HORIZON) for name in ("ssgd", "local")]
 

@@ -13,8 +13,8 @@ from tests.support.cli import SKIP_REPORT, run_cli
 pytestmark = pytest.mark.exhaustive
 
 EXPERIMENT = """
-network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 40 ms}}
-workload: {data: digits, model: softmax, batch: 8, lr: 0.1}
+network: {preset: star, workers: 4, links: {bandwidth: 1 Mbit/s, rtt: 40 ms}}
+workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1}
 compute: {step: 20 ms}
 horizon: {time: 60 s, evaluate_every: 0.1 s, target: 85%}
 tune: {lr: [0.1, 0.3]}
@@ -74,7 +74,7 @@ def test_rejects_invalid_input(tmp_path: Path, args: list[str], message: str) ->
 
 
 def test_network_file_is_not_an_experiment(tmp_path: Path) -> None:
-    (tmp_path / "network.yaml").write_text("preset: star\nworkers: 4\nlinks: {rate: 1 Mbit/s, rtt: 40 ms}\n")
+    (tmp_path / "network.yaml").write_text("preset: star\nworkers: 4\nlinks: {bandwidth: 1 Mbit/s, rtt: 40 ms}\n")
     assert read_sections(tmp_path / "network.yaml") is None
 
 

@@ -37,7 +37,7 @@ def finished_runs(
     names = [item.callspec.params["name"] for item in request.session.items if item.parent is request.node]
     run = make_small_run(
         network=star(*LINKS),
-        workload=Workload("digits", "softmax", batch=16, lr=0.1),
+        workload=Workload("digits", "softmax", batch_size=16, lr=0.1),
         compute=Compute(0.02, (1.0, 1.0, 1.0, 1.0, 1.0, 1.0, 2.0, 3.0), Jitter("lognormal", 0.1)),
         horizon=Horizon(5, 0.5, 0.8),
     )

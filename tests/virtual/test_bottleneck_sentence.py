@@ -15,7 +15,7 @@ from tests.support.small_runs import make_small_run, run_virtual, star
 def test_connection_limit_on_a_ring(kernel, tmp_path):
     """Each of two workers sends 500 kB at 10 Mbit/s, which adds 400 ms to a step of 100 ms."""
     channel = Channel(100e6, 0.001, connection_bandwidth=10e6)
-    workload = Workload("digits", "softmax", batch=16, lr=0.001, payload=500_000)
+    workload = Workload("digits", "softmax", batch_size=16, lr=0.001, payload=500_000)
     run = make_small_run("allreduce", network=star(channel, channel), workload=workload, compute=Compute(0.1))
     [run_dir], _ = run_virtual(kernel, tmp_path, [run])
     item = Comparison(load_single_run(run, run_dir.path)).bottlenecks["allreduce"]

@@ -20,10 +20,10 @@ network:
   preset: star
   workers: 3
   links:
-    - {rate: 20 Mbit/s, delay: 10 ms}
-    - {rate: 10 Mbit/s, delay: 20 ms}
-    - {rate: 5 Mbit/s, delay: 40 ms}
-workload: {data: digits, model: mlp, batch: 16, lr: 0.1}
+    - {bandwidth: 20 Mbit/s, delay: 10 ms}
+    - {bandwidth: 10 Mbit/s, delay: 20 ms}
+    - {bandwidth: 5 Mbit/s, delay: 40 ms}
+workload: {data: digits, model: mlp, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms, slowdown: [1, 1, 2]}
 algorithms: [ssgd, {fedavg: {local_steps: 5}}]
 seeds: [3, 4]

@@ -51,9 +51,7 @@ RATES = {
 QDISCS = ("fifo", "red", "fq_codel")
 SMALLER = replace(FAST, rate=1e6, queue=30_000)
 QUEUES = {
-    f"{kind}: {label}": make_burst(
-        (0, replace(FAST, discipline=kind)), (DELAY + 0.005, replace(after, discipline=kind)), count=6
-    )
+    f"{kind}: {label}": make_burst((0, replace(FAST, qdisc=kind)), (DELAY + 0.005, replace(after, qdisc=kind)), count=6)
     for kind in QDISCS
     for label, after in (("another delay", replace(FAST, delay=0.020)), ("a smaller queue", SMALLER))
 }
@@ -71,7 +69,7 @@ QUEUE_LIMIT = 60_000
 SMALL_QUEUE = replace(SLOWEST, queue=QUEUE_LIMIT)
 FULL = {
     f"{kind}, {packets} at once": (
-        [(time, replace(SMALL_QUEUE, discipline=kind)) for time in (0.0, 0.5)],
+        [(time, replace(SMALL_QUEUE, qdisc=kind)) for time in (0.0, 0.5)],
         [(0.0, packets)] * (90 // packets),
     )
     for kind in ("fifo", "fq_codel")
@@ -85,7 +83,7 @@ def results(kernel: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[str,
     """Results of all cases, run in a single guest."""
     root = tmp_path_factory.mktemp("changes")
     sites = (Site("h0", ("h0",)), *(Site(kind, (kind,)) for kind in QDISCS))
-    links = tuple(make_symmetric_link("h0", kind, replace(FAST, discipline=kind)) for kind in QDISCS)
+    links = tuple(make_symmetric_link("h0", kind, replace(FAST, qdisc=kind)) for kind in QDISCS)
     network = Network("kinds", sites, links, QDISCS, "h0")
     cases = [([(time, asdict(channel)) for time, channel in channels], sends) for channels, sends in CASES.values()]
     files = {"plan": serialise(plan_network(network, Tcp())), "cases": cases}

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 
 
 def execute(folder: Path, sections: str, *arguments: str, workers: int = 1, rate: str = "10 Mbit/s"):
-    network = f"network: {{preset: star, workers: {workers}, links: {{rate: {rate}, rtt: 0.2 ms}}}}\n"
+    network = f"network: {{preset: star, workers: {workers}, links: {{bandwidth: {rate}, rtt: 0.2 ms}}}}\n"
     (folder / "net.yaml").write_text(network + sections)
     result = run_cli(folder, "exec", "net.yaml", *arguments, PATH=VENV_PATH)
     assert result.returncode == 0, result.stdout + result.stderr

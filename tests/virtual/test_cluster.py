@@ -18,8 +18,8 @@ from tests.support.timeout import TIMEOUT
 pytestmark = pytest.mark.serial
 
 EXPERIMENT = """
-network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 seeds: [1, 2]

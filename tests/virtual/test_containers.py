@@ -19,7 +19,7 @@ from tests.support.small_runs import make_small_run, run_virtual
 pytestmark = pytest.mark.exhaustive
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}
 workers: {container: {image: images/test.tar, memory: 300 MB}}
 """
 PROGRAMS = ("sh", "cat", "ls", "nsenter", "sleep", "unshare")
@@ -125,7 +125,7 @@ def test_reports_missing_library(workdir: Path, kernel: Path) -> None:
 
 def test_rejects_image_without_python(workdir: Path) -> None:
     experiment = {
-        "workload": "{data: digits, model: softmax, batch: 32, lr: 0.1}", "compute": "{step: 20 ms}",
+        "workload": "{data: digits, model: softmax, batch_size: 32, lr: 0.1}", "compute": "{step: 20 ms}",
         "algorithms": "[fedavg]", "horizon": "{time: 4 s, evaluate_every: 1 s, target: 50%}",
     }  # fmt: skip
     (workdir / "net.yaml").write_text(EXPERIMENT + "".join(f"{key}: {value}\n" for key, value in experiment.items()))

@@ -33,8 +33,8 @@ from tests.support.timeout import TIMEOUT
 pytestmark = pytest.mark.usefixtures("private_services")
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd]
 horizon: {time: 10 h, evaluate_every: 1 min, target: 99%}

@@ -59,8 +59,8 @@ def test_falls_back_to_processes_with_a_warning(kernel, tmp_path, directory, fal
         "from algorithms.ssgd import SSGD\nclass Idea(SSGD): pass\n"
     )
     (study / "e.yaml").write_text(
-        "network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 10 ms}}\n"
-        "workload: {data: digits, model: softmax, batch: 32, lr: 0.1}\ncompute: {step: 20 ms}\n"
+        "network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 10 ms}}\n"
+        "workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}\ncompute: {step: 20 ms}\n"
         "algorithms: [./idea.py]\nhorizon: {time: 2 s, evaluate_every: 1 s, target: 50%}\n"
         "workers: {container: installed}\n"
     )

@@ -64,7 +64,7 @@ def test_explicit_hour_limits_the_total_time(kernel, tmp_path, monkeypatch, engi
 @pytest.mark.exhaustive
 def test_model_that_never_returns_stops_only_its_run(kernel, tmp_path, monkeypatch, engine):
     run = make_slow_run(tmp_path, monkeypatch, "if Slow.steps == 60: hang()", "ssgd", engine=engine)
-    healthy = replace(run, seed=2, workload=replace(run.workload, batch=16), horizon=Horizon(2, 1, 0.99))
+    healthy = replace(run, seed=2, workload=replace(run.workload, batch_size=16), horizon=Horizon(2, 1, 0.99))
     run_dir, later_dir = execute(tmp_path, [run, healthy], kernel, DEFAULT_TIMEOUT)
     assert run_dir.failure.startswith(NO_PROGRESS)
     assert_keeps_curve_and_model(run, run_dir)

@@ -17,8 +17,8 @@ EXPERIMENT = """
 network:
   preset: star
   workers: 3
-  links: {rate: 4 Mbit/s, rtt: 10 ms}
-  traffic: [{between: [w1, server], rate: 2 Mbit/s}]
+  links: {bandwidth: 4 Mbit/s, rtt: 10 ms}
+  traffic: [{between: [w1, server], bandwidth: 2 Mbit/s}]
 failures: {w2: 2.5 s, w3: {at: 1.5 s, duration: 2 s}}
 programs:
   beat:
@@ -63,7 +63,7 @@ def test_every_kind_of_outage_and_nat(tmp_path: Path, kernel: Path) -> None:
 
 def test_ssh_learns_of_outages_no_sooner_than_the_network(tmp_path: Path, kernel: Path) -> None:
     (tmp_path / "x.yaml").write_text("""
-network: {preset: star, workers: 4, links: {rate: 4 Mbit/s, rtt: 10 ms}}
+network: {preset: star, workers: 4, links: {bandwidth: 4 Mbit/s, rtt: 10 ms}}
 failures: {w2: {at: 1 s, duration: 3 s, kind: silent}, w3: {joins: 2 s}, w4: {at: 4.5 s, duration: 2 s, kind: pause}}
 programs: [{run: sh launch.sh, on: w1, env: {NAP: 2}}]
 """)

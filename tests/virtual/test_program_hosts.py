@@ -16,7 +16,7 @@ from tests.support.cli import VENV_PATH, run_cli
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("kernel")]
 
-NETWORK = "network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}\n"
+NETWORK = "network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}\n"
 ISOLATION = """
 import json, os, socket, subprocess, sys, time
 from pathlib import Path

@@ -32,7 +32,7 @@ def execute(root: Path, *command: str) -> str:
 
 
 def time_messages(root: Path, cost: float, loss: str = "0%") -> dict[str, Any]:
-    write_experiment(root, cost, f"rate: 1 Gbit/s, loss: {loss}")
+    write_experiment(root, cost, f"bandwidth: 1 Gbit/s, loss: {loss}")
     output = execute(root, "--", sys.executable, str(PROGRAM))
     return dict(json.loads(output[output.index("{") :]))
 
@@ -61,7 +61,7 @@ def test_bulk_stream_keeps_its_goodput(tmp_path: Path, kernel: Path, tcp: str, o
     programs = f"[{{run: iperf3 -s -1 --logfile /dev/null, on: w2}}, {client}]"
     goodputs = []
     for cost in (0.0, 0.05):
-        write_experiment(tmp_path, cost, "rate: 50 Mbit/s", tcp, f"programs: {programs}")
+        write_experiment(tmp_path, cost, "bandwidth: 50 Mbit/s", tcp, f"programs: {programs}")
         report = json.loads("".join(line.partition("| ")[2] for line in execute(tmp_path).splitlines()))
         goodputs.append(report["end"]["sum_received"]["bits_per_second"])
     assert goodputs[1] == pytest.approx(goodputs[0], rel=0.03)
@@ -80,9 +80,9 @@ def test_probes_and_background_traffic_do_not_pay(tmp_path: Path, kernel: Path) 
 network:
   preset: star
   workers: 2
-  links: {rate: 4 Mbit/s, rtt: 10 ms}
+  links: {bandwidth: 4 Mbit/s, rtt: 10 ms}
   processing: {per_message: 60 s}
-  traffic: [{between: [w1, server], rate: 2 Mbit/s}]
+  traffic: [{between: [w1, server], bandwidth: 2 Mbit/s}]
 programs: {idle: [{run: sleep 5, on: w2}]}
 horizon: {time: 20 s, target: 80%}
 """)

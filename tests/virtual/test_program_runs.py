@@ -14,7 +14,7 @@ from tests.support.cli import VENV_PATH, run_cli, run_without_report
 pytestmark = pytest.mark.exhaustive
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 40 ms}}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}
 programs:
   early: python3 report.py 2
   late: {run: python3 report.py 5, on: [w1, w2]}
@@ -77,7 +77,7 @@ def test_reported_metrics_are_recorded_and_compared(workdir: Path) -> None:
 
 def test_mixes_algorithms_and_programs(workdir: Path) -> None:
     algorithms = """
-workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
+workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [allreduce]
 """

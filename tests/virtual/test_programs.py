@@ -14,7 +14,7 @@ from tests.support.cli import run_cli
 Run = Callable[..., CompletedProcess[str]]
 
 NETWORK = """
-network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, rtt: 40 ms}}
+network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, rtt: 40 ms}}
 """
 SEND = """
 import socket, sys, time

@@ -25,9 +25,9 @@ EXPERIMENT = """
 network:
   preset: star
   workers: 2
-  links: {rate: 8 Mbit/s, rtt: 60 ms, queue: 100 kB}
+  links: {bandwidth: 8 Mbit/s, rtt: 60 ms, queue: 100 kB}
   tcp: {slow_start_after_idle: false}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1, payload: 60 kB}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1, payload: 60 kB}
 compute: {step: 200 ms}
 algorithms: [ssgd]
 seeds: [1]

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.exhaustive
 
 
 def test_paced_all_reduce_is_within_15_percent_of_the_bandwidth_bound(kernel: Path, tmp_path: Path) -> None:
-    workload = Workload("digits", "softmax", batch=16, lr=0.1, payload=15_000_000)
+    workload = Workload("digits", "softmax", batch_size=16, lr=0.1, payload=15_000_000)
     network = star(*[Channel(100e6, 0.005)] * 3)
     run = make_scenario_run("timed_ring", 3, network=network, workload=workload, tcp=Tcp(ring_pacing=True))
     (run_dir,), _ = run_virtual(kernel, tmp_path, [run])

@@ -35,7 +35,7 @@ def read_resources(directory: RunDir) -> Any:
 def read_run(directory: Path, network: str, algorithm: str) -> RunSpec:
     (directory / "x.yaml").write_text(
         f"network: {network}\nalgorithms: [{algorithm}]\ncompute: {{step: 1 ms}}\nfidelity: {{flows: 0}}\n"
-        "workload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18}\n"
+        "workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1, payload: resnet18}\n"
         "horizon: {rounds: 1, time: 60 s, evaluate_every: 60 s, target: 99%}\n"
     )
     return read_experiment(directory / "x.yaml").runs[0]
@@ -120,7 +120,7 @@ def test_connecting_may_take_minutes(kernel: Path, tmp_path: Path) -> None:
 
 def test_default_buffers_limit_the_window(kernel: Path, tmp_path: Path) -> None:
     """Stock Linux advertises half of its 6 MiB receive buffer, and a window is sent once per round trip."""
-    network = "{preset: star, workers: 1, links: {rate: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
+    network = "{preset: star, workers: 1, links: {bandwidth: 1 Gbit/s, rtt: 200 ms}, tcp: {buffer: default}}"
     # The goodput probe needs a window of 25 MB, and must leave the limits as they were.
     run = replace(read_run(tmp_path, network, "fedavg"), fidelity=FidelityConfig(flows=2))
     (directory,), _ = run_virtual(kernel, tmp_path, [run])

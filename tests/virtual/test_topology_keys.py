@@ -25,17 +25,18 @@ pytestmark = pytest.mark.exhaustive
 SITES = """
 name: places
 source: made up
-places: {paris: [48.9, 2.4]}
+coordinates: {paris: [48.9, 2.4]}
 sites:
   paris:
     hosts: [s1, w1]
-    lan: {rate: 1 Gbit/s, delay: 1 ms, loss: 0.01%, jitter: 100 us, queue: 1 MB, discipline: fifo}
+    lan: {bandwidth: 1 Gbit/s, delay: 1 ms, loss: 0.01%, jitter: 100 us, queue: 1 MB, qdisc: fifo}
   tokyo: {hosts: [w2], nat: {idle_timeout: 4 min}, processing: {throughput: 15 Mbit/s, per_message: 1 ms}}
   oslo: {hosts: [w3, w4]}
 links:
-  - {between: [paris, tokyo], rate: 20 Mbit/s, rtt: 40 ms, loss: 0.1%, jitter: 1 ms, queue: 200 kB, discipline: red}
-  - {between: [paris, oslo], rate: 10 Mbit/s, delay: 10 ms, discipline: fq_codel, connection_bandwidth: 8 Mbit/s}
-  - {between: [oslo, tokyo], forward: {rate: 8 Mbit/s, delay: 30 ms}, backward: {rate: 5 Mbit/s, delay: 40 ms}}
+  - {between: [paris, tokyo], bandwidth: 20 Mbit/s, rtt: 40 ms, loss: 0.1%, jitter: 1 ms, queue: 200 kB, qdisc: red}
+  - {between: [paris, oslo], bandwidth: 10 Mbit/s, delay: 10 ms, qdisc: fq_codel, connection_bandwidth: 8 Mbit/s}
+  - {between: [oslo, tokyo], forward: {bandwidth: 8 Mbit/s, delay: 30 ms},
+     backward: {bandwidth: 5 Mbit/s, delay: 40 ms}}
 server: s1
 workers: [w1, w2, w3]
 roles: {monitor: w4}
@@ -43,33 +44,33 @@ routes: least-delay
 forwarding: routed
 tcp: {congestion: reno, slow_start_after_idle: false, buffer: 2 MB, streams: 2, ring_pacing: true}
 events:
-  - {at: 500 ms, between: [paris, tokyo], slow: 4, lasts: 500 ms}
-  - {at: 1 s, between: [paris, oslo], rate: 5 Mbit/s, delay: 20 ms, loss: 1%}
+  - {at: 500 ms, between: [paris, tokyo], slowdown: 4, duration: 500 ms}
+  - {at: 1 s, between: [paris, oslo], bandwidth: 5 Mbit/s, delay: 20 ms, loss: 1%}
   - {at: 1100 ms, between: [paris, oslo], rtt: 30 ms}
-  - {at: 1200 ms, site: tokyo, cut: true, lasts: 100 ms}
-  - {at: 1400 ms, between: [oslo, tokyo], flap: 100 ms, lasts: 300 ms}
-  - {every: 1 s, slow: [2, 4], after: 300 ms}
-  - {bursts: 1 s, last: 50 ms, loss: 20%, between: [paris, tokyo]}
-  - {day: 3 s, slow: 2, site: oslo}
+  - {at: 1200 ms, site: tokyo, cut: true, duration: 100 ms}
+  - {at: 1400 ms, between: [oslo, tokyo], flap: 100 ms, duration: 300 ms}
+  - {every: 1 s, slowdown: [2, 4], after: 300 ms}
+  - {bursts: 1 s, duration: 50 ms, loss: 20%, between: [paris, tokyo]}
+  - {day: 3 s, slowdown: 2, site: oslo}
   - {trace: ./rates.csv, between: [oslo, tokyo]}
   - {trace: ./log.csv, site: oslo, interval: 1 s, columns: {up: sent}, units: {up: Mbit/s}, where: {modem: a}}
 traffic:
-  - {between: [w1, w3], rate: 500 kbit/s, on: 500 ms, off: 500 ms}
-  - {between: [w2, w4], rate: 500 kbit/s, size: 20 kB}
+  - {between: [w1, w3], bandwidth: 500 kbit/s, on: 500 ms, off: 500 ms}
+  - {between: [w2, w4], bandwidth: 500 kbit/s, size: 20 kB}
 """
 STAR = """
 preset: star
 workers: 2
 links:
-  - {rate: 10 Mbit/s, rtt: 20 ms, up: {discipline: fq_codel}, down: {discipline: red}}
-  - {rate: 10 Mbit/s, rtt: 20 ms, ecn: 10 kB}
+  - {bandwidth: 10 Mbit/s, rtt: 20 ms, up: {qdisc: fq_codel}, down: {qdisc: red}}
+  - {bandwidth: 10 Mbit/s, rtt: 20 ms, ecn: 10 kB}
 forwarding: sdn
 controller: none
 """
 RING = """
 preset: ring
 workers: 3
-link: {rate: 20 Mbit/s, delay: 5 ms, loss: 0.1%}
+link: {bandwidth: 20 Mbit/s, delay: 5 ms, loss: 0.1%}
 lan: {delay: 1 ms}
 mtu: 1400
 ecn: 15 kB
@@ -79,8 +80,8 @@ processing: {throughput: 15 Mbit/s, sites: [site2]}
 """
 MATRIX = """
 matrix: ./regions.csv
-rate: 20 Mbit/s
-slow: 2
+bandwidth: 20 Mbit/s
+slowdown: 2
 columns: {rtt: best}
 units: {rtt: ms}
 where: {a: rome}
@@ -92,7 +93,7 @@ server: rome
 """
 HUB = """
 topohub: topozoo/Abilene
-rate: 50 Mbit/s
+bandwidth: 50 Mbit/s
 workers: 2
 nat: true
 """
@@ -103,7 +104,7 @@ units: {delay: ms}
 where: {medium: fibre}
 default_bandwidth: 10 Mbit/s
 default_rtt: 10 ms
-rate: 50 Mbit/s
+bandwidth: 50 Mbit/s
 loss: 0.1%
 workers: 2
 """
@@ -122,8 +123,8 @@ name: line
 server: h2
 workers: [h1, h3]
 roles: {monitor: h1}
-rate: 20 Mbit/s
-slow: 2
+bandwidth: 20 Mbit/s
+slowdown: 2
 default_bandwidth: 10 Mbit/s
 default_delay: 5 ms
 lan: {delay: 1 ms}
@@ -131,8 +132,8 @@ routes: fewest-links
 forwarding: routed
 nat: true
 tcp: {congestion: reno}
-events: [{at: 1 s, between: [h1, s1], slow: 2}]
-traffic: [{between: [h1, h3], rate: 500 kbit/s}]
+events: [{at: 1 s, between: [h1, s1], slowdown: 2}]
+traffic: [{between: [h1, h3], bandwidth: 500 kbit/s}]
 """
 NETWORKS = {
     "sites": SITES, "star": STAR, "ring": RING, "matrix": MATRIX, "hub": HUB, "graph": GRAPH, "mininet": MININET,
@@ -145,7 +146,7 @@ DATA_FILES = {
     "topo.py": "from mininet.topo import LinearTopo\n",
 }
 EXPERIMENT = f"""
-workload: {{data: digits, model: softmax, batch: 16, lr: 0.05}}
+workload: {{data: digits, model: softmax, batch_size: 16, lr: 0.05}}
 compute: {{step: 40 ms}}
 algorithms: [ssgd]
 horizon: {{time: 3 s, evaluate_every: 500 ms, target: 50%}}

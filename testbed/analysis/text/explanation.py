@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
 from pathlib import Path
 
 from testbed.analysis.bottleneck.bottleneck import MIN_SLOWDOWN, Bottleneck
@@ -12,7 +11,6 @@ from testbed.analysis.bottleneck.tcp_stalls import describe_tcp_stall
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.failures.outages import has_failures
 from testbed.analysis.measures.peer_selection import compute_long_pull_fraction
-from testbed.analysis.measures.waiting.stragglers import StragglerStats
 from testbed.analysis.quantities import format_factor, format_number
 from testbed.analysis.text.network import format_rate
 from testbed.listing import format_count, list_names
@@ -209,25 +207,6 @@ def _format_link(results: Results, port: str) -> str:
     if hosts := [end for end in ends if end not in {site.name for site in network.sites} or ends[0] == ends[1]]:
         return f"{hosts[0]}'s link"
     return "the " + "\N{EN DASH}".join(sorted(ends)) + " link"
-
-
-def explain_utilisation(leader: str, other: str, fractions: Mapping[str, float], waits: StragglerStats) -> str:
-    """Compare the compute fractions of two algorithms, or return "" unless the leader's fraction is clearly higher.
-
-    Args:
-        leader: Label of the faster algorithm.
-        other: Label of the slower algorithm.
-        fractions: Fraction of time spent computing, by algorithm.
-        waits: Waiting time of `other`, attributed to workers.
-    """
-    fraction, other_fraction = (fractions.get(label, 0.0) for label in (leader, other))
-    if fraction < other_fraction + MIN_COMPUTE_GAP:
-        return ""
-    straggler = waits.straggler
-    # Blame a straggler only if it accounts for most of the non-compute time.
-    is_dominant = waits.fractions.get(straggler, 0.0) > 0.5 * (1 - other_fraction)
-    cause = f", as its rounds wait for {straggler}" if is_dominant else ""
-    return f"{leader}'s workers compute {fraction:.0%} of the time, {other}'s {other_fraction:.0%}{cause}."
 
 
 def explain_speedup(results: Results | Comparison, leader: str, other: str) -> str:

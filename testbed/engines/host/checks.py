@@ -27,7 +27,7 @@ class Check:
         return self.label.partition(",")[0]
 
     def to_dict(self) -> dict[str, object]:
-        """Serialise the check for `testbed doctor --json`. The keys are fixed for backward compatibility."""
+        """Serialise the check for `testbed doctor --json`."""
         return dict(zip(("what", "met", "found", "remedy", "optional"), astuple(self), strict=True))
 
 

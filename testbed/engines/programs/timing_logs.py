@@ -7,9 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import fmean
 
-from testbed.engines.programs.byte_counters import ByteCounters
 from testbed.engines.programs.timing_steps import Events, Logs, TimedSteps
-from testbed.engines.programs.timing_traffic import TimedJob, find_timed_job
+from testbed.engines.programs.timing_traffic import TimedJob
 from testbed.network.busiest_port import find_busiest_port
 from testbed.network.model import Network
 from testbed.record.host_usage import StepTiming
@@ -56,9 +55,3 @@ def summarise_job(job: TimedJob, network: Network) -> StepTiming:
         min(steps.count for steps in job.processes), seconds, max(computes), min(1.0, fmean(computes) / seconds),
         sum(traffic.values()) - between, between, *find_busiest_port(network, traffic),
     )  # fmt: skip
-
-
-def compute_step_timing(logs: Logs, network: Network) -> StepTiming | None:
-    """Return the mean step from the logs alone, or None if no process completed one."""
-    job = find_timed_job(logs, ByteCounters())
-    return summarise_job(job, network) if job else None

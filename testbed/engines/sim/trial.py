@@ -70,8 +70,8 @@ def trial(
     algorithm = AlgorithmConfig(kind.__name__.lower(), kind.__name__, stored_traits=traits)
     run = RunSpec(
         "trial", algorithm, seed, star([(channel, channel)] * workers),
-        Tcp(), Workload("digits", "mlp", batch=16, lr=0.1), Compute(0.02), Horizon(horizon, 1e-6, 0.8, score=score),
-        engine="sim",
+        Tcp(), Workload("digits", "mlp", batch_size=16, lr=0.1), Compute(0.02),
+        Horizon(horizon, 1e-6, 0.8, score=score), engine="sim",
     )  # fmt: skip
     run = dataclasses.replace(run, **changes)
     objective = objective or Objective.from_run(run)

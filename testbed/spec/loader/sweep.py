@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -32,7 +31,7 @@ class SweepConfig:
     values: Mapping[str, str]
     experiment: Experiment
     unmasked_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
-    """The same labels, with credentials as the file has them. Earlier versions named directories after these."""
+    """The same labels, with credentials as the file has them."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +48,7 @@ class Sweep:
     estimate_scaling: bool = field(default=True, compare=False)
     """Whether to estimate the error of `workload.scale`; False for preliminary runs whose times are not reported."""
     axis_spellings: Sequence[tuple[str, ...]] = field(default=(), compare=False)
-    """Names of the axes under each choice of key aliases, such as ("bandwidth",) and ("rate",)."""
+    """The names that the axes may have in stored results, such as ("bandwidth",) and ("rate",)."""
     only: tuple[str, ...] = field(default=(), compare=False)
     """`--only` selections that `configs` is limited to."""
     whole: Sweep | None = field(default=None, compare=False, repr=False)
@@ -95,15 +94,6 @@ class Sweep:
             unmasked = dict(zip(names, config.unmasked_values.values(), strict=False))
             configs.append(SweepConfig(values, experiment, unmasked))
         return replace(self, configs=tuple(configs))
-
-    def keep_unmasked_directories(self, results: Path) -> Sweep:
-        """Return a copy that uses the existing directories whose names hold a credential, so that their runs resume."""
-        configs = list(self.configs)
-        for index, config in enumerate(configs):
-            name = f"{self.name}/{format_cell_name(config.unmasked_values)}"
-            if config.unmasked_values not in ({}, config.values) and os.path.isdir(results / name):
-                configs[index] = replace(config, experiment=config.experiment.model_copy(update={"name": name}))
-        return self if tuple(configs) == self.configs else replace(self, configs=tuple(configs))
 
 
 def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None) -> Sweep:

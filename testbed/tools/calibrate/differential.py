@@ -55,7 +55,7 @@ class Case:
         timeout = 600 + 20 * self.compute_ideal_time()
         return RunSpec(
             f"case-{self.seed}-{engine}", probe, 1, self.build_network(), Tcp(self.congestion),
-            Workload("digits", "softmax", batch=1, lr=0.1, payload=self.size), Compute(0.0),
+            Workload("digits", "softmax", batch_size=1, lr=0.1, payload=self.size), Compute(0.0),
             Horizon(timeout, timeout, 0.99, rounds=1), engine=engine, fidelity=FidelityConfig(flows=0),
         )  # fmt: skip
 

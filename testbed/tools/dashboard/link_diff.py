@@ -22,7 +22,7 @@ _QUANTITIES = {
     "connection_bandwidth": RATE,
     "ecn_threshold": SIZE,
 }
-_FIELDS = (*_QUANTITIES, "discipline", "ecn")
+_FIELDS = (*_QUANTITIES, "qdisc", "ecn")
 
 
 def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:

@@ -19,7 +19,7 @@ class NoisyQuadratic(Quadratic):
 
     def gradient(self, model: Vector, rank: int, first: int, batch: int | None = None) -> tuple[Vector, float]:
         exact, loss = super().gradient(model, rank, first, batch)
-        noise = np.random.default_rng([rank, first]).normal(size=self.dimension) if batch == WORKLOAD.batch else 0
+        noise = np.random.default_rng([rank, first]).normal(size=self.dimension) if batch == WORKLOAD.batch_size else 0
         return (exact + noise).astype(np.float32), loss
 
 

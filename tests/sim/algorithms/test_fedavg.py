@@ -14,7 +14,7 @@ from testbed.spec.run import Workload
 from testbed.workload.objective import Objective
 from tests.support.server_runs import run_locally
 
-WORKLOAD = Workload("digits", "mlp", batch=16, lr=0.1)
+WORKLOAD = Workload("digits", "mlp", batch_size=16, lr=0.1)
 
 
 def build_objective(workers: int = 4, **overrides: object) -> Objective:
@@ -46,7 +46,7 @@ def test_resets_momentum_each_round() -> None:
     reference = build_objective(workers=1, momentum=0.9)
     expected = reference.initial
     for round in range(3):
-        expected = reference.train(expected, 0, 4 * round * reference.workload.batch, 4)[0].copy()
+        expected = reference.train(expected, 0, 4 * round * reference.workload.batch_size, 4)[0].copy()
     nodes = run_locally(FedAvg(FedAvgHyper(local_steps=4)), build_objective(workers=1, momentum=0.9), versions=3)
     np.testing.assert_allclose(nodes["server"].snapshots[2][1], expected, rtol=0, atol=1e-6)
 

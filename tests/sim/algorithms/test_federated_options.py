@@ -67,7 +67,7 @@ def test_noise_attack_enters_the_mean_but_not_robust_rules():
 
 def test_krum_rejects_workers_with_flipped_labels():
     def compute_loss(flip_labels, **hyper):
-        workload = Workload("digits", "softmax", batch=16, lr=0.2, flip_labels=flip_labels)
+        workload = Workload("digits", "softmax", batch_size=16, lr=0.2, flip_labels=flip_labels)
         result = trial(FedAvg, FedAvg.Hyper(**hyper), workers=7, horizon=3, workload=workload)
         objective = result.objective
         return objective.compute_scores(objective.evaluate(result.snapshots[-1].model, 0, 359)).loss

@@ -49,7 +49,7 @@ def test_converges_monotonically_with_fixed_overhead() -> None:
 
     The imbalance contracts in each round by roughly the fixed fraction of the step time.
     """
-    workload = dataclasses.replace(WORKLOAD, batch=64)
+    workload = dataclasses.replace(WORKLOAD, batch_size=64)
     result = trial(
         LBBSP, LBBSPHyper(memory=0.0), workers=2, objective=Quadratic(2, workload), workload=workload,  # type: ignore[arg-type]
         compute=Compute(0.094, (1.0, 3.0), base=0.030),

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.exhaustive
 
 
 def build_objective(**settings: Any) -> Objective:
-    return Objective(Workload("digits", "softmax", batch=16, lr=0.1, **settings), workers=4, seed=1)
+    return Objective(Workload("digits", "softmax", batch_size=16, lr=0.1, **settings), workers=4, seed=1)
 
 
 def build_flat_objective(optimiser: str) -> Objective:

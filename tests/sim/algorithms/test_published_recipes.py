@@ -14,7 +14,7 @@ from testbed.workload.objective import Objective
 from tests.support.quadratic import get_models, get_notes, load_builtin
 from tests.support.small_runs import make_small_run
 
-PLAIN = Workload("digits", "softmax", batch=16, lr=0.1, partition={"quantity": 1.0})
+PLAIN = Workload("digits", "softmax", batch_size=16, lr=0.1, partition={"quantity": 1.0})
 MOMENTUM = 0.9
 WEIGHT_DECAY = 0.05
 DROP = 6

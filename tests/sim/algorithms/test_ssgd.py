@@ -13,7 +13,7 @@ from testbed.spec.run import Workload
 from testbed.workload.objective import Objective
 from tests.support.server_runs import run_locally
 
-WORKLOAD = Workload("digits", "mlp", batch=16, lr=0.1)
+WORKLOAD = Workload("digits", "mlp", batch_size=16, lr=0.1)
 
 
 def build_objective(workers: int = 4, **overrides: object) -> Objective:

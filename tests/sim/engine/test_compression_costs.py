@@ -45,8 +45,8 @@ HEADER = 64
 def build_run(compute: dict[str, Any] | None = None, **workload: Any) -> RunSpec:
     experiment = {
         "engine": "sim",
-        "network": {"preset": "star", "workers": 4, "links": {"rate": "100 Gbit/s", "delay": "1 ms"}},
-        "workload": {"data": "digits", "model": "softmax", "batch": 16, "lr": 0.01, **workload},
+        "network": {"preset": "star", "workers": 4, "links": {"bandwidth": "100 Gbit/s", "delay": "1 ms"}},
+        "workload": {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.01, **workload},
         "compute": {"step": "20 ms", **(compute or {})},
         "algorithms": ["ssgd"],
         "horizon": {"time": "1 s", "evaluate_every": "1 s", "target": "80%"},

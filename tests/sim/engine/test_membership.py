@@ -154,7 +154,7 @@ class Elastic(Algorithm):
 
 @pytest.mark.parametrize("kind", ["crash", "silent", "pause"])
 def test_group_replicas_stay_identical_across_outages(kind):
-    problem = Quadratic(4, Workload("digits", "softmax", batch=16, lr=0.01, optimiser="adam"))
+    problem = Quadratic(4, Workload("digits", "softmax", batch_size=16, lr=0.01, optimiser="adam"))
     failures = (Failure("w1", 1.0, 3.0, kind), Failure("w4", 6.0))
     result, _ = solve(Elastic, GroupOptions(timeout=0.5), problem=problem, failures=failures, failure_timeout=2.0)
     by_version = {}

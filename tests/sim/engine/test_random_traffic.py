@@ -19,7 +19,7 @@ from testbed.workload.objective import Objective
 
 pytestmark = pytest.mark.exhaustive
 
-WORKLOAD = Workload("digits", "softmax", batch=16, lr=0.1)
+WORKLOAD = Workload("digits", "softmax", batch_size=16, lr=0.1)
 WORKERS, MESSAGES = 4, 25
 HORIZON = 1e6
 """Duration in seconds, far more than the slowest network needs."""

@@ -39,7 +39,7 @@ def build_network(kind: str, workers: int, rate: float, delay: float, queue: int
 
 
 def make_workload(payload: float | None, **changes: Any) -> Workload:
-    return Workload("digits", "softmax", batch=16, lr=0.1, payload=payload and round(payload), **changes)
+    return Workload("digits", "softmax", batch_size=16, lr=0.1, payload=payload and round(payload), **changes)
 
 
 def compute_bound(workers: int, size: float, rate: float) -> float:

@@ -9,8 +9,8 @@ import pytest
 from tests.support.cli import UNTUNED, run_cli
 
 EXPERIMENT = """
-network: {preset: star, workers: 3, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [%s]
 horizon: {time: 1000 s, evaluate_every: 100 s, target: 90%%}
@@ -55,7 +55,7 @@ class LongRunning(Algorithm[NoHyper]):
         while seen < 10**9:
             gradient = await node.gradient(model)
             model -= node.lr * gradient.vector / abs(gradient.vector).max()
-            seen += node.batch
+            seen += node.batch_size
         raise RuntimeError("unreachable in a smoke test")
 """
 INVALID_CALL = """

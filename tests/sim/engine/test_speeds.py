@@ -27,7 +27,7 @@ def test_speed_change_affects_later_steps() -> None:
 
     The second worker is slowed for only 1.2 s, or ten steps.
     """
-    changes = (SpeedChange(5.0, 0, 4.0), SpeedChange(5.0, 1, 4.0, lasts=1.2))
+    changes = (SpeedChange(5.0, 0, 4.0), SpeedChange(5.0, 1, 4.0, duration=1.2))
     result = trial(
         LocalTraining, workers=3, horizon=10.0, objective=Quadratic(3), workload=WORKLOAD,  # type: ignore[arg-type]
         compute=Compute(0.030, changes=changes),

@@ -63,7 +63,9 @@ def test_verdicts():
         assert summary.is_shown_tie == answer.is_shown_tie, number
         assert summary.is_settled == answer.is_settled, number
         assert summary.has_one_seed == any(len(entry.times) == 1 for entry in answer.ranked), number
-        assert summary.control_reached == bool(answer.control and answer.control.num_reached), number
+        assert any(result.is_isolated and result.num_reached for result in summary.algorithms) == bool(
+            answer.control and answer.control.num_reached
+        ), number
         for row, entry in zip(summary.ranked[1:], answer.ranked[1:], strict=True):
             assert summary.get_verdict(row) == answer.judge_pair(entry), number
 

@@ -22,8 +22,8 @@ from tests.support.cli import call_without_report
 from tests.support.small_runs import make_small_run
 
 EASY = {
-    "network": {"preset": "star", "workers": 3, "links": {"rate": "1 Mbit/s", "rtt": "200 ms"}},
-    "workload": {"data": "digits", "model": "softmax", "batch": 32, "lr": 0.2},
+    "network": {"preset": "star", "workers": 3, "links": {"bandwidth": "1 Mbit/s", "rtt": "200 ms"}},
+    "workload": {"data": "digits", "model": "softmax", "batch_size": 32, "lr": 0.2},
     "compute": {"step": "50 ms"},
     "algorithms": ["ssgd", "fedavg", {"use": "local", "label": "alone"}],
     "horizon": {"time": "12 s", "evaluate_every": "0.25 s", "target": "80%"},

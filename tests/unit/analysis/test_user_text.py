@@ -24,8 +24,8 @@ from tests.support.result_factory import FakeRun, build_star
 VALUES = ("a$_$b", "$5 to $9", r"$\mathdefault{_}$")
 EXPERIMENT = """
 name: "NAME"
-network: {preset: star, workers: 2, links: {rate: 12 Mbit/s, rtt: 40 ms}}
-workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 12 Mbit/s, rtt: 40 ms}}
+workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [{use: fedavg, label: "NAME"}]
 horizon: {time: 4 s, evaluate_every: 1 s, target: 80%}

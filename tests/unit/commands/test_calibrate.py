@@ -20,7 +20,7 @@ KERNEL = {"TESTBED_KERNEL": sys.executable}
     ("old", "new", "message"),
     [
         ("softmax", "softmaxx", 'x.yaml:3: workload.model: "softmaxx" is not a model; did you mean "softmax"?'),
-        ("10 Mbit/s", "10 ms", 'x.yaml:2: network.links.rate: "10 ms" is '),
+        ("10 Mbit/s", "10 ms", 'x.yaml:2: network.links.bandwidth: "10 ms" is '),
         ("[ssgd", "[./none.py", "x.yaml:5: algorithms[0]: no such file: none.py; check the path"),
     ],
 )

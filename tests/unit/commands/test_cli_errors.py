@@ -62,7 +62,7 @@ def folder(tmp_path: Path) -> Path:
         (DELAY, f"{DELAY}, roles: {{class: w1}}",
          '2: network.roles.class: invalid role "class"; use the name of an algorithm method, e.g. "monitor".'),
         (DELAY, f"{DELAY}, role: {{gg: w1}}", '2: network.role: "role" is not a known key; did you mean "roles"?'),
-        ("{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}",
+        ("{preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}",
          "{sites: {a: {hosts: [s, w1]}}, server: [s, w1]}",
          "2: network.server: expected a string, got a list."),
         ("seeds: 1..3", "failures: {w1: }", '6: failures.w1: expected a duration such as "20 ms", got an empty value.'),

@@ -53,7 +53,7 @@ def test_show_prints_rtts_and_writes_map(tmp_path: Path) -> None:
 
 
 def test_intra_site_rtt_requires_lan_delay(tmp_path: Path) -> None:
-    links = "links: [{between: [a, b], rate: 1 Mbit/s, rtt: 7 ms}]\n"
+    links = "links: [{between: [a, b], bandwidth: 1 Mbit/s, rtt: 7 ms}]\n"
     (tmp_path / "mine.yaml").write_text(
         f"sites: {{a: {{hosts: [w1, w2]}}, b: {{hosts: [w3, w4], lan: {{delay: 1 ms}}}}}}\n{links}"
     )
@@ -64,12 +64,14 @@ def test_intra_site_rtt_requires_lan_delay(tmp_path: Path) -> None:
 
 def test_check_reports_line_and_writes_nothing(tmp_path: Path) -> None:
     file = tmp_path / "mine.yaml"
-    file.write_text("sites: {a: {hosts: [s]}, b: {hosts: [w1]}}\nlinks:\n- {between: [a, b], rate: 10, delay: 1 ms}")
+    file.write_text(
+        "sites: {a: {hosts: [s]}, b: {hosts: [w1]}}\nlinks:\n- {between: [a, b], bandwidth: 10, delay: 1 ms}"
+    )
     result = run_cli(tmp_path, "network", "check", "mine.yaml")
     assert (result.returncode, result.stdout) == (2, "")
-    assert result.stderr.startswith("mine.yaml:3: links[0].rate: 10 has no unit")
+    assert result.stderr.startswith("mine.yaml:3: links[0].bandwidth: 10 has no unit")
     assert len(result.stderr.splitlines()) == 1
-    file.write_text(file.read_text().replace("rate: 10", "rate: 10 kbit/s"))
+    file.write_text(file.read_text().replace("bandwidth: 10", "bandwidth: 10 kbit/s"))
     result = run_cli(tmp_path, "network", "check", "mine.yaml")
     assert result.stdout == "mine.yaml: mine: 2 sites, 1 link, 2 workers\n"
     assert list(tmp_path.iterdir()) == [file]
@@ -84,12 +86,12 @@ def test_rejects_unknown_network(tmp_path: Path) -> None:
 
 def test_resolves_relative_file_and_enforces_site_limit(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
-    (tmp_path / "sub" / "mine.yaml").write_text("preset: star\nworkers: 3\nlinks: {rate: 1 Mbit/s, delay: 1 ms}")
+    (tmp_path / "sub" / "mine.yaml").write_text("preset: star\nworkers: 3\nlinks: {bandwidth: 1 Mbit/s, delay: 1 ms}")
     inline = EXPERIMENT.splitlines()[1]
     experiment = tmp_path / "sub" / "one.yaml"
     experiment.write_text(EXPERIMENT.replace(inline, "network: ./mine.yaml"))
     assert "3 workers" in run_cli(tmp_path, "check", "sub/one.yaml").stdout
-    experiment.write_text(EXPERIMENT.replace(inline, "network: {use: gabriel/275/0, rate: 1 Gbit/s}"))
+    experiment.write_text(EXPERIMENT.replace(inline, "network: {use: gabriel/275/0, bandwidth: 1 Gbit/s}"))
     result = run_cli(tmp_path, "check", "sub/one.yaml")
     assert (result.returncode, result.stdout) == (2, "")
     assert "275 sites, but the virtual engine supports 256" in result.stderr

@@ -36,7 +36,7 @@ def read(tmp_path: Path, *settings: str, text: str = EXPERIMENT, name: str | Non
 
 def test_settings_equal_an_edited_file(tmp_path: Path) -> None:
     settings = (
-        "workload.lr=0.2", "workload.batch=8", "network.links.rate = 5 Mbit/s", "seeds=1..2",
+        "workload.lr=0.2", "workload.batch_size=8", "network.links.rate = 5 Mbit/s", "seeds=1..2",
         "algorithms.FedAvg.local_steps=5", "algorithms.ssgd.lr=0.3", "sim.slow_start=false",
     )  # fmt: skip
     edited = EXPERIMENT.replace("16, lr: 0.1", "8, lr: 0.2").replace("10 Mbit", "5 Mbit").replace("ps: 2", "ps: 5")
@@ -62,7 +62,9 @@ def test_null_accepts_a_key_that_is_already_absent(key: str, tmp_path: Path) -> 
 
 def test_sets_keys_of_a_named_network_and_axes(tmp_path: Path) -> None:
     text = "network: ring\n" + EXPERIMENT.partition("\n")[2] + "matrix: {workload.batch_size: [4, 8]}\n"
-    sweep = read(tmp_path, "network.workers=5", "matrix.workload.batch=[2]", "matrix.workload.lr=[1, 2]", text=text)
+    sweep = read(
+        tmp_path, "network.workers=5", "matrix.workload.batch_size=[2]", "matrix.workload.lr=[1, 2]", text=text
+    )
     assert [dict(config.values) for config in sweep.configs] == [{"batch_size": "2", "lr": lr} for lr in "12"]
     assert len(sweep.runs[0].network.workers) == 5
     assert not read(tmp_path, "matrix=null", text=text).has_matrix
@@ -83,7 +85,7 @@ def test_sets_keys_of_a_named_network_and_axes(tmp_path: Path) -> None:
         ("horizon=null", "--set: horizon: missing required key"),
         ("algorithms[7].lr=1", "--set algorithms[7].lr=1: cannot set [7] because algorithms is a list of length 2"),
         ("algorithms=[streamed_aggregation: {levels: true}]", "--set: algorithms[0].streamed_aggregation.levels: true"),
-        ("workload.batch=4", "--set workload.batch: the matrix sweeps workload.batch_size"),
+        ("workload.batch_size=4", "--set workload.batch_size: the matrix sweeps workload.batch_size"),
     ],
 )
 def test_errors_name_the_option(tmp_path: Path, setting: str, message: str) -> None:

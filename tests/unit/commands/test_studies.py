@@ -18,8 +18,8 @@ from tests.support.cli import print_comparison, run_cli, run_without_report
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 SMALL = """\
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 algorithms: [ssgd, fedavg]
 horizon: {time: 1 s, evaluate_every: 1 s, target: 90%}
@@ -112,22 +112,6 @@ def test_claims_supports_experiment_without_matrix(folder: Path) -> None:
     assert (result.returncode, result.stderr) == (0, "")
     original = folder / "results" / "x" / "time_to_accuracy.png"
     assert (folder / "results" / "c-x.png").read_bytes() == original.read_bytes()
-
-
-def test_claims_replaces_page_with_legacy_title(folder: Path) -> None:
-    page = folder / "results" / "c.md"
-    page.write_text("# Published claims, and what comes out here\n\nOutdated.\n")
-    assert run_cli(folder, "claims", "c.yaml").returncode == 0
-    assert "## Experiments" in page.read_text() and "what comes out here" not in page.read_text()
-
-
-@pytest.mark.exhaustive
-def test_atlas_replaces_page_with_legacy_title(tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_text(SMALL + "matrix: {network.links.rate: [5 Mbit/s, 10 Mbit/s]}\n")
-    (tmp_path / "page.md").write_text("# Which algorithm on which network?\n\nOutdated.\n")
-    assert run_cli(tmp_path, "run", "x.yaml").returncode == 0
-    assert run_cli(tmp_path, "atlas", "x.yaml", "--output", "page.md").returncode == 0
-    assert (tmp_path / "page.md").read_text().startswith("# Algorithm rankings by network\n")
 
 
 def test_gallery_shows_question_result_figure_and_command(folder: Path) -> None:

@@ -13,7 +13,7 @@ from testbed.workload.objective import Objective
 
 def test_sampled_round_follows_its_span_of_the_schedule_and_keeps_momentum(tmp_path):
     """One of two workers steps at 16, 32, 48 and 64 samples. The rate rises by 0.01 in each step."""
-    workload = Workload("digits", "softmax", batch=16, lr=0.1, momentum=0.9, weight_decay=0.05, lr_warm_up=144)
+    workload = Workload("digits", "softmax", batch_size=16, lr=0.1, momentum=0.9, weight_decay=0.05, lr_warm_up=144)
     objective = Objective(workload, 2, seed=1)
     layout = SlotLayout(2, objective.dimension, stateful=True)
     with (tmp_path / "slots").open("w+b") as file:

@@ -25,7 +25,7 @@ from testbed.workload.layout import count_parameters
 from testbed.workload.objective import Objective
 from tests.support.timeout import TIMEOUT
 
-WORKLOAD = Workload("digits", "softmax", batch=8, lr=0.1)
+WORKLOAD = Workload("digits", "softmax", batch_size=8, lr=0.1)
 RUN = RunSpec(
     "test", AlgorithmConfig("ssgd", "ssgd"), 3, Network("none", (), (), ("w1", "w2")), Tcp(), WORKLOAD,
     Compute(0.01), Horizon(1, 1, 0.5),

@@ -141,13 +141,13 @@ def test_plan_accounts_for_later_changes() -> None:
     assert plan_network(NETWORK, Tcp(), [Change(1, lossy)]).gso_max_segs == 1
 
 
-STAR = {"preset": "star", "workers": 2, "links": {"rate": "8 Mbit/s", "delay": "5 ms"}}
+STAR = {"preset": "star", "workers": 2, "links": {"bandwidth": "8 Mbit/s", "delay": "5 ms"}}
 
 
 def test_parses_events_and_seeds_expansion() -> None:
     events = [
-        {"at": "1 min", "between": ["hub", "site2"], "slow": 4, "lasts": "30 s"},
-        {"at": "70 s", "between": ["site1", "hub"], "rate": "1 Mbit/s", "loss": "1%"},
+        {"at": "1 min", "between": ["hub", "site2"], "slowdown": 4, "duration": "30 s"},
+        {"at": "70 s", "between": ["site1", "hub"], "bandwidth": "1 Mbit/s", "loss": "1%"},
     ]
     result = list_link_changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     lossy = Channel(1e6, 0.005, loss=0.01)
@@ -157,7 +157,7 @@ def test_parses_events_and_seeds_expansion() -> None:
         Change(70, Link("site1", "hub", lossy, lossy)),
         Change(90, Link("site2", "hub", normal, normal)),
     )
-    result = parse_topology({**STAR, "events": [{"every": "5 s", "slow": [2, 100], "after": "3 s"}]}, ())
+    result = parse_topology({**STAR, "events": [{"every": "5 s", "slowdown": [2, 100], "after": "3 s"}]}, ())
     assert (
         list_link_changes(result, 1, 120.0)
         == list_link_changes(result, 1, 120.0)
@@ -167,8 +167,8 @@ def test_parses_events_and_seeds_expansion() -> None:
 
 
 def test_site_outage_and_link_flapping() -> None:
-    events = [{"at": "10 s", "site": "hub", "cut": True, "lasts": "5 s"},
-               {"at": "20 s", "between": ["site1", "hub"], "flap": "2 s", "lasts": "7 s"}]  # fmt: skip
+    events = [{"at": "10 s", "site": "hub", "cut": True, "duration": "5 s"},
+               {"at": "20 s", "between": ["site1", "hub"], "flap": "2 s", "duration": "7 s"}]  # fmt: skip
     result = list_link_changes(parse_topology({**STAR, "events": events}, ()), 1, 120.0)
     losses = [(change.time, change.link.a, change.link.forward.loss, change.link.backward.loss) for change in result]
     assert losses == [
@@ -217,27 +217,27 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
          'got a mapping.'),
         ([{"at": "1 s", "between": ["site1", "hub"]}],
          'events[0]: event has no effect; set "slowdown", "bandwidth", "delay", "loss", "cut" or "flap".'),
-        ([{"at": "1 s", "between": ["site1", "hbu"], "slow": 2}],
+        ([{"at": "1 s", "between": ["site1", "hbu"], "slowdown": 2}],
          'events[0].between[1]: "hbu" is not a site of this network; did you mean "hub"? Choices: hub, site1, site2.'),
-        ([{"at": "1 s", "between": ["site1", "site2"], "slow": 2}],
+        ([{"at": "1 s", "between": ["site1", "site2"], "slowdown": 2}],
          'events[0].between: no link between "site1" and "site2"; specify two adjacent sites.'),
-        ([{"at": "1 s", "between": ["site1", "hub"], "rate": "-3 Mbit/s"}],
-         'events[0].rate: must not be negative, got "-3 Mbit/s".'),
+        ([{"at": "1 s", "between": ["site1", "hub"], "bandwidth": "-3 Mbit/s"}],
+         'events[0].bandwidth: must not be negative, got "-3 Mbit/s".'),
         ([{"at": 3, "between": ["site1", "hub"], "slow": 2}],
          'events[0].at: 3 has no unit; expected a duration such as "20 ms".'),
-        ([{"every": "5 min", "slow": [100, 2]}],
-         'events[0].slow: invalid range: expected 0 < min <= max, e.g. [2, 100].'),
-        ([{"at": "1 s", "slow": 3}],
+        ([{"every": "5 min", "slowdown": [100, 2]}],
+         'events[0].slowdown: invalid range: expected 0 < min <= max, e.g. [2, 100].'),
+        ([{"at": "1 s", "slowdown": 3}],
          'events[0]: no link selected; add e.g. "between: [paris, tokyo]" or "site: tokyo".'),
-        ([{"at": "1 s", "slow": 3, "site": "hob"}],
+        ([{"at": "1 s", "slowdown": 3, "site": "hob"}],
          'events[0].site: "hob" is not a site of this network; did you mean "hub"? Choices: hub, site1, site2.'),
-        ([{"bursts": "2 s", "last": "3 s", "loss": "10%"}],
+        ([{"bursts": "2 s", "duration": "3 s", "loss": "10%"}],
          'events[0].last: must be less than the interval between bursts.'),
-        ([{"every": "0 s", "slow": 3}], 'events[0].every: must be greater than 0, got "0 s".'),
-        ([{"every": "1 ns", "slow": 3}], 'events[0].every: must be at least 0.001, got "1 ns".'),
+        ([{"every": "0 s", "slowdown": 3}], 'events[0].every: must be greater than 0, got "0 s".'),
+        ([{"every": "1 ns", "slowdown": 3}], 'events[0].every: must be at least 0.001, got "1 ns".'),
         (
-            [{"every": "1 s", "slow": 10**400}],
-            'events[0].slow: invalid range: expected 0 < min <= max, e.g. [2, 100].',
+            [{"every": "1 s", "slowdown": 10**400}],
+            'events[0].slowdown: invalid range: expected 0 < min <= max, e.g. [2, 100].',
         ),
     ],
 )  # fmt: skip

@@ -25,7 +25,7 @@ print(len(network.workers), network.get_site(network.workers[-1]).name)
 @pytest.mark.exhaustive
 def test_parses_long_chain_in_linear_time(tmp_path: Path) -> None:
     sites = "".join(f"  s{n}: {{hosts: [w{n}]}}\n" for n in range(SITES))
-    links = "".join(f"  - {{between: [s{n}, s{n + 1}], rate: 10 Mbit/s, rtt: 2 ms}}\n" for n in range(SITES - 1))
+    links = "".join(f"  - {{between: [s{n}, s{n + 1}], bandwidth: 10 Mbit/s, rtt: 2 ms}}\n" for n in range(SITES - 1))
     (tmp_path / "chain.yaml").write_text(f"sites:\n{sites}links:\n{links}")
     result = subprocess.run(
         [sys.executable, "-c", READER, "./chain.yaml", tmp_path],

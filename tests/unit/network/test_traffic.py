@@ -46,14 +46,14 @@ def test_pareto_size_distribution() -> None:
     assert sizes.mean() == pytest.approx(1e5, rel=0.15)  # infinite variance, so convergence is slow
 
 
-STAR = {"preset": "star", "workers": 3, "links": {"rate": "8 Mbit/s", "delay": "5 ms"}}
+STAR = {"preset": "star", "workers": 3, "links": {"bandwidth": "8 Mbit/s", "delay": "5 ms"}}
 
 
 def test_parses_traffic() -> None:
     entries = [
-        {"between": ["w1", "w2"], "rate": "10 Mbit/s"},
-        {"between": ["w2", "server"], "rate": "1 Mbit/s", "on": "5 s", "off": "20 s"},
-        {"between": ["w3", "w1"], "rate": "5 Mbit/s", "size": "1 MB"},
+        {"between": ["w1", "w2"], "bandwidth": "10 Mbit/s"},
+        {"between": ["w2", "server"], "bandwidth": "1 Mbit/s", "on": "5 s", "off": "20 s"},
+        {"between": ["w3", "w1"], "bandwidth": "5 Mbit/s", "size": "1 MB"},
     ]
     assert parse_topology({**STAR, "traffic": entries}, ()).traffic == (
         Traffic("w1", "w2", 10e6), Traffic("w2", "server", 1e6, 5.0, 20.0), Traffic("w3", "w1", 5e6, size=1_000_000),
@@ -63,11 +63,11 @@ def test_parses_traffic() -> None:
 @pytest.mark.parametrize(
     ("sender", "message"),
     [
-        ({"between": ["w1", "w9"], "rate": "1 Mbit/s"},
+        ({"between": ["w1", "w9"], "bandwidth": "1 Mbit/s"},
          'between[1]: "w9" is not a host of this network. Choices: server, w1, w2, w3.'),
-        ({"between": ["w1", "w1"], "rate": "1 Mbit/s"},
+        ({"between": ["w1", "w1"], "bandwidth": "1 Mbit/s"},
          'between: source and destination must differ, got "w1" for both.'),
-        ({"between": ["w1", "w2"], "rate": "1 Mbit/s", "on": "1 s"},
+        ({"between": ["w1", "w2"], "bandwidth": "1 Mbit/s", "on": "1 s"},
          'off: "on" and "off" must be set together, e.g. "on: 5 s, off: 20 s".'),
         ({"between": ["w1", "w2"]}, 'bandwidth: missing required key; use e.g. "bandwidth: 10 Mbit/s".'),
     ],

@@ -23,8 +23,8 @@ from testbed.spec.run import AlgorithmConfig
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 
 EXPERIMENT = """\
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms}
 horizon: {time: 10 s, evaluate_every: 1 s, target: 90%}
 algorithms:
@@ -263,7 +263,7 @@ def test_server_role_requires_server_host(tmp_path: Path) -> None:
     (tmp_path / "idea.py").write_text(SOURCE.replace("monitor", "server"))
     experiment = tmp_path / "x.yaml"
     text = EXPERIMENT.replace(
-        "{preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}", "{sites: {a: {hosts: [w1]}}}"
+        "{preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}", "{sites: {a: {hosts: [w1]}}}"
     )
     experiment.write_text(text + "- ./idea.py\n")
     with pytest.raises(SpecError, match=r'algorithms\[0\]: "idea" requires a parameter server'):

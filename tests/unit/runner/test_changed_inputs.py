@@ -26,8 +26,8 @@ from tests.support.image_archive import build_layer, write_archive, write_oci
 from tests.support.result_factory import make_run_spec
 
 EXPERIMENT = """\
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: ./mine.py:load, model: softmax, batch: 2, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: ./mine.py:load, model: softmax, batch_size: 2, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [ssgd]
 horizon: {time: 2 s, evaluate_every: 1 s, target: 60%}

@@ -17,8 +17,8 @@ from testbed.runner.staleness import find_missing_or_stale
 from tests.support.cli import run_cli, run_without_report
 
 EXPERIMENT = """\
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [ssgd]
 horizon: {time: 1 s, evaluate_every: 0.5 s, target: 60%}

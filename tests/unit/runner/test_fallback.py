@@ -20,8 +20,8 @@ ROOT = Path(__file__).parents[3]
 MACOS = {"PYTHONPATH": f"{ROOT / 'tests/support/macos'}:{ROOT}"}
 EXPERIMENT = """
 name: default
-network: {preset: star, workers: 3, links: {rate: 5 Mbit/s, rtt: 40 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 3, links: {bandwidth: 5 Mbit/s, rtt: 40 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 20 ms, slowdown: {w3: 4}}
 algorithms: [nbsync, {netmax: {period: 2}}, ssgd]
 horizon: {time: 6 s, evaluate_every: 1 s, target: 80%}

@@ -40,8 +40,8 @@ class Mine(Algorithm[NoHyper]):
             await node.send(node.server, "gradient", gradient.vector, version=pulled.version)
 '''
 EXPERIMENT = """\
-network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, delay: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 40 ms}
 algorithms: [./mine.py, ssgd]
 seeds: [1]
@@ -145,7 +145,7 @@ def test_new_seed_reruns_stale_runs(project: Path) -> None:
     assert result.returncode == 0 and result.stderr.startswith(warning.replace("keeping", "repeating"))
     assert result.stderr.endswith("); different versions cannot be combined\n")
     results = load(project / "results" / "x")
-    assert len(results.done) == 4 and results.algorithms == ["mine", "ssgd"] and results.unlike == ()
+    assert len(results.done) == 4 and results.algorithms == ["mine", "ssgd"] and results.warnings == ()
 
 
 @pytest.mark.slow
@@ -160,7 +160,7 @@ def test_conflict_error_lists_changed_settings(project: Path) -> None:
 def test_check_warns_about_conflicting_results(project: Path) -> None:
     (warning,) = run_cli(project, "check", "x.yaml").stderr.splitlines()
     assert warning.startswith("Hyperparameters are untuned")
-    edit(project / "x.yaml", "rate: 10 Mbit/s", "rate: 20 Mbit/s")
+    edit(project / "x.yaml", "bandwidth: 10 Mbit/s", "bandwidth: 20 Mbit/s")
     result = run_cli(project, "check", "x.yaml")
     assert result.returncode == 0 and "2 runs of mine, ssgd over 1 seed" in result.stdout  # the file is valid
     assert "network.links.bandwidth: 10 Mbit/s -> 20 Mbit/s\nresults/x contains 2 finished" in result.stderr

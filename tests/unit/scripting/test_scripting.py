@@ -21,8 +21,8 @@ from testbed.usercode.export import export_definition
 from testbed.usercode.loader import load_function
 
 SECTIONS = {
-    "network": {"preset": "star", "workers": 2, "links": {"rate": "10 Mbit/s", "delay": "10 ms"}},
-    "workload": {"data": "digits", "model": "softmax", "batch": 16, "lr": 0.1},
+    "network": {"preset": "star", "workers": 2, "links": {"bandwidth": "10 Mbit/s", "delay": "10 ms"}},
+    "workload": {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1},
     "compute": {"step": "20 ms"},
     "algorithms": ["ssgd"],
     "horizon": {"time": "10 s", "evaluate_every": "1 s", "target": "90%"},
@@ -181,7 +181,7 @@ def test_experiment_accepts_key_aliases() -> None:
     network = {"preset": "star", "workers": 2, "links": {"bandwidth": "7 Mbit/s", "delay": "10 ms"}}
     workload = {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.1, "optimizer": "adamw"}
     (run,) = parse_experiment(tb.Experiment("x", **SECTIONS | {"network": network, "workload": workload})).runs
-    assert (run.network.links[0].forward.rate, run.workload.batch, run.workload.optimiser) == (7e6, 8, "adamw")
+    assert (run.network.links[0].forward.rate, run.workload.batch_size, run.workload.optimiser) == (7e6, 8, "adamw")
 
 
 def test_write_overwrites_only_generated_files(tmp_path: Path) -> None:

@@ -20,12 +20,14 @@ from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
 
 SITES = """network:
   sites: {cloud: {hosts: [server, idle]}, east: {hosts: [w1, w2]}, west: {hosts: [w3]}}
-  links: [{between: [cloud, east], rate: 10 Mbit/s, rtt: 2 ms}, {between: [cloud, west], rate: 10 Mbit/s, rtt: 2 ms}]
+  links: [{between: [cloud, east], bandwidth: 10 Mbit/s, rtt: 2 ms},
+    {between: [cloud, west], bandwidth: 10 Mbit/s, rtt: 2 ms}]
   server: server
   workers: [w1, w2, w3]
 """
 REST = (
-    "workload: {data: digits, model: softmax, batch: 16, lr: 0.1}\ncompute: {step: 40 ms}\nalgorithms: [asgd, ssgd]\n"
+    "workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}\n"
+    "compute: {step: 40 ms}\nalgorithms: [asgd, ssgd]\n"
 )
 CHURN = "{workers: {mttf: 6 s, mttr: 2 s, kind: silent}}"
 
@@ -65,7 +67,7 @@ def test_churn_is_exponential(load):
 
 def test_churn_depends_only_on_seed_and_host(load):
     def get_schedule(workers, time, seed=1):
-        network = f"network: {{preset: star, workers: {workers}, links: {{rate: 1 Mbit/s, rtt: 2 ms}}}}\n"
+        network = f"network: {{preset: star, workers: {workers}, links: {{bandwidth: 1 Mbit/s, rtt: 2 ms}}}}\n"
         both = "{workers: [{mttf: 6 s, mttr: 2 s, kind: pause}, {mttf: 9 s, mttr: 3 s}]}"
         first, second = load(both, time, f"seeds: [{seed}]", network).runs
         assert first.failures == second.failures
@@ -99,8 +101,8 @@ def test_python_and_exec_agree_with_yaml(load, tmp_path):
     assert read_programs(tmp_path / "e.yaml", 100)[0].failures == expected
     assert read_programs(tmp_path / "e.yaml", 900)[0].failures[-1].time > 800
     experiment = tb.Experiment(
-        "e", network={"preset": "star", "workers": 3, "links": {"rate": "1 Mbit/s", "rtt": "2 ms"}},
-        workload={"data": "digits", "model": "softmax", "batch": 16, "lr": 0.1}, compute={"step": "40 ms"},
+        "e", network={"preset": "star", "workers": 3, "links": {"bandwidth": "1 Mbit/s", "rtt": "2 ms"}},
+        workload={"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1}, compute={"step": "40 ms"},
         algorithms=["asgd"], horizon={"time": "100 s", "evaluate_every": "10 s", "target": "90%"},
         failures={("w1", "w2", "w3"): {"mttf": "6 s", "mttr": "2 s", "kind": "silent"}},
     )  # fmt: skip

@@ -19,8 +19,8 @@ COEFFICIENTS = {
 }  # fmt: skip
 """Float hyperparameters that only scale values, so that neither memory nor run time depends on them."""
 EXPERIMENT = """\
-network: {preset: star, workers: 4, links: {rate: 12 Mbit/s, rtt: 40 ms}}
-workload: {data: digits, model: softmax, batch: 32, lr: 0.1}
+network: {preset: star, workers: 4, links: {bandwidth: 12 Mbit/s, rtt: 40 ms}}
+workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}
 compute: {step: 20 ms}
 horizon: {time: 3 s, evaluate_every: 1 s, target: 80%}
 engine: sim

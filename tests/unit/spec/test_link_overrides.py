@@ -6,7 +6,7 @@ import yaml
 from testbed.runner.loading import read_experiment
 from tests.support.edited_project import Project
 
-BOTH = {"rtt": "40 ms", "up": {"bandwidth": "5 Mbit/s"}, "down": {"rate": "50 Mbit/s"}}
+BOTH = {"rtt": "40 ms", "up": {"bandwidth": "5 Mbit/s"}, "down": {"bandwidth": "50 Mbit/s"}}
 ONE = {"rtt": "60 ms", "bandwidth": "50 Mbit/s", "up": {"bandwidth": "5 Mbit/s"}}
 DELAYS = {"bandwidth": "5 Mbit/s", "up": {"delay": "1 ms"}, "down": {"delay": "2 ms"}}
 

@@ -93,7 +93,7 @@ def test_accepts_its_examples_and_every_default(schema: Any) -> None:
     [
         ("network.links.bandwidth", "100mbit", "100"),
         ("network.links.rtt", "1,5 s", "20 MB"),
-        ("network.links", "[{rate: 1 Gbps, delay: 1 ms}]", "[{rate: 1 Gbps, latency: 1 ms}]"),
+        ("network.links", "[{bandwidth: 1 Gbps, delay: 1 ms}]", "[{bandwidth: 1 Gbps, latency: 1 ms}]"),
         ("network.preset", "star", "stars"),
         ("network", "{use: aws13, bandwidth: 1 Gbit/s}", "{use: aws13, clients: 3}"),
         ("network.events", "[{at: 1 s, slowdown: 2}]", "[{at: 1 s, slower: 2}]"),

@@ -114,7 +114,7 @@ def test_first_trial_has_the_default_settings(rates, lr, momentum, tmp_path):
     tune = f"{{trials: 3, {rates}, space: {{fedavg: {{local_steps: [500, 600]}}}}}}"
     search = read_searches(tmp_path, "[fedavg]", tune)["fedavg"]
     assert len(search.points) == 3 and search.points[0] == {"lr": lr, "local_steps": 10, "sgd_momentum": momentum}
-    assert not list(search.iter_near_bounds(search.points[0]))
+    assert not list(search.iter_edges(search.samples[0]))
 
 
 def test_effective_rate_accounts_for_the_momentum_that_an_algorithm_uses(tmp_path):

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import sys
-from pathlib import Path
 
 import pytest
 
-from testbed.usercode.ast_digest import hash_code, hash_code_files
+from testbed.usercode.ast_digest import hash_code
 
 CODE = '''"""Averages."""
 RATE = 0.1
@@ -61,18 +60,6 @@ def test_detects_block_structure() -> None:
 def test_hashes_invalid_python_as_bytes() -> None:
     assert hash_code(b"an idea") != hash_code(b"an  idea")
     assert hash_code(b"x = '\\d'  # an odd escape") == hash_code(b"x = '\\d'")
-
-
-def test_combined_digest_includes_file_names(tmp_path: Path) -> None:
-    def write_and_hash(subdir: str, **texts: str) -> str:
-        for name, text in texts.items():
-            (tmp_path / subdir).mkdir(exist_ok=True)
-            (tmp_path / subdir / f"{name}.py").write_text(text)
-        return hash_code_files((tmp_path / subdir).glob("*.py"))
-
-    first = write_and_hash("first", a="x = 1", b="y = 2")
-    assert write_and_hash("second", a="x = 1  # one", b="y = 2") == first
-    assert write_and_hash("third", a="y = 2", b="x = 1") != first
 
 
 def test_imports_have_the_same_digest_on_every_python() -> None:

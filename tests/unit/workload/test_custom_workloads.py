@@ -272,7 +272,7 @@ def test_checkpoint_reproduces_plain_score(tmp_path):
         (
             {
                 "data": ":per_site",
-                "network": {"preset": "star", "workers": 3, "links": {"rate": "1 Mbit/s", "rtt": "1 ms"}},
+                "network": {"preset": "star", "workers": 3, "links": {"bandwidth": "1 Mbit/s", "rtt": "1 ms"}},
             },
             "worker w3 at site site3 has no data",
         ),

@@ -40,7 +40,7 @@ def test_flips_labels_inside_the_inputs():
 
 
 def test_only_the_last_workers_learn_the_wrong_labels():
-    workload = Workload("digits", "softmax", batch=16, lr=0.1)
+    workload = Workload("digits", "softmax", batch_size=16, lr=0.1)
     clean, poisoned = Objective(workload, 3, seed=1), Objective(replace(workload, flip_labels=1), 3, seed=1)
     inputs, labels = clean.reader.read_test(0, 300)
     models = [poisoned.train(poisoned.initial, rank, 0, 100)[0] for rank in range(3)]

@@ -14,7 +14,7 @@ from testbed.workload.datasets.registry import load_dataset
 from testbed.workload.layout import count_parameters
 from testbed.workload.objective import NonFiniteError, Objective
 
-WORKLOAD = Workload("digits", "softmax", batch=16, lr=0.05)
+WORKLOAD = Workload("digits", "softmax", batch_size=16, lr=0.05)
 
 
 def test_digits_split_sizes() -> None:
@@ -95,9 +95,11 @@ def test_local_steps_with_momentum() -> None:
     objective = Objective(dataclasses.replace(WORKLOAD, momentum=0.9), workers=2, seed=1)
     model, velocity = objective.initial.astype(float), np.zeros(objective.dimension)
     for step in range(3, 8):
-        velocity = 0.9 * velocity + objective.gradient(model.astype(np.float32), 1, step * objective.workload.batch)[0]
+        velocity = (
+            0.9 * velocity + objective.gradient(model.astype(np.float32), 1, step * objective.workload.batch_size)[0]
+        )
         model = model - 0.05 * velocity
-    trained, _ = objective.train(objective.initial, 1, 3 * objective.workload.batch, 5)
+    trained, _ = objective.train(objective.initial, 1, 3 * objective.workload.batch_size, 5)
     np.testing.assert_allclose(trained, model, rtol=0, atol=1e-5)
 
 
@@ -122,7 +124,7 @@ def test_batch_norm_uses_recalibrated_statistics(tmp_path: Path) -> None:
         "def net(data):\n"
         "    return nn.Sequential(nn.BatchNorm1d(20, affine=False), nn.Linear(20, 1, bias=False))\n"
     )
-    objective = Objective(Workload("linear", f"{tmp_path}/norm.py:net", batch=16, lr=0.1), workers=1, seed=1)
+    objective = Objective(Workload("linear", f"{tmp_path}/norm.py:net", batch_size=16, lr=0.1), workers=1, seed=1)
     model = np.ones(20, np.float32)
     objective.gradient(model, 0, 0)  # must not affect the statistics
     mean, variance = (values.numpy() for values in objective.recalibrate(model))

@@ -73,7 +73,7 @@ def test_straggler_phase_durations() -> None:
 
 
 def test_slowdown_is_sampled_at_step_start() -> None:
-    changes = (SpeedChange(5.0, 1, 4.0, lasts=2.0), SpeedChange(6.0, 1, 2.0))
+    changes = (SpeedChange(5.0, 1, 4.0, duration=2.0), SpeedChange(6.0, 1, 2.0))
     times = StepTimeSampler(Compute(1.0, changes=changes), BATCH, 1, 1)
     starts = (4.99, 5.0, 5.99, 6.0, 6.99, 7.0, 100.0, 0.0)  # not monotonic, since steps can be cancelled
     assert [times.sample_duration(1, BATCH, start) for start in starts] == [1, 4, 4, 8, 8, 2, 2, 1]

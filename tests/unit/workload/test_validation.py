@@ -42,7 +42,7 @@ def test_split_is_stratified_by_class() -> None:
 
 def test_split_depends_only_on_seed() -> None:
     indices = select_validation(TRIAL, DIGITS, 1001)
-    other = replace(TRIAL, lr=0.5, batch=8, momentum=0.9, model="mlp", partition={"shards": 2})
+    other = replace(TRIAL, lr=0.5, batch_size=8, momentum=0.9, model="mlp", partition={"shards": 2})
     assert np.array_equal(indices, select_validation(other, DIGITS, 1001))
     assert len(np.intersect1d(indices, select_validation(TRIAL, DIGITS, 1002))) < 50  # expected overlap: 14 of 144
 

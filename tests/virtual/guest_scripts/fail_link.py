@@ -10,7 +10,7 @@ from pathlib import Path
 
 from testbed.emulation import probe
 from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.shaping import apply_shaping, read_port_counters
+from testbed.emulation.shaping import PortCounterReader, apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 
@@ -32,7 +32,7 @@ def main(path: str, a: str, b: str) -> None:
     start = time.monotonic()
     flow = probe.measure_goodput(net, plan, source, target, 40_000_000)
     result |= {"seconds": time.monotonic() - start, "goodput": flow.measured, "cut": measure_rtt()}
-    result["bytes"] = {name: counters.bytes for name, counters in read_port_counters(net, plan).items()}
+    result["bytes"] = {name: counters.bytes for name, counters in PortCounterReader(net, plan).read().items()}
     net.configLinkStatus(a, b, "up")
     time.sleep(2)
     result["healed"] = measure_rtt()

@@ -12,7 +12,7 @@ from typing import Any
 
 from testbed.emulation.build import build_network, get_address, get_namespace_fd
 from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import apply_shaping, read_port_counters
+from testbed.emulation.shaping import PortCounterReader, apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 
@@ -46,7 +46,7 @@ def main(path: str) -> None:
     lossy, jittery = measure_delays(net, "h1", "h2"), measure_delays(net, "h2", "h3")
     result = {
         "arrived": len(lossy) / COUNT,
-        "lost": read_port_counters(net, plan)["a>b"].lost,
+        "lost": PortCounterReader(net, plan).read()["a>b"].lost,
         "steady": [min(lossy), max(lossy)],
         "mean": statistics.mean(jittery),
         "deviation": statistics.stdev(jittery),

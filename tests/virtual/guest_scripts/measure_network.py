@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testbed.emulation import probe
 from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.shaping import apply_shaping, read_port_counters
+from testbed.emulation.shaping import PortCounterReader, apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise, serialise
 
@@ -28,7 +28,7 @@ def main(path: str, samples: str = "30", size: str = "0") -> None:
         "trips": serialise(trips),
         "flows": serialise(flows),
         "disagreements": [str(mismatch) for mismatch in probe.find_mismatches(trips, flows)],
-        "counters": {name: serialise(counters) for name, counters in read_port_counters(net, plan).items()},
+        "counters": {name: serialise(counters) for name, counters in PortCounterReader(net, plan).read().items()},
         "until": time.monotonic(),
     }
     net.stop()

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from testbed.emulation.build import build_network
-from testbed.emulation.shaping import apply_shaping, read_port_counters
+from testbed.emulation.shaping import PortCounterReader, apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 
@@ -37,7 +37,7 @@ def main(path: str) -> None:
         bulk.kill()
         sink.kill()
         rtts[host] = float(re.findall(r"= [\d.]+/([\d.]+)/", output)[0])
-    drops = {name: count.drops for name, count in read_port_counters(net, plan).items()}
+    drops = {name: count.drops for name, count in PortCounterReader(net, plan).read().items()}
     print(json.dumps({"means": rtts, "drops": drops}))
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from testbed.emulation.build import build_network, get_address, get_namespace_fd
 from testbed.emulation.namespaces import use_netns
-from testbed.emulation.shaping import apply_shaping, change_port, read_port_counters
+from testbed.emulation.shaping import PortCounterReader, apply_shaping, change_port
 from testbed.network.model import Channel
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
@@ -47,14 +47,14 @@ def replay(
 
     Uses the port of the first host that has the matching queueing discipline.
     """
-    port = next(port for port in plan.ports if port.channel.discipline == channels[0][1].discipline)
+    port = next(port for port in plan.ports if port.channel.qdisc == channels[0][1].qdisc)
     tx, rx = open_sockets(net.get("h0"), net.get(port.name.partition(">")[2]))
     schedule: list[tuple[float, int, Any]] = [(offset, -1, channel) for offset, channel in channels]
     schedule += [(offset, index, packets) for index, (offset, packets) in enumerate(bursts)]
     samples = []
 
     def sample() -> None:
-        counters = read_port_counters(net, plan)[port.name]
+        counters = PortCounterReader(net, plan).read()[port.name]
         samples.append([counters.drops, counters.lost, counters.backlog])
 
     start = time.monotonic()

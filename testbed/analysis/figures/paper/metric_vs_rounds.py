@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pandas as pd
-
 from testbed.analysis.algorithm_names import get_display_names
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.drawing import paper_layout as paper
@@ -46,11 +44,6 @@ def plot_metric_vs_rounds(results: Results | Comparison, width: float = PAGE_WID
     fig.supylabel(capitalise(metric.label), fontsize=LABEL_SIZE)
     paper.add_legend(fig, [*make_curve_handles(comparison).values(), *make_target_handles(summary)])
     return fig
-
-
-def compute_progress_curves(results: Results) -> pd.DataFrame:
-    """Return the score curves of all finished runs, with columns algorithm, seed, time, score, rounds and samples."""
-    return Comparison(results).get_steps("rounds")
 
 
 def _format_title(summary: Summary) -> str:

@@ -19,7 +19,6 @@ from testbed.analysis.measures.failures.contributions import (
 from testbed.analysis.measures.failures.outages import RunView, iter_runs
 from testbed.analysis.measures.failures.recovery import COLUMNS, list_outages
 from testbed.analysis.measures.failures.stalls import Stall, find_stall
-from testbed.record.pickling import RestoresDefaults
 from testbed.record.results import Results
 from testbed.spec.note_names import FROM_SCRATCH, NOT_RESTARTED, TASK_ENDED, TIMEOUT_RAISED
 from testbed.spec.run import Failure
@@ -39,7 +38,7 @@ class IgnoredWorkers:
 
 
 @dataclass(frozen=True)
-class Incidents(RestoresDefaults):
+class Incidents:
     """The events in an algorithm's runs that require a warning."""
 
     num_seeds: int = 0

@@ -10,7 +10,7 @@ import topohub
 from testbed.network.backbone import Backbone
 from testbed.network.model import Channel, Link
 from testbed.spec.parsing.diagnostics import find_closest, quote
-from testbed.spec.parsing.site_names import build_aliases, clean_name, make_unique
+from testbed.spec.parsing.site_names import clean_name, make_unique
 
 SECONDS_PER_KM = 4.9e-6
 """One-way propagation delay in fibre with a refractive index of 1.47."""
@@ -51,4 +51,4 @@ def load_topohub(name: str) -> Backbone:
         links.append(Link(sites[edge["source"]], sites[edge["target"]], channel, channel))
     # topohub gives longitude first
     coords = {site: (nodes[node_id]["pos"][1], nodes[node_id]["pos"][0]) for node_id, site in sites.items()}
-    return Backbone(name.replace("/", "-"), names, tuple(links), coords, aliases=build_aliases(labels, names))
+    return Backbone(name.replace("/", "-"), names, tuple(links), coords)

@@ -24,8 +24,8 @@ from testbed.analysis.measures.milestones import milestones
 from testbed.analysis.measures.network_bytes import get_network_messages, select_inter_site
 from testbed.atomic_write import write_atomically
 from testbed.errors import UserError
+from testbed.record.digest_fields import omit_new_defaults
 from testbed.record.json_file import read_json
-from testbed.record.legacy import omit_new_defaults
 from testbed.record.progress_file import FILE, read_report
 from testbed.record.results import Results
 from testbed.spec.horizon import WORKERS

@@ -232,7 +232,7 @@ def test_caption_notes_averaged_scores(tmp_path: Path) -> None:
 def test_version_warning_appears_in_all_outputs(tmp_path: Path) -> None:
     write_demo_results(tmp_path)
     warning = "ssgd: produced by a different version than fedavg: algorithms/ssgd.py"
-    results = replace(load_results(tmp_path, "demo"), unlike=(warning,))
+    results = replace(load_results(tmp_path, "demo"), warnings=(warning,))
     assert warning in list_warnings(results)  # shown in figures and in the report
     assert warning in " ".join(render_plain(build_comparison_table(summarise(results)), width=200).split())
     _, markdown, latex = export(results, tmp_path / "paper")

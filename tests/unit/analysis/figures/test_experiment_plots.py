@@ -14,11 +14,11 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.drawing.paper_layout import PaperFigure
 from testbed.analysis.figures.paper.breakdown import plot_breakdown
 from testbed.analysis.figures.paper.local_steps import plot_local_steps, tabulate_steps
-from testbed.analysis.figures.paper.metric_vs_rounds import compute_progress_curves, plot_metric_vs_rounds
+from testbed.analysis.figures.paper.metric_vs_rounds import plot_metric_vs_rounds
 from testbed.analysis.figures.paper.render import render_figures
 from testbed.analysis.figures.paper.speedups import plot_speedups
 from testbed.analysis.figures.paper.staleness import plot_staleness
-from testbed.analysis.measures.waiting.phases import compute_mean_phases, compute_worker_phases
+from testbed.analysis.measures.waiting.phases import average_phases, compute_worker_phases
 from testbed.analysis.report.build import write_report
 from testbed.record import load_results
 from tests.support.frame_factory import make_run_results
@@ -93,7 +93,11 @@ def test_rounds_use_highest_published_version() -> None:
     # w1 lags behind w0. The untrained initial model is not drawn.
     metrics = [(0.0, "w0", 0, 0, 2.0, 0.1), (10.0, "w0", 5, 320, 1.0, 0.6), (20.0, "w1", 3, 480, 1.0, 0.8)]
     results = make_run_results(make_run_spec("a", 1), metrics=metrics)
-    assert compute_progress_curves(results)[["rounds", "samples"]].to_numpy().tolist() == [[0, 0], [5, 320], [5, 480]]
+    assert Comparison(results).get_steps("rounds")[["rounds", "samples"]].to_numpy().tolist() == [
+        [0, 0],
+        [5, 320],
+        [5, 480],
+    ]
     figure = plot_metric_vs_rounds(results)
     assert figure is not None
     (line,) = [line for line in figure.axes[1].lines if line.get_label() == "a"]
@@ -114,7 +118,7 @@ def test_breakdown_per_worker_and_mean() -> None:
     assert "With a, workers compute 38% of the time and wait 62% (2% own transfers, 60% other)" in get_caption(figure)
     per_worker = compute_worker_phases(results.spans, results.messages, 120.0).set_index("node")
     assert per_worker.loc["w0", ["compute", "transfer", "wait"]].tolist() == pytest.approx([0.25, 0.05, 0.7])
-    mean = compute_mean_phases(results.spans, results.messages, 120.0)
+    mean = average_phases(compute_worker_phases(results.spans, results.messages, 120.0))
     assert mean == pytest.approx({"compute": 0.375, "transfer": 0.025, "wait": 0.6})
 
 

@@ -36,7 +36,7 @@ from testbed.tools.studies.rank_agreement import Agreement, compute_agreement
 from tests.support.cli import run_cli
 from tests.support.cli_cases import EXPERIMENT
 
-MATRIX = "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s], workload.lr: [0.1, 0.2, 0.3]}\n"
+MATRIX = "matrix: {network.links.bandwidth: [5 Mbit/s, 50 Mbit/s], workload.lr: [0.1, 0.2, 0.3]}\n"
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def test_validates_all_combinations_before_running(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + MATRIX.replace("50 Mbit/s", "50 ms"))
     process = run_cli(tmp_path, "run", "x.yaml", "--engine", "sim")
     assert (process.returncode, process.stdout) == (2, "")
-    assert process.stderr.startswith("x.yaml:8: network.links.rate: ")
+    assert process.stderr.startswith("x.yaml:8: network.links.bandwidth: ")
     assert not (tmp_path / "results").exists()
 
 

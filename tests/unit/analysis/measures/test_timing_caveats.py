@@ -33,7 +33,7 @@ from tests.support.result_factory import FakeRun
 def write_experiment(directory: Path, links: str, scale: str = "1/100", tcp: str = "{}") -> Sweep:
     (directory / "x.yaml").write_text(
         f"network: {{preset: star, workers: 2, links: {{{links}}}, tcp: {tcp}}}\n"
-        f"workload: {{data: digits, model: softmax, batch: 8, lr: 0.1, payload: 1 MB, scale: {scale}}}\n"
+        f"workload: {{data: digits, model: softmax, batch_size: 8, lr: 0.1, payload: 1 MB, scale: {scale}}}\n"
         "compute: {step: 1 ms}\nalgorithms: [ssgd]\nhorizon: {rounds: 1, time: 60 s, evaluate_every: 1 s, target: 99%}"
     )
     return read_experiment(directory / "x.yaml")
@@ -42,7 +42,7 @@ def write_experiment(directory: Path, links: str, scale: str = "1/100", tcp: str
 @pytest.mark.exhaustive
 def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
     """10 kB fit in the initial window: 0.5 round trips. 1 MB need seven windows: 6.5. The error is 0.5 / 6.5 - 1."""
-    write_experiment(tmp_path, "rate: 100 Gbit/s, rtt: 200 ms")
+    write_experiment(tmp_path, "bandwidth: 100 Gbit/s, rtt: 200 ms")
     expected = "-92% in transfer time"
     assert expected in run_cli(tmp_path, "check", "x.yaml").stderr
     assert not (tmp_path / "results").exists()
@@ -58,12 +58,12 @@ def test_scaling_away_slow_start_is_reported(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_no_warning_if_serialisation_dominates(tmp_path: Path) -> None:
-    assert not preview_scale_warning(write_experiment(tmp_path, "rate: 1 Mbit/s, rtt: 1 ms", "1/2"), tmp_path)
+    assert not preview_scale_warning(write_experiment(tmp_path, "bandwidth: 1 Mbit/s, rtt: 1 ms", "1/2"), tmp_path)
 
 
 @pytest.mark.slow
 def test_buffer_that_cannot_be_scaled_is_reported(tmp_path: Path) -> None:
-    sweep = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: 100 kB}")
+    sweep = write_experiment(tmp_path, "bandwidth: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: 100 kB}")
     assert "Scaling distorts timings" in preview_scale_warning(sweep, tmp_path)
     file = tmp_path / "x.yaml"
     file.write_text(file.read_text().replace("payload: 1 MB", "payload: 2 GB"))  # selects the flow model
@@ -71,7 +71,7 @@ def test_buffer_that_cannot_be_scaled_is_reported(tmp_path: Path) -> None:
 
 
 def test_small_estimate_of_the_flow_model_is_not_trusted_with_large_windows(tmp_path: Path) -> None:
-    write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", "0.9")
+    write_experiment(tmp_path, "bandwidth: 1 Gbit/s, rtt: 100 ms", "0.9")
     file = tmp_path / "x.yaml"
     file.write_text(file.read_text().replace("payload: 1 MB", "payload: 2 GB"))
     assert "loss recovery" in preview_scale_warning(read_experiment(file), tmp_path)
@@ -81,7 +81,8 @@ def test_small_estimate_of_the_flow_model_is_not_trusted_with_large_windows(tmp_
 def test_scaling_away_queue_overflow_is_reported(tmp_path: Path) -> None:
     """On the virtual engine, this run takes half as long as at full size."""
     (tmp_path / "x.yaml").write_text(
-        "network: aws10\nworkload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: resnet18, scale: 1/10}\n"
+        "network: aws10\n"
+        "workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1, payload: resnet18, scale: 1/10}\n"
         "compute: {step: 200 ms}\nalgorithms: [dga]\nhorizon: {rounds: 2, time: 1 h, evaluate_every: 1 h, target: 99%}"
     )
     assert "Scaling distorts timings" in preview_scale_warning(read_experiment(tmp_path / "x.yaml"), tmp_path)
@@ -116,17 +117,17 @@ def test_pieces_of_a_shard_are_compared_as_one_message() -> None:
 
 
 def test_default_buffers_are_those_of_linux(tmp_path: Path) -> None:
-    run = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", "1", "{buffer: default}").runs[0]
+    run = write_experiment(tmp_path, "bandwidth: 1 Gbit/s, rtt: 100 ms", "1", "{buffer: default}").runs[0]
     settings = {setting.key: setting.value for setting in build_sysctls(run.tcp, 1e9)}
     assert settings["net/ipv4/tcp_rmem"] == "4096 131072 6291456"  # tcp_init() in net/ipv4/tcp.c
     assert settings["net/ipv4/tcp_wmem"] == "4096 16384 4194304"
     with pytest.raises(SpecError, match='use "default"'):
-        write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: stock}")
+        write_experiment(tmp_path, "bandwidth: 1 Gbit/s, rtt: 100 ms", tcp="{buffer: stock}")
 
 
 @pytest.mark.parametrize(("buffer", "caption"), [("default", "stock Linux buffers"), ("25 MB", "25 MB buffers")])
 def test_caption_names_the_unscaled_buffer(tmp_path: Path, buffer: str, caption: str) -> None:
-    run = write_experiment(tmp_path, "rate: 1 Gbit/s, rtt: 100 ms", tcp=f"{{buffer: {buffer}}}").runs[0]
+    run = write_experiment(tmp_path, "bandwidth: 1 Gbit/s, rtt: 100 ms", tcp=f"{{buffer: {buffer}}}").runs[0]
     assert format_buffers(run) == caption
 
 

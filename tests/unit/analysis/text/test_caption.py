@@ -39,10 +39,10 @@ def test_sweep_caption_gives_ranges_and_no_advice(tmp_path: Path) -> None:
             )
         results = load_results(tmp_path, str(rate))
         specs = {
-            key: replace(run, workload=replace(run.workload, batch=batch, lr=lr, payload=rate * 10**6))
+            key: replace(run, workload=replace(run.workload, batch_size=batch, lr=lr, payload=rate * 10**6))
             for key, run in results.specs.items()
         }
-        configs.append(({"rate": f"{rate} Mbit/s"}, replace(results, specs=specs)))
+        configs.append(({"bandwidth": f"{rate} Mbit/s"}, replace(results, specs=specs)))
     figure = plot_sweep(summarise_sweep("x", configs), [results for _, results in configs])
     caption = f"{figure.caption} {figure.setup}".replace("\N{EN DASH}", "-")
     ranges = (

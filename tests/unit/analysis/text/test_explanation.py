@@ -7,25 +7,11 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.measures.waiting.phases import compute_worker_breakdown
-from testbed.analysis.measures.waiting.stragglers import StragglerStats
-from testbed.analysis.text.explanation import explain_speedup, explain_utilisation
+from testbed.analysis.text.explanation import explain_speedup
 from testbed.record import load_results
 from testbed.runner.reporting.stored_runs import compare_experiment
 from testbed.terminal.listener import TerminalListener
 from tests.support.result_factory import write_demo_results
-
-
-def test_names_straggler() -> None:
-    computing = {"fast": 0.98, "slow": 0.2, "other": 0.95}
-    text = explain_utilisation("fast", "slow", computing, StragglerStats({"w3": 0.5, "w2": 0.1}))
-    assert text == "fast's workers compute 98% of the time, slow's 20%, as its rounds wait for w3."
-    assert explain_utilisation("fast", "other", computing, StragglerStats({"w3": 0.5})) == ""
-
-
-def test_ignores_minor_straggler() -> None:
-    """Workers are idle 80% of the time: 10% due to w3 and the rest due to transfers."""
-    text = explain_utilisation("fast", "slow", {"fast": 0.98, "slow": 0.2}, StragglerStats({"w3": 0.1}))
-    assert text == "fast's workers compute 98% of the time, slow's 20%."
 
 
 def test_factors_speedup_into_throughput_and_samples(tmp_path: Path) -> None:

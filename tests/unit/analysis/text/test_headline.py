@@ -10,7 +10,7 @@ import pytest
 
 from testbed.analysis.comparison import summarise
 from testbed.analysis.measures.algorithm_summary import Estimate
-from testbed.analysis.quantities import format_seconds
+from testbed.analysis.quantities import format_time
 from testbed.analysis.text.headline import format_headline
 from testbed.record import load_results
 from testbed.record.run_dir import RunDir
@@ -111,7 +111,7 @@ def test_no_finished_runs(tmp_path: Path) -> None:
 
 
 def test_formats_finite_and_censored_times() -> None:
-    assert [format_seconds(time, 120) for time in (9.04, 1234.5, float("inf"))] == ["9.04 s", "1,234 s", "> 120 s"]
+    assert [format_time(time, 120) for time in (9.04, 1234.5, float("inf"))] == ["9.04 s", "1,234 s", "> 120 s"]
 
 
 @pytest.mark.parametrize(

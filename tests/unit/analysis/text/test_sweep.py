@@ -5,14 +5,11 @@ from __future__ import annotations
 import math
 from dataclasses import astuple, replace
 
-import pytest
-
 from testbed.analysis.measures.algorithm_summary import AlgorithmSummary, Estimate
 from testbed.analysis.measures.summary import Summary, find_leaders
 from testbed.analysis.sweep import SweepSummary, find_winner
 from testbed.analysis.text.sweep import describe_lead, format_sweep_headline
 from testbed.spec.metric import ACCURACY
-from testbed.tools.studies.minimax import find_minimax
 
 CENSORED = Estimate(math.inf, math.inf, math.inf)
 
@@ -28,18 +25,6 @@ def make_summary(**times: float | Estimate) -> Summary:
     ]
     ranked = [replace(result, times=dict(enumerate(astuple(result.time))), censored_at=60.0) for result in ranked]
     return Summary("x", ACCURACY, 0.8, 60.0, 1.0, "", tuple(ranked), (), (), 3 * len(ranked))
-
-
-@pytest.mark.parametrize(
-    ("summaries", "expected"),
-    [
-        ([make_summary(a=10, b=15), make_summary(b=10, a=40)], ("b", 1.5)),  # a is 4x slower once
-        ([make_summary(a=10, b=15), make_summary(b=10, c=20)], ("b", 1.5)),  # a and c are incomplete
-        ([make_summary(a=10, b=15), make_summary(c=10, b=CENSORED)], None),
-    ],
-)
-def test_minimax_choice(summaries, expected) -> None:
-    assert find_minimax(summaries) == expected
 
 
 def test_two_censored_seeds_are_not_significant() -> None:

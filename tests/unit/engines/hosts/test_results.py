@@ -24,7 +24,7 @@ from testbed.spec.run import TorchConfig, Workload
 from testbed.workload.objective import Objective
 from tests.support.result_factory import build_star, make_run_spec
 
-RUN = replace(make_run_spec("adpsgd", 1), workload=Workload("digits", "softmax", batch=8, lr=0.1))
+RUN = replace(make_run_spec("adpsgd", 1), workload=Workload("digits", "softmax", batch_size=8, lr=0.1))
 HOSTS = {name: name for name in ("ps", "w0", "w1")}
 
 

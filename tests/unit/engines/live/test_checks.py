@@ -97,8 +97,8 @@ def bare_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
         (Channel(rate=1e6, delay=0.01), ["netem", "htb"]),
         (Channel(rate=1e6, loss=0.01), ["netem", "htb"]),
         (Channel(delay=0.01), ["netem"]),
-        (Channel(rate=1e6, discipline="red"), ["htb", "red"]),
-        (Channel(rate=1e6, discipline="fq_codel"), ["htb", "fq_codel"]),
+        (Channel(rate=1e6, qdisc="red"), ["htb", "red"]),
+        (Channel(rate=1e6, qdisc="fq_codel"), ["htb", "fq_codel"]),
     ],
 )
 def test_requires_only_features_in_use(channel: Channel, unmet: list[str]) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from testbed.engines.programs.timing_logs import compute_step_timing
+from testbed.engines.programs.timing_logs import ByteCounters, find_timed_job, summarise_job
 from testbed.errors import UserError
 from testbed.runner.programs import read_programs
 from tests.support.cli import run_cli
@@ -36,7 +36,7 @@ def make_log(rank: int, durations: list[float], sizes: list[int]) -> list[list[A
 def test_mean_step(tmp_path: Path, durations: list[float], sizes: list[int], steps: int) -> None:
     (tmp_path / "a.yaml").write_text(NETWORK)
     logs = [(f"w{rank + 1}", make_log(rank, durations, sizes)) for rank in range(3)]
-    timing = compute_step_timing(logs, read_programs(tmp_path / "a.yaml")[0].network)
+    timing = summarise_job(find_timed_job(logs, ByteCounters()), read_programs(tmp_path / "a.yaml")[0].network)
     assert timing and (timing.steps, timing.seconds, timing.exposed, timing.utilisation) == (steps, 2, 1, 0.5)
     assert (timing.within_bytes, timing.between_bytes, timing.port) == (1e6, 2e6, "east>west")
     assert timing.port_seconds == pytest.approx(1514 / 1448)
@@ -46,7 +46,7 @@ def test_rank_that_leaves_first_step_early(tmp_path: Path) -> None:
     """The job's steps end after 9 s and 12 s, although the second one takes the first rank 7 s."""
     (tmp_path / "a.yaml").write_text(NETWORK)
     logs = [(f"w{rank + 1}", make_log(rank, times, [1, 1])) for rank, times in enumerate(([5, 7], [9, 3], [8, 2]))]
-    timing = compute_step_timing(logs, read_programs(tmp_path / "a.yaml")[0].network)
+    timing = summarise_job(find_timed_job(logs, ByteCounters()), read_programs(tmp_path / "a.yaml")[0].network)
     assert timing and timing.seconds == 3
 
 

@@ -51,8 +51,9 @@ def test_parallel_runs_must_fit_together() -> None:
 def test_oversized_run_is_rejected(tmp_path: Path) -> None:
     """100 workers x 100 GB, plus a quarter, are 12.5 TB. A quarter of that is stored."""
     (tmp_path / "x.yaml").write_text(
-        "network: {preset: star, workers: 100, links: {rate: 1 Gbit/s, rtt: 9 ms}, tcp: {buffer: 2 GB, streams: 64}}\n"
-        "workload: {data: digits, model: softmax, batch: 4, lr: 0.1, payload: 100 GB}\n"
+        "network: {preset: star, workers: 100, links: {bandwidth: 1 Gbit/s, rtt: 9 ms},"
+        " tcp: {buffer: 2 GB, streams: 64}}\n"
+        "workload: {data: digits, model: softmax, batch_size: 4, lr: 0.1, payload: 100 GB}\n"
         "compute: {step: 1 s}\nalgorithms: [fedavg]\nhorizon: {time: 60 s, evaluate_every: 1 s, target: 99%}\n"
     )
     result = run_cli(tmp_path, "run", "x.yaml")

@@ -37,7 +37,7 @@ def test_runs_of_earlier_code_are_relabelled(tmp_path: Path) -> None:
     assert results.runs[["algorithm", "seed", "state"]].values.tolist() == [
         ["mine (earlier)", 1, "done"], ["mine", 2, "done"],
     ]  # fmt: skip
-    assert results.unlike == ("mine (earlier): produced by different code: mine.py",)
+    assert results.warnings == ("mine (earlier): produced by different code: mine.py",)
     assert results.specs["mine (earlier)", 1].algorithm.label == "mine (earlier)"
     final = {row.algorithm: row.final.value for row in summarise(results).algorithms if row.final}
     assert final == {"mine": 0.864, "mine (earlier)": 0.596}
@@ -56,7 +56,7 @@ def test_warns_about_differences_between_algorithms(tmp_path: Path) -> None:
             write_run(tmp_path, label, seed, 0.5, end_minute, torch=torch)
     results = load(tmp_path / "demo")
     assert results.algorithms == ["fedavg", "ssgd"]
-    assert results.unlike == ("ssgd: code differs from fedavg: torch 2.12.0 -> 2.13.0",)
+    assert results.warnings == ("ssgd: code differs from fedavg: torch 2.12.0 -> 2.13.0",)
 
 
 @pytest.mark.parametrize("kind", ["data", "validation split", "data objects"])
@@ -79,7 +79,7 @@ def test_different_settings_are_not_pooled(tmp_path: Path) -> None:
     spec.write_text(spec.read_text().replace("lr: 0.1", "lr: 0.05"))
     write_run(tmp_path, "mine", 2, 0.5, 2)
     expected = "mine (earlier): produced with different settings: workload.lr: 0.05 -> 0.1"
-    assert load(tmp_path / "demo").unlike == (expected,)
+    assert load(tmp_path / "demo").warnings == (expected,)
 
 
 def test_legacy_runs_are_pooled(tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ def test_legacy_runs_are_pooled(tmp_path: Path) -> None:
         folder = FakeRun("ssgd", seed, [(1.0, 0.5)]).write(tmp_path)
         (folder.path / "env.json").write_text(json.dumps({"algorithm": "f00", "python": "3.11.2"}))
     results = load(tmp_path / "demo")
-    assert results.algorithms == ["ssgd"] and results.unlike == ()
+    assert results.algorithms == ["ssgd"] and results.warnings == ()
 
 
 def test_latest_target_applies_to_all_runs(tmp_path: Path) -> None:

@@ -28,9 +28,11 @@ def test_baseline_is_a_label_or_display_name_and_survives_a_new_target(tmp_path:
 
 def test_slow_sweep_reports_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog) -> None:
     (tmp_path / "x.yaml").write_text(
-        "network: {preset: star, workers: 2, links: {rate: 10 Mbit/s, rtt: 20 ms}}\n"
-        "workload: {data: digits, model: softmax, batch: 32, lr: 0.1}\ncompute: {step: 40 ms}\nalgorithms: [fedavg]\n"
-        "horizon: {time: 120 s, evaluate_every: 2 s, target: 80%}\nengine: sim\nmatrix: {workload.batch: [8, 16]}\n"
+        "network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, rtt: 20 ms}}\n"
+        "workload: {data: digits, model: softmax, batch_size: 32, lr: 0.1}\n"
+        "compute: {step: 40 ms}\nalgorithms: [fedavg]\n"
+        "horizon: {time: 120 s, evaluate_every: 2 s, target: 80%}\nengine: sim\n"
+        "matrix: {workload.batch_size: [8, 16]}\n"
     )
     sweep = read_experiment(tmp_path / "x.yaml")
     for run in sweep.runs:

@@ -18,8 +18,7 @@ from testbed.record import load_results
 from testbed.runner.experiment import ExecutionOptions, plan_experiment
 from testbed.runner.loading import read_experiment
 from testbed.runner.planning import ExperimentPlan
-from testbed.runner.tuner.search import build_trial_runs
-from testbed.runner.tuner.tuning import apply_tuning, apply_winners, check_sweep_conflicts
+from testbed.runner.tuner.tuning import apply_winners, check_sweep_conflicts, list_trials
 from testbed.runner.tuner.tuning_trials import TrialResult, select_best
 from testbed.spec.loader.sweep import Sweep
 from testbed.tools.studies.claim_schema import read_claims
@@ -40,8 +39,8 @@ def test_selects_fastest_rate() -> None:
 
 
 def test_algorithms_share_grid_and_tuning_seeds(tmp_path: Path) -> None:
-    (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE + "matrix: {network.links.rate: [5 Mbit/s, 50 Mbit/s]}\n")
-    actual = build_trial_runs(read_experiment(tmp_path / "x.yaml", "sim"))
+    (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE + "matrix: {network.links.bandwidth: [5 Mbit/s, 50 Mbit/s]}\n")
+    actual = list_trials(read_experiment(tmp_path / "x.yaml", "sim"), tmp_path)
     assert [(run.experiment.partition("=")[2], run.algorithm.label, run.workload.lr) for run in actual] == [
         (f"{rate}-Mbit-s,lr={lr}", label, lr) for rate in (5, 50) for lr in (0.01, 0.3) for label in ("ssgd", "fedavg")
     ]
@@ -76,42 +75,33 @@ def test_trials_use_validation_split(finished: Path) -> None:
         )
     expected = "learning rates tuned on a held-out 10% of the training data"
     assert describe_tuning(load_results(finished / "results", "x-sim")) == expected
-    runs = build_trial_runs(read_experiment(finished / "x.yaml", "sim"))
+    runs = list_trials(read_experiment(finished / "x.yaml", "sim"), finished / "results")
     assert {run.workload.validation for run in runs} == {0.1}
 
 
-def downgrade_specs(folder: Path) -> None:
-    """Remove the `validation` key from all specs, as in version 0.1.0."""
-    for spec in (folder / "results").rglob("spec.yaml"):
-        lines = spec.read_text().splitlines(keepends=True)
-        spec.write_text("".join(line for line in lines if not line.startswith("  validation:")))
+def test_trials_of_another_rule_conflict_and_replace_keeps_them(finished: Path, tmp_path: Path) -> None:
+    shutil.copytree(finished, tmp_path, dirs_exist_ok=True)
+    for file in tmp_path.glob("results/x/trials/*/*/seed=*/env.json"):
+        environment = json.loads(file.read_text())
+        del environment["selection"]
+        file.write_text(json.dumps(environment))
+    stored = {file: file.read_bytes() for file in tmp_path.glob("results/x/trials/*/*/seed=*/*.parquet")}
 
+    refused = run_without_report(tmp_path, "x.yaml", "--engine", "sim")
+    assert refused.returncode == 2
+    assert "an earlier version tuned these runs by other rules" in refused.stderr and "--replace" in refused.stderr
+    assert stored and all(file.read_bytes() == content for file, content in stored.items())
 
-@pytest.mark.exhaustive
-def test_legacy_trials_are_reused_with_warning(finished: Path, tmp_path: Path) -> None:
-    shutil.copytree(finished, tmp_path / "old")
-    downgrade_specs(tmp_path / "old")
-    result = run_without_report(tmp_path / "old", "x.yaml", "--engine", "sim")
-    assert result.returncode == 0 and "all runs of x-sim are already done" in result.stdout
-    assert "x-sim: an earlier version tuned these learning rates on the test set" in result.stderr
-    tune = apply_tuning(read_experiment(tmp_path / "old" / "x.yaml", "sim"), tmp_path / "old" / "results").first.tune
-    assert tune is not None and "evaluated on the test set" in describe_validation(tune)
-    (tmp_path / "old" / "results" / "x-sim" / "tuning.json").unlink()  # absent in version 0.1.0
-    assert "tuned on the test set" in describe_tuning(load_results(tmp_path / "old" / "results", "x-sim"))
-
-
-def test_incomplete_legacy_trials_are_repeated(finished: Path, tmp_path: Path) -> None:
-    shutil.copytree(finished, tmp_path / "half")
-    downgrade_specs(tmp_path / "half")
-    shutil.rmtree(tmp_path / "half" / "results" / "x" / "trials" / "lr=0.01" / "ssgd")
-    pending = ExperimentPlan(read_experiment(tmp_path / "half" / "x.yaml", "sim"), tmp_path / "half" / "results").trials
-    assert len(pending) == 4 and all(run.workload.validation == 0.1 for run, _ in pending)  # two rates, two algorithms
+    assert run_without_report(tmp_path, "x.yaml", "--engine", "sim", "--replace").returncode == 0
+    for file, content in stored.items():
+        assert (tmp_path / "results/x-replaced-1" / file.relative_to(tmp_path / "results/x")).read_bytes() == content
+    assert "already done" in run_without_report(tmp_path, "x.yaml", "--engine", "sim").stdout
 
 
 def test_validation_fraction_is_configurable(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + TUNE.replace("}", ", validation: 20%}"))
     sweep = read_experiment(tmp_path / "x.yaml", "sim")
-    assert {run.workload.validation for run in build_trial_runs(sweep)} == {0.2}
+    assert {run.workload.validation for run in list_trials(sweep, tmp_path)} == {0.2}
     assert sweep.first.tune is not None and "a held-out 20% of the training data" in describe_validation(
         sweep.first.tune
     )
@@ -198,7 +188,7 @@ def test_claims_refer_to_existing_combinations() -> None:
 
 def test_trials_stop_at_target_and_are_shared_by_engines(finished: Path) -> None:
     default, simulated = (read_experiment(finished / "x.yaml", engine) for engine in (None, "sim"))
-    assert build_trial_runs(default) == build_trial_runs(simulated)
+    assert list_trials(default, finished / "results") == list_trials(simulated, finished / "results")
     assert not ExperimentPlan(default, finished / "results").trials
     metrics = load_results(finished / "results", "x/trials/lr=0.3").metrics
     last = metrics.groupby("algorithm")["time"].max()

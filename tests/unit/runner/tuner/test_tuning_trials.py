@@ -26,8 +26,8 @@ from tests.support.cli import run_without_report
 from tests.support.result_factory import FakeRun
 
 EXPERIMENT = """
-network: {preset: star, workers: 2, links: {rate: 100 Mbit/s, rtt: 10 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1}
+network: {preset: star, workers: 2, links: {bandwidth: 100 Mbit/s, rtt: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1}
 compute: {step: 50 ms}
 algorithms: [fedavg, ssgd, {use: fedavg, label: rare, local_steps: 200}]
 tune: {lr: [0.01, 0.3], seeds: [1001], finalists: 2}

@@ -111,7 +111,11 @@ def test_own_values_stay_and_the_default_is_tried_too(tmp_path: Path) -> None:
 
 def test_outermost_of_eight_rates_are_at_the_edge(tmp_path: Path) -> None:
     search = read(tmp_path, "ssgd", "lr: {min: 0.0001, max: 10000}", trials=8).first.searches["ssgd"]
-    assert {point["lr"] for point in search.points if dict(search.iter_near_bounds(point))} == {0.001, 1000}
+    assert {
+        point["lr"]
+        for point, sample in zip(search.points, search.samples, strict=True)
+        if dict(search.iter_edges(sample))
+    } == {0.001, 1000}
 
 
 @pytest.mark.parametrize("key", ["lr", "effective_lr"])

@@ -146,8 +146,9 @@ def test_rejects_jitter_that_netem_cannot_emulate() -> None:
 
 
 def test_parses_full_compute_section(tmp_path: Path) -> None:
-    compute = """{step: {base: 10 ms, sample: 1 ms}, jitter: {pareto: 2}, stragglers: {slow: 5, on: 10 s, off: 1 min},
-      changes: [{at: 5 min, worker: w2, slow: 4, lasts: 60 s}, {at: 0 s, worker: w1, slow: 0.5}]}"""
+    compute = """{step: {base: 10 ms, sample: 1 ms}, jitter: {pareto: 2},
+      stragglers: {slowdown: 5, on: 10 s, off: 1 min},
+      changes: [{at: 5 min, worker: w2, slowdown: 4, duration: 60 s}, {at: 0 s, worker: w1, slowdown: 0.5}]}"""
     (run,) = expand(load(tmp_path, FILE.replace("{step: 40 ms}", compute)))
     assert run.compute == Compute(
         step=0.01 + 0.001 * 32, slowdown=(1.0, 1.0), jitter=Jitter("pareto", alpha=2.0), base=0.01,
@@ -247,8 +248,8 @@ def test_int_in_float_field_serialises_stably(tmp_path: Path) -> None:
 )
 def test_named_image_applies_only_to_live_engine(tmp_path: Path, image: str, engine: str, isolated: bool) -> None:
     (tmp_path / "x.yaml").write_text(f"""
-network: {{preset: star, workers: 2, links: {{rate: 10 Mbit/s, rtt: 40 ms}}}}
-workload: {{data: digits, model: softmax, batch: 16, lr: 0.1}}
+network: {{preset: star, workers: 2, links: {{bandwidth: 10 Mbit/s, rtt: 40 ms}}}}
+workload: {{data: digits, model: softmax, batch_size: 16, lr: 0.1}}
 compute: {{step: 20 ms}}
 algorithms: [ssgd]
 horizon: {{time: 2 s, evaluate_every: 1 s, target: 10%}}

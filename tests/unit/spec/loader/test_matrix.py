@@ -9,10 +9,10 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import parse_yaml
 
 FILE = """
-network: {preset: star, links: {rate: 1 Mbit/s, delay: 1 ms}}
+network: {preset: star, links: {bandwidth: 1 Mbit/s, delay: 1 ms}}
 compute: {step: 10 ms}
 matrix:
-  network.links.rate: [5 Mbit/s, 50 Mbit/s]
+  network.links.bandwidth: [5 Mbit/s, 50 Mbit/s]
   compute.slowdown:
     equal: 1
     mixed: [1, 2]
@@ -25,9 +25,9 @@ def test_expands_cartesian_product() -> None:
         "rate=5-Mbit-s,slowdown=equal", "rate=5-Mbit-s,slowdown=mixed",
         "rate=50-Mbit-s,slowdown=equal", "rate=50-Mbit-s,slowdown=mixed",
     ]  # fmt: skip
-    assert result[1].values == {"rate": "5 Mbit/s", "slowdown": "mixed"}
+    assert result[1].values == {"bandwidth": "5 Mbit/s", "slowdown": "mixed"}
     assert result[1].document.value == {
-        "network": {"preset": "star", "links": {"rate": "5 Mbit/s", "delay": "1 ms"}},
+        "network": {"preset": "star", "links": {"bandwidth": "5 Mbit/s", "delay": "1 ms"}},
         "compute": {"step": "10 ms", "slowdown": [1, 2]},
     }
     assert result[2].document.value["network"]["links"]["rate"] == "50 Mbit/s"
@@ -76,8 +76,8 @@ matrix:
         ("{a.b: [[1, 2]]}", 'matrix["a.b"][0]: a list requires a label, e.g. "{mixed: [1, 1, 2, 4]}".'),
         ("{a..b: [1]}", 'matrix["a..b"]: invalid field path; use e.g. "network.links[0].bandwidth".'),
         (
-            "{word.rate: [1]}",
-            'matrix["word.rate"]: cannot set rate because word is "aws10"; '
+            "{word.bandwidth: [1]}",
+            'matrix["word.bandwidth"]: cannot set rate because word is "aws10"; '
             "define the field in the file or correct the path.",
         ),
         (
@@ -90,7 +90,7 @@ matrix:
             'matrix.size.small["a..b"]: invalid field path; use e.g. "network.links[0].bandwidth".',
         ),
         (
-            "{size: {small: {word.rate: 1}}}",
+            "{size: {small: {word.bandwidth: 1}}}",
             'matrix.size: cannot set rate because word is "aws10"; define the field in the file or correct the path.',
         ),
         (

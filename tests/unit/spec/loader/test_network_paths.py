@@ -66,7 +66,7 @@ def test_present_value_of_each_key_changes_nothing(tmp_path, file):
         "tcp.streams=4",
         "tcp.buffer=null",
         "tcp={streams: 4}",
-        "links[0].rate=10 Mbit/s",
+        "links[0].bandwidth=10 Mbit/s",
         "links[0].backward.bandwidth=5 Mbit/s",
         "sites.lima.lan.delay=1 ms",
         "events[0].slowdown=5",

@@ -17,7 +17,7 @@ from testbed.spec.serialisation import deserialise, serialise
 from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse_network
 from tests.support.small_networks import make_triangle
 
-PRESET = "preset: ring\nworkers: 3\nlink: {rate: 1 Mbit/s, delay: 1 ms}\n"
+PRESET = "preset: ring\nworkers: 3\nlink: {bandwidth: 1 Mbit/s, delay: 1 ms}\n"
 PORTS = {("a", "b"): 1, ("b", "a"): 2, ("b", "c"): 3, ("c", "b"): 4, ("a", "c"): 5, ("c", "a"): 6}
 
 

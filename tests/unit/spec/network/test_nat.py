@@ -13,10 +13,10 @@ from testbed.spec.network.topology import parse_topology
 from tests.support.planned_warnings import list_settings_warnings
 from tests.support.small_experiment import FILE
 
-STAR = {"preset": "star", "workers": 2, "links": {"rate": "1 Mbit/s", "rtt": "2 ms"}}
+STAR = {"preset": "star", "workers": 2, "links": {"bandwidth": "1 Mbit/s", "rtt": "2 ms"}}
 SITES = {
-    "sites": {"a": {"hosts": ["s"]}, "b": {"hosts": ["w1"], "nat": {"idle": "4 min"}}, "c": {"hosts": ["w2"]}},
-    "links": [{"between": ["a", site], "rate": "1 Mbit/s", "rtt": "2 ms"} for site in "bc"],
+    "sites": {"a": {"hosts": ["s"]}, "b": {"hosts": ["w1"], "nat": {"idle_timeout": "4 min"}}, "c": {"hosts": ["w2"]}},
+    "links": [{"between": ["a", site], "bandwidth": "1 Mbit/s", "rtt": "2 ms"} for site in "bc"],
     "server": "s",
 }
 
@@ -28,7 +28,7 @@ SITES = {
         (SITES | {"nat": {"idle_timeout": "5 s"}}, [None, 240, 5]),
         (STAR | {"nat": True}, [None, 124 * 60, 124 * 60]),
         (STAR | {"nat": False}, [None, None, None]),
-        (STAR | {"nat": {"sites": ["site2"], "idle": "1 h"}}, [None, None, 3600]),
+        (STAR | {"nat": {"sites": ["site2"], "idle_timeout": "1 h"}}, [None, None, 3600]),
     ],
 )
 def test_selects_sites(section, timeouts):
@@ -44,7 +44,7 @@ def test_description():
     [
         (SITES | {"forwarding": "sdn"}, "switches cannot translate addresses"),
         (STAR | {"nat": {"sites": ["site3"]}}, '"site3" is not a site of this network'),
-        (STAR | {"nat": {"idle": "500 ms"}}, "must be a whole number of seconds"),
+        (STAR | {"nat": {"idle_timeout": "500 ms"}}, "must be a whole number of seconds"),
     ],
 )
 def test_errors(section, message):
@@ -53,7 +53,7 @@ def test_errors(section, message):
 
 
 def test_warns_about_algorithms_only(tmp_path: Path):
-    network = "network: {preset: star, workers: 2, links: {rate: 1 Mbit/s, rtt: 2 ms}, nat: true}\n"
+    network = "network: {preset: star, workers: 2, links: {bandwidth: 1 Mbit/s, rtt: 2 ms}, nat: true}\n"
     (tmp_path / "x.yaml").write_text(network + FILE[FILE.index("workload") :] + "programs: {mine: ls}\n")
     (warning,) = list_settings_warnings(read_experiment(tmp_path / "x.yaml"))
     assert warning.startswith("nat applies only to programs, so it is ignored for ") and "mine" not in warning

@@ -12,20 +12,20 @@ from tests.support.network_files import SITES, TOPOLOGIES, collect_errors, parse
 
 
 def test_single_mapping_applies_to_all_links() -> None:
-    network = parse_network("preset: star\nworkers: 3\nlinks: {rate: 10 Mbit/s, rtt: 40 ms, loss: 1%}").network
+    network = parse_network("preset: star\nworkers: 3\nlinks: {bandwidth: 10 Mbit/s, rtt: 40 ms, loss: 1%}").network
     assert {link.forward for link in network.links} == {Channel(rate=10e6, delay=0.02, loss=0.01)}
     assert len(network.workers) == 3
 
 
 def test_infers_worker_count_from_links() -> None:
     network = parse_network(
-        "preset: star\nlinks:\n- {rate: 1 Mbit/s, delay: 1 ms}\n- {rate: 2 Mbit/s, delay: 2 ms}"
+        "preset: star\nlinks:\n- {bandwidth: 1 Mbit/s, delay: 1 ms}\n- {bandwidth: 2 Mbit/s, delay: 2 ms}"
     ).network
     assert [link.backward.rate for link in network.links] == [1e6, 2e6]
 
 
 def test_direction_overrides_shared_values() -> None:
-    link = "{delay: 10 ms, rate: 10 Mbit/s, up: {rate: 1 Mbit/s, queue: 64 kB}, down: {jitter: 1 ms}}"
+    link = "{delay: 10 ms, bandwidth: 10 Mbit/s, up: {bandwidth: 1 Mbit/s, queue: 64 kB}, down: {jitter: 1 ms}}"
     network = parse_network(f"preset: two-racks\nworkers: 2\nlink: {link}").network
     assert network.links[0].forward == Channel(rate=1e6, delay=0.01, queue=64000)
 
@@ -34,7 +34,7 @@ def test_direction_overrides_shared_values() -> None:
 
 def test_queue_accepts_drain_time() -> None:
     """100 ms at 100 Mbit/s is 1.25 MB. Short drain times are clamped to the minimum queue size."""
-    link = "{delay: 10 ms, rate: 10 Mbit/s, queue: 100 ms, up: {rate: 100 Mbit/s}, down: {queue: 1 ms}}"
+    link = "{delay: 10 ms, bandwidth: 10 Mbit/s, queue: 100 ms, up: {bandwidth: 100 Mbit/s}, down: {queue: 1 ms}}"
     (result,) = parse_network(f"preset: two-racks\nworkers: 2\nlink: {link}").network.links
     assert (result.forward.queue, result.backward.queue) == (1_250_000, MIN_QUEUE_SIZE)
 
@@ -43,12 +43,12 @@ def test_explicit_sites() -> None:
     network = parse_network(
         """
         sites:
-          paris: {hosts: [s, w1], lan: {rate: 1 Gbit/s}}
+          paris: {hosts: [s, w1], lan: {bandwidth: 1 Gbit/s}}
           tokyo: {hosts: [w2]}
           transit: {}
         links:
-          - {between: [paris, transit], rate: 10 Mbit/s, delay: 5 ms, backward: {rate: 5 Mbit/s}}
-          - {between: [transit, tokyo], rate: 20 Mbit/s, delay: 50 ms}
+          - {between: [paris, transit], bandwidth: 10 Mbit/s, delay: 5 ms, backward: {bandwidth: 5 Mbit/s}}
+          - {between: [transit, tokyo], bandwidth: 20 Mbit/s, delay: 50 ms}
         server: s
         """
     ).network
@@ -65,15 +65,15 @@ def test_builtin_networks() -> None:
     assert star.network.name == "star"
     racks = parse_network("use: two-racks\ntcp: {congestion: bbr}", TOPOLOGIES)
     assert racks.tcp.congestion == "bbr"
-    lan, link = "{rate: 1 Gbit/s, delay: 50 us}", "{rate: 100 Mbit/s, delay: 10 ms}"
+    lan, link = "{bandwidth: 1 Gbit/s, delay: 50 us}", "{bandwidth: 100 Mbit/s, delay: 10 ms}"
     assert racks.network == parse_network(f"preset: two-racks\nworkers: 8\nlan: {lan}\nlink: {link}").network
 
 
 def test_search_order_and_error_locations(tmp_path: Path) -> None:
-    (tmp_path / "star.yaml").write_text("preset: star\n\nworkers: 0\nlinks: {rate: 1 Mbt/s, delay: 1 ms}\n")
+    (tmp_path / "star.yaml").write_text("preset: star\n\nworkers: 0\nlinks: {bandwidth: 1 Mbt/s, delay: 1 ms}\n")
     assert collect_errors("star", tmp_path, TOPOLOGIES) == [
         f"{tmp_path}/star.yaml:3: workers: must be at least 1, got 0.",
-        f'{tmp_path}/star.yaml:4: links.rate: unknown unit in "1 Mbt/s"; did you mean "Mbit/s"?',
+        f'{tmp_path}/star.yaml:4: links.bandwidth: unknown unit in "1 Mbt/s"; did you mean "Mbit/s"?',
     ]
     with pytest.raises(SpecError, match=r"star\.yaml:3: workers"):
         load_topology(tmp_path / "star.yaml")
@@ -105,28 +105,36 @@ def test_rejects_unknown_network(text: str, start: str, expected: str) -> None:
     ("link", "location", "expected"),
     [
         ("{throughput: 1 Mbit/s, delay: 1 ms}", "links.throughput", 'is not a known key; did you mean "bandwidth"?'),
-        ("{rat: 1 Mbit/s, delay: 1 ms}", "links.rat", '"rat" is not a known key; did you mean "rate"?'),
+        ("{bandwith: 1 Mbit/s, delay: 1 ms}", "links.bandwith", 'is not a known key; did you mean "bandwidth"?'),
         ("{delay: 1 ms}", "links.bandwidth", 'missing required key; use e.g. "bandwidth: 100 Mbit/s".'),
-        ("{rate: 1 Mbit/s}", "links.delay", 'missing required key; use e.g. "delay: 20 ms" (one-way) or "rtt: 40 ms".'),
-        ("{rate: , delay: 1 ms}", "links.rate", 'missing value; use e.g. "rate: 100 Mbit/s".'),
-        ("{rate: 1 Mbit/s, delay: 1 ms, rtt: 2 ms}", "links.rtt", 'cannot be combined with "delay"'),
-        ("{rate: 1 Mbit/s, rtt: 2 ms, up: {delay: 2 ms}}", "links.up.delay", 'remove "rtt"'),
         (
-            "{rate: 1 Mbit/s, delay: 0 ms, jitter: 1 ms}",
+            "{bandwidth: 1 Mbit/s}",
+            "links.delay",
+            'missing required key; use e.g. "delay: 20 ms" (one-way) or "rtt: 40 ms".',
+        ),
+        ("{bandwidth: , delay: 1 ms}", "links.bandwidth", 'missing value; use e.g. "bandwidth: 100 Mbit/s".'),
+        ("{bandwidth: 1 Mbit/s, delay: 1 ms, rtt: 2 ms}", "links.rtt", 'cannot be combined with "delay"'),
+        ("{bandwidth: 1 Mbit/s, rtt: 2 ms, up: {delay: 2 ms}}", "links.up.delay", 'remove "rtt"'),
+        (
+            "{bandwidth: 1 Mbit/s, delay: 0 ms, jitter: 1 ms}",
             "links.jitter",
             'jitter requires a non-zero delay; add e.g. "delay: 20 ms".',
         ),
         (
-            "{rate: 1 Mbit/s, delay: 1 ms, queue: 500 B}",
+            "{bandwidth: 1 Mbit/s, delay: 1 ms, queue: 500 B}",
             "links.queue",
             "must be at least 1514 B (one frame), got 500 B.",
         ),
-        ("{rate: 1 Mbit/s, delay: 1 ms, queue: -5 ms}", "links.queue", 'must not be negative, got "-5 ms".'),
-        ("{rate: 1 Mbit/s, delay: 1 ms, loss: 0.1}", "links.loss", '0.1 has no unit; did you mean "10%" or "0.1%"?'),
-        ("{rate: 1 Mbit/s, delay: 1 ms, loss: 120%}", "links.loss", 'must be at most 100%, got "120%".'),
-        ("{rate: 0 Mbit/s, delay: 1 ms}", "links.rate", 'must be greater than 0, got "0 Mbit/s".'),
+        ("{bandwidth: 1 Mbit/s, delay: 1 ms, queue: -5 ms}", "links.queue", 'must not be negative, got "-5 ms".'),
         (
-            "[{rate: 1 Mbit/s, delay: 1 ms}]",
+            "{bandwidth: 1 Mbit/s, delay: 1 ms, loss: 0.1}",
+            "links.loss",
+            '0.1 has no unit; did you mean "10%" or "0.1%"?',
+        ),
+        ("{bandwidth: 1 Mbit/s, delay: 1 ms, loss: 120%}", "links.loss", 'must be at most 100%, got "120%".'),
+        ("{bandwidth: 0 Mbit/s, delay: 1 ms}", "links.bandwidth", 'must be greater than 0, got "0 Mbit/s".'),
+        (
+            "[{bandwidth: 1 Mbit/s, delay: 1 ms}]",
             "links",
             "expected one link per worker (2), got 1; for identical links, use a single mapping.",
         ),
@@ -145,7 +153,7 @@ def test_rejects_invalid_link(link: str, location: str, expected: str) -> None:
 
 def test_validates_lan_like_link() -> None:
     (message,) = collect_errors(
-        "preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\nlan: {queue: 64 kB}",
+        "preset: star\nworkers: 2\nlinks: {bandwidth: 1 Mbit/s, delay: 1 ms}\nlan: {queue: 64 kB}",
     )
     assert message.startswith("net.yaml:4: lan.queue: a queue requires a bandwidth limit")
 
@@ -200,8 +208,8 @@ def test_rejects_sites_without_links() -> None:
 
 NETWORKS = [
     pytest.param(SITES + "server: s\n", id="sites"),
-    pytest.param("preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\n", id="star"),
-    pytest.param("preset: two-racks\nworkers: 2\nlink: {rate: 1 Mbit/s, delay: 1 ms}\n", id="two-racks"),
+    pytest.param("preset: star\nworkers: 2\nlinks: {bandwidth: 1 Mbit/s, delay: 1 ms}\n", id="star"),
+    pytest.param("preset: two-racks\nworkers: 2\nlink: {bandwidth: 1 Mbit/s, delay: 1 ms}\n", id="two-racks"),
 ]
 """Networks with a server and the workers w1 and w2."""
 
@@ -241,7 +249,7 @@ def test_several_servers() -> None:
     colocated = parse_network(SITES + "roles: {server: [w2, s]}\nworkers: [w1, w2]").network
     assert (colocated.hosts_of("server"), colocated.workers) == (("w2", "s"), ("w1", "w2"))
     star = parse_network(
-        "preset: star\nworkers: 2\nlinks: {rate: 1 Mbit/s, delay: 1 ms}\nroles: {server: [w1, w2]}"
+        "preset: star\nworkers: 2\nlinks: {bandwidth: 1 Mbit/s, delay: 1 ms}\nroles: {server: [w1, w2]}"
     ).network
     assert (star.hosts_of("server"), star.workers) == (("w1", "w2"), ("w1", "w2"))
 
@@ -276,6 +284,6 @@ def test_rejects_conflicting_server_keys() -> None:
 
 
 def test_rejects_duplicate_link() -> None:
-    (message,) = collect_errors(SITES + "  - {between: [paris, hub], rate: 1 Mbit/s, delay: 1 ms}\n")
+    (message,) = collect_errors(SITES + "  - {between: [paris, hub], bandwidth: 1 Mbit/s, delay: 1 ms}\n")
     assert message.startswith("net.yaml:6: links[1].between: ")
     assert "already connected by links[0]" in message

@@ -1,4 +1,4 @@
-"""Tests for alternative spellings of YAML keys."""
+"""Tests for American spellings of keys, and for the names that only stored results have."""
 
 import re
 from dataclasses import make_dataclass
@@ -7,133 +7,132 @@ from pathlib import Path
 
 import pytest
 
-import testbed as tb
+from testbed.runner.loading import match_stored_axes
 from testbed.spec.loader.matrix import expand_matrix
-from testbed.spec.loader.sweep import parse_sweep
+from testbed.spec.loader.sweep import Sweep, parse_sweep
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import parse_yaml
-from testbed.spec.run import RunSpec
 from testbed.spec.sections.algorithms import validate_hparams
+from testbed.spec.serialisation import serialise
 from testbed.tools.studies.claim_schema import Claim
 from tests.support.small_experiment import CATALOGUE
 
-BASE = """\
+FILE = """\
 workload:
   data: digits
   model: mlp
-  batch: 16
+  batch_size: 16
   optimiser: adam
   lr: 0.1
-compute: {step: 40 ms}
+compute:
+  step: 40 ms
+  stragglers: {slowdown: 2, on: 1 s, off: 1 s}
+  changes: [{at: 1 s, worker: w1, slowdown: 3, duration: 4 s}]
 algorithms: [ssgd]
 horizon: {time: 60 s, evaluate_every: 2 s, target: 80%}
-"""
-STAR = f"""{BASE}network:
+failures: [{host: w2, at: 9 s, duration: 5 s}]
+network:
   preset: star
   workers: 2
-  links: {{rate: 10 Mbit/s, delay: 1 ms, up: {{rate: 2 Mbit/s}}}}
-  lan: {{rate: 1 Gbit/s}}
-  events: [{{at: 1 s, site: site1, rate: 3 Mbit/s}}]
-  traffic: [{{between: [w1, w2], rate: 4 Mbit/s}}]
+  links: {bandwidth: 10 Mbit/s, delay: 1 ms, qdisc: red}
+  lan: {bandwidth: 1 Gbit/s}
+  slowdown: 5
+  coordinates: {hub: [42, 12]}
+  nat: {idle_timeout: 4 min}
+  traffic: [{between: [w1, w2], bandwidth: 1 Mbit/s}]
+  events:
+    - {at: 1 s, site: site1, bandwidth: 3 Mbit/s, slowdown: 6, duration: 7 s}
+    - {bursts: 9 s, duration: 2 s, loss: 1%}
+    - {every: 5 s, slowdown: [2, 4]}
+    - {day: 50 s, slowdown: 8}
 """
+FORMER_KEYS = [
+    ("rate", "bandwidth"), ("batch", "batch_size"), ("slow", "slowdown"), ("lasts", "duration"), ("last", "duration"),
+    ("discipline", "qdisc"), ("places", "coordinates"), ("idle", "idle_timeout"),
+]  # fmt: skip
 
 
-def respell(text: str) -> str:
-    return text.replace("rate:", "bandwidth:").replace("batch:", "batch_size:").replace("optimiser:", "optimizer:")
+def load(text: str) -> Sweep:
+    return parse_sweep(parse_yaml(text, "x.yaml"), Path("x.yaml"), CATALOGUE)
 
 
-def load_runs(text: str, root: Path = Path()) -> list[RunSpec]:
-    return parse_sweep(parse_yaml(text, "x.yaml"), root / "x.yaml", CATALOGUE).runs
+def test_american_spelling_gives_the_same_run() -> None:
+    (run,) = load(FILE.replace("optimiser", "optimizer")).runs
+    assert run.workload.optimiser == "adam"
+    assert [run] == load(FILE).runs
 
 
-def test_aliases_give_identical_run_spec() -> None:
-    (run,) = load_runs(respell(STAR))
-    assert [run] == load_runs(STAR)
-    assert (run.workload.batch, run.workload.optimiser) == (16, "adam")
-    assert (run.events[0].numbers["rate"], run.traffic[0].rate) == (3e6, 4e6)
-    document = tb.Experiment("x", **parse_yaml(respell(STAR), "x").value).document()
-    assert parse_sweep(document, Path("x"), CATALOGUE).runs == [run]
-
-
-@pytest.mark.parametrize(
-    ("matrix", "name"),
-    [
-        ("{network.links.rate: [5 Mbit/s], workload.batch: [8]}", "rate=5-Mbit-s,batch=8"),
-        ("{bandwidth: {low: {network.links.rate: 5 Mbit/s, workload.batch: 8}}}", "bandwidth=low"),
-    ],
-)
-def test_matrix_overrides_either_spelling(matrix: str, name: str) -> None:
-    respelt = name.replace("rate=", "bandwidth=").replace("batch=", "batch_size=")
-    for base, (axes, directory) in product((STAR, respell(STAR)), ((matrix, name), (respell(matrix), respelt))):
-        (run,) = load_runs(f"{base}matrix: {axes}")
-        assert (run.experiment, run.workload.batch) == (f"x/{directory}", 8)
-        assert {run.network.links[0].forward.rate, run.network.links[0].backward.rate} == {2e6, 5e6}
-
-
-def test_use_overrides_either_spelling(tmp_path: Path) -> None:
-    for base, override in product(("rate", "bandwidth"), repeat=2):
-        (tmp_path / "net.yaml").write_text(f"topohub: topozoo/Abilene\n{base}: 1 Gbit/s")
-        (run,) = load_runs(f"{BASE}network: {{use: ./net.yaml, {override}: 7 Mbit/s}}", tmp_path)
-        assert {link.forward.rate for link in run.network.links} == {7e6}
+@pytest.mark.parametrize(("key", "axis"), product(("optimiser", "optimizer"), repeat=2))
+def test_matrix_overrides_either_spelling(key: str, axis: str) -> None:
+    (run,) = load(FILE.replace("optimiser", key) + f"matrix: {{workload.{axis}: [adamw]}}").runs
+    assert (run.experiment, run.workload.optimiser) == (f"x/{axis}=adamw", "adamw")
 
 
 @pytest.mark.parametrize(
-    ("size", "extra", "expected"),
+    ("line", "extra", "expected"),
     [
-        ("batch: 0", "", "4: workload.batch: must be at least 1"),
-        ("batch_size: 0", "", "4: workload.batch_size: must be at least 1"),
-        ("batch_size:", "", '4: workload.batch_size: missing value; use e.g. "batch_size: 32"'),
-        ("batchsize: 1", "", '4: workload.batchsize: "batchsize" is not a known key; did you mean "batch_size"?'),
-        ("", "", "1: workload.batch_size: missing required key"),
-        ("batch: 1\n  batch_size: 1", "", '5: workload.batch_size: duplicate key: "batch" and "batch_size" are'),
-        ("batch: 1\n  batch_size: 1", "matrix: {workload.batch: [2]}", "5: workload.batch_size: duplicate key"),
-        ("batch: 1", "matrix: {workload.batch_size: [0]}", "17: workload.batch_size: must be at least 1"),
-        ("", "matrix: {workload.batch: [1], workload.batch_size: [2]}", '17: matrix["workload.batch_size"]: duplicate'),
-        ("batch: 1", "batch_size: 1", '17: batch_size: belongs in "workload"'),
+        ("optimizer: 0", "", "5: workload.optimizer: "),
+        ("optimiser: sgd\n  optimizer: sgd", "", '6: workload.optimizer: duplicate key: "optimiser" and "optimizer"'),
+        ("", "matrix: {workload.optimiser: [sgd], workload.optimizer: [sgd]}", '28: matrix["workload.optimizer"]: dup'),
     ],
 )
-def test_errors_use_original_spelling_and_line(size: str, extra: str, expected: str) -> None:
+def test_errors_use_the_spelling_of_the_file(line: str, extra: str, expected: str) -> None:
     with pytest.raises(SpecError, match=re.escape(f"x.yaml:{expected}")) as excinfo:
-        load_runs(STAR.replace("batch: 16", size) + extra)
+        load(FILE.replace("optimiser: adam", line) + extra)
     assert len(excinfo.value.diagnostics) == 1
 
 
+@pytest.mark.parametrize(("former", "key"), FORMER_KEYS)
+def test_former_key_gets_one_message_with_its_replacement(former: str, key: str) -> None:
+    matches = list(re.finditer(rf"\b{key}:", FILE))
+    assert matches
+    for match in matches:
+        with pytest.raises(SpecError) as excinfo:
+            load(f"{FILE[: match.start()]}{former}:{FILE[match.end() :]}")
+        (diagnostic,) = excinfo.value.diagnostics
+        assert diagnostic.line == FILE.count("\n", 0, match.start()) + 1
+        assert f'"{key}"' in diagnostic.message.partition("Choices")[0]
+
+
+@pytest.mark.parametrize(
+    ("axis", "key"),
+    [
+        ("network.links.rate: [5 Mbit/s]", "bandwidth"),
+        ("workload.batch: [8]", "batch_size"),
+        ("'network.events[0].lasts': [3 s]", "duration"),
+    ],
+)
+def test_former_key_in_a_matrix_gets_its_replacement(axis: str, key: str) -> None:
+    with pytest.raises(SpecError, match=f'x.yaml:28: .* did you mean "{key}"'):
+        load(FILE + f"matrix: {{{axis}}}")
+
+
+def test_stored_spec_has_the_keys_of_format_2() -> None:
+    stored = serialise(load(FILE).runs[0])
+    assert stored["workload"]["batch"] == 16
+    assert stored["compute"]["stragglers"] == {"slow": 2, "on": 1, "off": 1}
+    assert stored["compute"]["changes"] == [{"at": 1, "rank": 0, "slow": 3, "lasts": 4}]
+    channel = stored["network"]["links"][0]["forward"]
+    assert (channel["rate"], channel["discipline"]) == (2e6, "red")
+    assert stored["events"][0]["numbers"] == {"at": 1, "lasts": 7, "slow": 6, "rate": 3e6}
+    assert stored["events"][1]["numbers"]["last"] == 2
+
+
+def test_sweep_continues_in_directories_named_after_former_keys(tmp_path: Path) -> None:
+    sweep = load(FILE + "matrix: {network.links.bandwidth: [5 Mbit/s], workload.batch_size: [8]}")
+    assert match_stored_axes(sweep, tmp_path).first.name == "x/bandwidth=5-Mbit-s,batch_size=8"
+    (tmp_path / "x" / "rate=5-Mbit-s,batch=8").mkdir(parents=True)
+    assert match_stored_axes(sweep, tmp_path).first.name == "x/rate=5-Mbit-s,batch=8"
+
+
 def test_hyperparameters_are_not_aliased() -> None:
-    (cell,) = expand_matrix(parse_yaml("algorithms: [{rate: 1}]\nmatrix: {'algorithms[0].bandwidth': [2]}", "x"))
-    hyper = make_dataclass("Hyper", [("rate", int), ("bandwidth", int)])
-    assert validate_hparams(hyper, cell.document.value["algorithms"][0]) == {"rate": 1, "bandwidth": 2}
-    assert cell.name == "bandwidth=2"
+    document = parse_yaml("algorithms: [{optimiser: 1}]\nmatrix: {'algorithms[0].optimizer': [2]}", "x")
+    (cell,) = expand_matrix(document)
+    hyper = make_dataclass("Hyper", [("optimiser", int), ("optimizer", int)])
+    assert validate_hparams(hyper, cell.document.value["algorithms"][0]) == {"optimiser": 1, "optimizer": 2}
 
 
-def test_claim_selects_cell_by_alias() -> None:
+def test_claim_selects_a_stored_axis() -> None:
     claim = Claim.model_construct(where={"bandwidth": "low"})
     assert claim.matches({"rate": "low"}) and claim.matches({"bandwidth": "low"})
     assert not claim.matches({"rate": "high"})
-    assert not Claim.model_construct(where={"bandwidth": "low", "rate": "low"}).matches({"rate": "low"})
-
-
-@pytest.mark.parametrize(("event", "key"), [("at: 1 s, site: site1", "lasts"), ("bursts: 9 s", "last")])
-def test_duration_alias(event: str, key: str) -> None:
-    for base, axis in product((key, "duration"), repeat=2):
-        text = STAR.replace("at: 1 s, site: site1, rate: 3 Mbit/s", f"{event}, loss: 1%, {base}: 2 s")
-        assert load_runs(text)[0].events[0].numbers[key] == 2
-        assert load_runs(f"{text}matrix: {{'network.events[0].{axis}': [3 s]}}")[0].events[0].numbers[key] == 3
-
-
-def test_slowdown_alias_does_not_affect_compute_slowdown() -> None:
-    text = STAR.replace("40 ms}", "40 ms, stragglers: {slow: 2, on: 1 s, off: 1 s}}")
-    (run,) = load_runs(text + "matrix: {compute.stragglers.slowdown: [5], compute.slowdown: [3]}")
-    assert run.compute.stragglers is not None
-    assert run.experiment == "x/compute.stragglers.slowdown=5,compute.slowdown=3"
-    assert (run.compute.stragglers.slowdown, run.compute.slowdown) == (5, (3, 3))
-
-
-def test_qdisc_alias() -> None:
-    (run,) = load_runs(STAR + "matrix: {network.links.qdisc: [red]}")
-    assert (run.experiment, run.network.links[0].forward.qdisc) == ("x/qdisc=red", "red")
-
-
-@pytest.mark.parametrize("key", ["places", "coordinates"])
-def test_coordinate_errors_use_original_spelling(key: str) -> None:
-    with pytest.raises(SpecError, match=f"x.yaml:17: network.{key}.rome: "):
-        load_runs(f"{STAR}  {key}: {{rome: [42, 12]}}")

@@ -1,4 +1,4 @@
-"""Tests for site names and their legacy aliases from version 0.1.0."""
+"""Tests for site names."""
 
 import re
 import unicodedata
@@ -14,7 +14,7 @@ from testbed.network.routes import compute_rtt
 from testbed.record.run_dir import RunDir
 from testbed.spec.network.topology import Topology, load_topology
 from testbed.spec.parsing.diagnostics import SpecError
-from testbed.spec.parsing.site_names import build_aliases, make_legacy_names, make_unique
+from testbed.spec.parsing.site_names import make_unique
 from tests.support.result_factory import make_run_spec
 
 REGIONS = """a,b,rtt_ms
@@ -27,7 +27,7 @@ CITIES = "a,b,rtt_ms\nNew York,São Paulo,120\nNew York,上海,230\nSão Paulo,�
 
 def load_network(root: Path, table: str, extra: str) -> Topology:
     (root / "places.csv").write_text(table, encoding="utf-8")
-    (root / "net.yaml").write_text(f"matrix: places.csv\nrate: 10 Mbit/s\n{extra}\n", encoding="utf-8")
+    (root / "net.yaml").write_text(f"matrix: places.csv\nbandwidth: 10 Mbit/s\n{extra}\n", encoding="utf-8")
     return load_topology(root / "net.yaml")
 
 
@@ -43,7 +43,7 @@ def test_places_hosts_at_named_sites(tmp_path: Path) -> None:
 
 
 def test_preserves_unicode_names(tmp_path: Path) -> None:
-    events = "events: [{at: 1 s, between: [上海, New York], slow: 2}, {at: 2 s, site: São Paulo, cut: true}]"
+    events = "events: [{at: 1 s, between: [上海, New York], slowdown: 2}, {at: 2 s, site: São Paulo, cut: true}]"
     result = load_network(tmp_path, CITIES, f"workers: {{上海: 1, São Paulo: 1}}\nserver: New York\n{events}")
     assert [get_site(result.network, host) for host in ("w1", "w2", "server")] == ["上海", "São Paulo", "New York"]
     assert result.events[0].links == (("New York", "上海"),)
@@ -60,33 +60,19 @@ def test_normalises_invisible_characters(tmp_path: Path) -> None:
     assert [site.name for site in result.network.sites] == ["New York", "São Paulo", "上海"]
 
 
-LABELS = ["New York", "N_Virginia", "São Paulo", "Washington DC", "Washington, D.C.", "server", "w1", "3", "???"]
-LEGACY = ["new-york", "n-virginia", "sao-paulo", "washington", "washingt-2", "server-2", "w1-2", "site3", "site"]
-
-
-def test_resolves_legacy_names() -> None:
-    assert make_legacy_names(LABELS) == tuple(LEGACY)
-    aliases = build_aliases(LABELS, LABELS)
-    assert [aliases[name] for name in LEGACY] == LABELS
-    assert "washington" not in build_aliases([*LABELS, "Washington"], [*LABELS, "Washington"])  # ambiguous
-
-
-def test_rejects_legacy_name_resembling_region(tmp_path: Path) -> None:
-    assert get_site(load_network(tmp_path, REGIONS, "server: ap-southea").network, "server") == "ap-southeast-1"
-    table = "a,b,rtt_ms\nap-southeast-1,ap-southeast-2,92\n"
-    with pytest.raises(SpecError, match=r'server: "ap-south-2" is not a site .* mean "ap-southeast-2"'):
-        load_network(tmp_path, table, "server: ap-south-2")
-
-
-def test_topohub_accepts_current_and_legacy_names(tmp_path: Path) -> None:
-    text = "topohub: topozoo/Abilene\nrate: 1 Gbit/s\nworkers: {new-york: 1, Chicago: 1}\nserver: los-angele\n"
-    extra = "events: [{at: 1 s, between: [washington, New York], slow: 2}]\nplaces: {seattle: [1, 2]}\n"
+def test_matches_names_in_any_case(tmp_path: Path) -> None:
+    text = "topohub: topozoo/Abilene\nbandwidth: 1 Gbit/s\nworkers: {new york: 1, Chicago: 1}\nserver: LOS ANGELES\n"
+    extra = "events: [{at: 1 s, between: [washington dc, New York], slowdown: 2}]\ncoordinates: {seattle: [1, 2]}\n"
     (tmp_path / "net.yaml").write_text(text + extra)
     result = load_topology(tmp_path / "net.yaml")
     assert [get_site(result.network, host) for host in ("w1", "w2", "server")] == ["New York", "Chicago", "Los Angeles"]
     assert result.events[0].links == (("New York", "Washington DC"),)
     assert result.coordinates["Seattle"] == (1, 2)
-    assert list(result.legacy_names) == ["new-york", "washington", "los-angele", "kansas-cit", "indianapol"]
+
+
+def test_shortened_name_gets_a_suggestion(tmp_path: Path) -> None:
+    with pytest.raises(SpecError, match=r'server: "new-york" is not a site .* mean "New York"'):
+        load_network(tmp_path, CITIES, "server: new-york")
 
 
 def test_numbers_duplicate_names() -> None:
@@ -109,7 +95,9 @@ def test_rejects_invalid_site_name(tmp_path: Path, name: str, message: str) -> N
 
 
 def test_shortens_kernel_names_but_not_port_names(tmp_path: Path) -> None:
-    network_plan = plan_network(load_network(tmp_path, CITIES, "lan: {rate: 1 Gbit/s, delay: 50 us}").network, Tcp())
+    network_plan = plan_network(
+        load_network(tmp_path, CITIES, "lan: {bandwidth: 1 Gbit/s, delay: 50 us}").network, Tcp()
+    )
     interfaces = [end.interface for wire in network_plan.veth_pairs for end in (wire.a, wire.b)]
     assert len(set(interfaces)) == len(interfaces) == 2 * (4 + 3)
     assert all(re.fullmatch(r"[\w.-]{1,15}", name, re.ASCII) for name in interfaces)
@@ -119,7 +107,7 @@ def test_shortens_kernel_names_but_not_port_names(tmp_path: Path) -> None:
     }
 
 
-def test_legacy_names_do_not_make_runs_stale(tmp_path: Path) -> None:
+def test_renamed_site_does_not_make_runs_stale(tmp_path: Path) -> None:
     tables = CITIES.replace("New York", "new-york"), CITIES
     old, new = (make_run_spec("ssgd", 1, network=load_network(tmp_path, table, "").network) for table in tables)
     root = RunDir.for_run(tmp_path, old)
@@ -129,6 +117,6 @@ def test_legacy_names_do_not_make_runs_stale(tmp_path: Path) -> None:
 
 def test_sim_ports_are_unique_when_site_and_host_names_match(tmp_path: Path) -> None:
     table = "rtt_ms,server,w1,w2\nserver,0,10,20\nw1,10,0,30\nw2,20,30,0\n"
-    paths = PathTable(load_network(tmp_path, table, "lan: {rate: 1 Gbit/s, delay: 50 us}").network)
+    paths = PathTable(load_network(tmp_path, table, "lan: {bandwidth: 1 Gbit/s, delay: 50 us}").network)
     ports = [paths.names[port] for port in paths.monitored_ports]
     assert len(set(ports)) == len(ports) == 2 * (3 + 4)

@@ -37,7 +37,7 @@ def test_builtin_profile_matches_published_throughput(tmp_path: Path) -> None:
     """A P100 trains ResNet-50 at 195 images/s with batch size 32 and 219 images/s with 64."""
     text = FILE.replace("40 ms", "p100/resnet-50")
     for batch, rate in ((32, 195), (64, 219)):
-        (run,) = expand(load(tmp_path, text.replace("batch: 32", f"batch: {batch}")))
+        (run,) = expand(load(tmp_path, text.replace("batch_size: 32", f"batch_size: {batch}")))
         assert run.compute.step == pytest.approx(batch / rate)
         assert run.compute.base == pytest.approx(2 * 32 / 195 - 64 / 219)  # intercept
         assert run.compute.profile == "ResNet-50 on Tesla P100"

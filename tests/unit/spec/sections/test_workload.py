@@ -106,7 +106,12 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
             "horizon.target",
             "linear has no classes, so accuracy is undefined; use a loss target such as {loss: 0.01}.",
         ),
-        ("batch: 32", "batch: 1", "model", "resnet18-bn uses batch normalisation; use a batch size of at least 2."),
+        (
+            "batch_size: 32",
+            "batch_size: 1",
+            "model",
+            "resnet18-bn uses batch normalisation; use a batch size of at least 2.",
+        ),
         (
             "data: digits",
             "data: ./mine.py",
@@ -122,7 +127,7 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
         ("data: digits", "data: ./no.py:load", "data", "no such file: "),
         ("lr: 0.1}", "lr: 0.1, betas: [0.9, 0.99]}", "betas", "does not apply to sgd; remove it or use adam."),
         ("lr: 0.1}", "lr: 0.1, lr_warm_up: 9, lr_cosine: 9}", "lr_warm_up", 'must be less than "lr_cosine"'),
-        ("batch: 32", "batch: 100000", "batch", "must be at most 65536, got 100000."),
+        ("batch_size: 32", "batch_size: 100000", "batch", "must be at most 65536, got 100000."),
         (TARGET, "target: {loss: 0}", "horizon.target.loss", "must be greater than 0, got 0."),
         (TARGET, "target: {los: 1}", "horizon.target.los", '"los" is not a metric; did you mean "loss"?'),
         (
@@ -139,7 +144,7 @@ def test_invalid_workload_exits_without_output(
 ) -> None:  # fmt: skip
     assert old in FILE
     text = FILE.replace(old, new)
-    text = text.replace("model: mlp", "model: resnet18-bn") if "batch: 1" in text else text
+    text = text.replace("model: mlp", "model: resnet18-bn") if "batch_size: 1" in text else text
     _, results, excinfo = run_invalid_experiment(tmp_path, text, monkeypatch)
     (line,) = capsys.readouterr().err.splitlines()
     assert excinfo.value.code == 2 and not results.exists()

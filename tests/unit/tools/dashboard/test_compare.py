@@ -66,7 +66,7 @@ def test_compare_keeps_the_colours_of_the_first_experiment(tmp_path: Path) -> No
 def test_links_are_compared_across_topologies() -> None:
     small, large = (make_run_spec("a", 1, network=build_star(rates)) for rates in ((5e6,), (50e6, 50e6)))
     assert diff_links([small, large]) == {
-        "network.links.rate": ["5 Mbit/s", "50 Mbit/s"],
+        "network.links.bandwidth": ["5 Mbit/s", "50 Mbit/s"],
         "link centre to s1": ["-", "delay 20 ms"],
     }
     scaled = replace(small, network=build_star((5e4,)), workload=replace(small.workload, scale=0.01))
@@ -83,7 +83,7 @@ def test_each_differing_link_is_named() -> None:
 
 def test_programs_have_no_workload(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(
-        "network: {preset: star, workers: 1, links: {rate: 5 Mbit/s, rtt: 20 ms}}\n"
+        "network: {preset: star, workers: 1, links: {bandwidth: 5 Mbit/s, rtt: 20 ms}}\n"
         "programs: {mine: sleep 1}\nhorizon: {time: 20 s, target: 80%}\n"
     )
     run = read_experiment(tmp_path / "x.yaml").runs[0]

@@ -207,7 +207,7 @@ def test_comparison_lists_differing_settings(results: Path, base_url: str) -> No
     for name, batch in (("small", 16), ("large", 64)):
         spec = make_run_spec("ssgd", 1, name)
         directory = FakeRun("ssgd", 1, [(10.0, 0.9)], experiment=name).write(results)
-        directory.begin(replace(spec, workload=replace(spec.workload, batch=batch)), {})
+        directory.begin(replace(spec, workload=replace(spec.workload, batch_size=batch)), {})
     page = read(f"{base_url}compare?experiment=small&experiment=large")
     rows = re.findall(r'<tr><th scope="row">([\w.]+)</th><td>(\w+)</td><td>(\w+)</td></tr>', page)
     assert rows == [("workload.batch_size", "16", "64")]

@@ -83,7 +83,7 @@ def test_repeats_no_warning_and_resumes_full_evaluation(tmp_path: Path) -> None:
     (tmp_path / "rtt.csv").write_text("from,to,rtt (ms),bandwidth (Mbit/s)\na,b,20,10\nb,a,20,10\n")
     text = """
 network: {matrix: rtt.csv}
-workload: {data: digits, model: softmax, batch: 8, lr: 0.001}
+workload: {data: digits, model: softmax, batch_size: 8, lr: 0.001}
 compute: {step: 100 ms}
 horizon: {time: 1 s, evaluate_every: 1 s, target: 99%, evaluation: full}
 """

@@ -23,13 +23,13 @@ from tests.support.cli import run_cli, run_without_report
 pytestmark = pytest.mark.exhaustive
 
 SUITE = """
-network: {preset: star, workers: 3, links: {rate: 50 Mbit/s, rtt: 20 ms}}
-workload: {data: digits, model: softmax, batch: 16, lr: 0.1, payload: 1 MB, scale: 1/20}
+network: {preset: star, workers: 3, links: {bandwidth: 50 Mbit/s, rtt: 20 ms}}
+workload: {data: digits, model: softmax, batch_size: 16, lr: 0.1, payload: 1 MB, scale: 1/20}
 compute: {step: 100 ms}
 matrix:
   network:
-    thin links: {network.links.rate: 2 Mbit/s}
-    thick links: {network.links.rate: 500 Mbit/s}
+    thin links: {network.links.bandwidth: 2 Mbit/s}
+    thick links: {network.links.bandwidth: 500 Mbit/s}
   training:
     short: {horizon.target: 70%}
 algorithms: [ssgd, {fedavg: {local_steps: 20}}, allreduce]
@@ -104,7 +104,7 @@ def test_page_lists_winners_with_explanation(suite: Path) -> None:
 def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     matrix, rest = SUITE.partition("matrix:")[0], SUITE.partition("algorithms:")[2]
     rest = rest.replace("tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}\n", "").replace("1..4", "[1]")
-    (suite / "plain.yaml").write_text(f"{matrix}matrix: {{workload.batch: [8, 32]}}\nalgorithms:{rest}")
+    (suite / "plain.yaml").write_text(f"{matrix}matrix: {{workload.batch_size: [8, 32]}}\nalgorithms:{rest}")
     assert run_cli(suite, "run", "plain.yaml").returncode == 0
     result = run_cli(suite, "atlas", "plain.yaml", "--page", "plain.md")
     assert result.returncode == 0, result.stderr
@@ -138,7 +138,7 @@ SSGD = Estimate(20.0, 19.0, 21.0)
 )
 def test_rank_follows_time_to_target(time: Estimate | None, expected: str) -> None:
     times = {"ssgd": SSGD, "fedavg": Estimate(40.0, 39.0, 41.0), "mine": Estimate(1.0, 1.0, 1.0)}  # "mine" is outdated
-    slow, fast = {"rate": "5 Mbit/s"}, {"rate": "50 Mbit/s"}
+    slow, fast = {"bandwidth": "5 Mbit/s"}, {"bandwidth": "50 Mbit/s"}
     finished = make_summary("mine", SSGD), make_summary("mine", time) if time else None
     parts = tuple((values, summary) for values, summary in zip((fast, slow), finished, strict=True) if summary)
     baseline = {tuple(fast.items()): {"ssgd": SSGD}, tuple(slow.items()): times}
@@ -147,7 +147,7 @@ def test_rank_follows_time_to_target(time: Estimate | None, expected: str) -> No
 
 def test_short_horizon_is_not_reported_as_slower() -> None:
     """The run ends at 15 s, 5 s before SSGD reaches the target."""
-    swept = SweepSummary("x", (({"rate": "5 Mbit/s"}, make_summary("mine", NOT_REACHED, limit=15.0)),))
+    swept = SweepSummary("x", (({"bandwidth": "5 Mbit/s"}, make_summary("mine", NOT_REACHED, limit=15.0)),))
     (rank,) = compute_ranks(swept, {(("rate", "5 Mbit/s"),): {"ssgd": SSGD}})
     assert describe_rank(rank) == "ends after 15 s; ssgd takes 20 s"
 

@@ -72,7 +72,7 @@ def test_custom_text_is_reloaded_on_change(tmp_path: Path, monkeypatch: pytest.M
     for text, samples, classes in ((TEXT, 209, 12), ("é" + "ab" * 350, 142, 3)):
         (tmp_path / "corpus.txt").write_text(text, encoding="utf-8")
         info = get_dataset_info(name)
-        assert (info.kind, info.shape, info.num_samples, info.classes) == (Modality.TEXT, (64,), samples, classes)
+        assert (info.kind, info.shape, info.num_samples, info.num_classes) == (Modality.TEXT, (64,), samples, classes)
         assert load_dataset(name).train_inputs.shape == (samples, 64)
 
 

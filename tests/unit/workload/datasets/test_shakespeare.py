@@ -67,7 +67,7 @@ def test_installed_dataset_matches_metadata() -> None:
     if missing := info.check():
         pytest.skip(missing)
     data = load_dataset("shakespeare")
-    assert (*data.train_inputs.shape, len(ALPHABET)) == (info.num_samples, *info.shape, info.classes)
+    assert (*data.train_inputs.shape, len(ALPHABET)) == (info.num_samples, *info.shape, info.num_classes)
     assert data.train_groups is not None and data.test_groups is not None
     for groups in (data.train_groups, data.test_groups):
         assert np.array_equal(np.unique(groups), np.arange(info.num_groups))

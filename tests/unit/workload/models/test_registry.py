@@ -37,7 +37,7 @@ def make_small_info(name: str) -> DatasetInfo:
 def make_inputs(info: DatasetInfo, samples: int = 4) -> torch.Tensor:
     generator = torch.Generator().manual_seed(5)
     if info.kind is Modality.TEXT:
-        return torch.randint(info.classes, (samples, *info.shape), generator=generator)
+        return torch.randint(info.num_classes, (samples, *info.shape), generator=generator)
     return torch.randn(samples, *info.shape, generator=generator)
 
 

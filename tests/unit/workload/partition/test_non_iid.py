@@ -99,6 +99,6 @@ def test_dataset_matches_metadata(name: str) -> None:
     assert len(data.train_inputs) == len(data.train_labels) == info.num_samples
     if info.min_class_size:  # classification dataset
         class_sizes = np.bincount(data.train_labels)
-        assert (len(class_sizes), class_sizes.min()) == (info.classes, info.min_class_size)
+        assert (len(class_sizes), class_sizes.min()) == (info.num_classes, info.min_class_size)
     if info.num_groups:
         assert np.array_equal(np.unique(data.train_groups), np.arange(info.num_groups))

@@ -17,12 +17,12 @@ from tests.support.cli import run_cli
 from tests.support.result_factory import FakeRun
 
 SWEEP = """\
-network: {preset: star, workers: 4, links: {rate: 1 Mbit/s, rtt: 10 ms}}
-workload: {data: digits, model: softmax, batch: 8, lr: 0.1, payload: 200 kB}
+network: {preset: star, workers: 4, links: {bandwidth: 1 Mbit/s, rtt: 10 ms}}
+workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1, payload: 200 kB}
 compute: {step: 50 ms}
 matrix:
   network.links.rtt: {none: 0 ms, long: 100 ms}
-  network.links.rate: [5 Mbit/s, 500 kbit/s, 50 Mbit/s]
+  network.links.bandwidth: [5 Mbit/s, 500 kbit/s, 50 Mbit/s]
 algorithms: [{diloco: {local_steps: 20}}]
 horizon: {rounds: 3, time: 1 h, evaluate_every: 1 h, target: 99%}
 engine: sim

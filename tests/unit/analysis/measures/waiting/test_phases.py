@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from testbed.analysis.measures.time_intervals import union_length
-from testbed.analysis.measures.waiting.phases import compute_mean_phases
+from testbed.analysis.measures.waiting.phases import average_phases, compute_worker_phases
 
 NO_MESSAGES: list[tuple[str, str, float, float]] = []
 
@@ -16,11 +16,12 @@ NO_MESSAGES: list[tuple[str, str, float, float]] = []
 def compute_phases(
     spans: list[tuple[str, str, float, float]], messages: list[tuple[str, str, float, float]]
 ) -> dict[str, float] | None:
-    return compute_mean_phases(
+    phases = compute_worker_phases(
         pd.DataFrame(spans, columns=["node", "phase", "start", "end"]).assign(algorithm="a", seed=1),
         pd.DataFrame(messages, columns=["source", "target", "sent", "arrived"]).assign(algorithm="a", seed=1),
         100.0,
     )
+    return average_phases(phases)
 
 
 def test_idle_time_with_message_in_flight_is_transfer() -> None:

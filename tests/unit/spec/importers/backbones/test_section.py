@@ -43,7 +43,9 @@ def get_host(network: Network, site: str) -> str:
     return next(entry.hosts[-1] for entry in network.sites if entry.name == site)
 
 
-@pytest.mark.parametrize(("name", "divisor"), [("aws10", 1), ("aws10-hundredth", 100), ("{use: aws10, slow: 10}", 10)])
+@pytest.mark.parametrize(
+    ("name", "divisor"), [("aws10", 1), ("aws10-hundredth", 100), ("{use: aws10, slowdown: 10}", 10)]
+)
 def test_aws10_matches_measurements(name: str, divisor: float) -> None:
     network, measured = parse_network(name).network, read_rows("aws10.csv")
     assert len(measured) == len(network.links) == math.comb(10, 2)
@@ -55,7 +57,7 @@ def test_aws10_matches_measurements(name: str, divisor: float) -> None:
 
 
 def test_aws13_has_asymmetric_delays() -> None:
-    network = parse_network("{use: aws13, rate: 100 Mbit/s}").network
+    network = parse_network("{use: aws13, bandwidth: 100 Mbit/s}").network
     table = {row["one_way_ms"]: row for row in read_rows("aws13.csv")}
     assert set(table) == {site.name for site in network.sites}
     for link in network.links:
@@ -65,7 +67,9 @@ def test_aws13_has_asymmetric_delays() -> None:
 
 
 def test_colocated_workers_share_links() -> None:
-    network = parse_network("{use: aws13, rate: 100 Mbit/s, workers: {london: 2, seoul: 1}, server: tokyo}").network
+    network = parse_network(
+        "{use: aws13, bandwidth: 100 Mbit/s, workers: {london: 2, seoul: 1}, server: tokyo}"
+    ).network
     assert network.workers == ("w1", "w2", "w3")
     assert [network.get_site(host).name for host in ("w1", "w2", "w3", "server")] == [
         "london", "london", "seoul", "tokyo"
@@ -75,20 +79,22 @@ def test_colocated_workers_share_links() -> None:
 
 
 def test_assigns_workers_round_robin() -> None:
-    network = parse_network("{use: ibm10, rate: 1 Gbit/s, workers: 12}").network
+    network = parse_network("{use: ibm10, bandwidth: 1 Gbit/s, workers: 12}").network
     assert [len([host for host in site.hosts if host != "server"]) for site in network.sites] == [2, 2, *[1] * 8]
     assert network.get_site("server").name == network.get_site("w1").name == "dallas"
 
 
 def test_use_overrides_any_key() -> None:
     assert len(parse_network("{use: star, workers: 16}").network.workers) == 16
-    assert parse_network("{use: ring, link: {rate: 1 Mbit/s, delay: 1 ms}}").network.links[0].forward == Channel(
+    assert parse_network("{use: ring, link: {bandwidth: 1 Mbit/s, delay: 1 ms}}").network.links[0].forward == Channel(
         1e6, 1e-3
     )
 
 
 def test_use_overrides_server_in_either_syntax(tmp_path: Path) -> None:
-    text = "sites: {a: {hosts: [s, w1]}, b: {hosts: [w2]}}\nlinks: [{between: [a, b], rate: 1 Mbit/s, delay: 1 ms}]\n"
+    text = (
+        "sites: {a: {hosts: [s, w1]}, b: {hosts: [w2]}}\nlinks: [{between: [a, b], bandwidth: 1 Mbit/s, delay: 1 ms}]\n"
+    )
     for server in ("server: s", "roles: {server: s}"):
         (tmp_path / "mine.yaml").write_text(text + server)
         for override in ("server: w2", "roles: {server: w2}"):
@@ -97,7 +103,7 @@ def test_use_overrides_server_in_either_syntax(tmp_path: Path) -> None:
 
 
 def test_topohub_delays_match_fibre_propagation() -> None:
-    result = parse_network("{topohub: topozoo/Abilene, rate: 1 Gbit/s}")
+    result = parse_network("{topohub: topozoo/Abilene, bandwidth: 1 Gbit/s}")
     assert len(result.network.links) == 14
     for link in result.network.links:
         distance = great_circle(result.coordinates[link.a], result.coordinates[link.b])
@@ -118,7 +124,7 @@ def test_loads_all_topozoo_and_sndlib_networks() -> None:
     names = [name for name in list_topohub_names() if name.startswith(("topozoo/", "sndlib/"))]
     assert len(names) > 200
     for name in names:
-        network, published = parse_topology({"use": name, "rate": "1 Gbit/s"}, []).network, topohub.get(name)
+        network, published = parse_topology({"use": name, "bandwidth": "1 Gbit/s"}, []).network, topohub.get(name)
         assert (len(network.sites), len(network.links)) == (len(published["nodes"]), len(published["edges"]))
         # Like explicit networks, these must be connected and have no duplicate links.
         assert len({frozenset((link.a, link.b)) for link in network.links}) == len(network.links)
@@ -130,7 +136,7 @@ def test_builtin_networks_can_be_planned() -> None:
         result = load_topology(path)
         assert result.network.name == path.stem
         if result.has_missing_rates:
-            result = parse_network(f"{{use: {path.stem}, rate: 100 Mbit/s}}")
+            result = parse_network(f"{{use: {path.stem}, bandwidth: 100 Mbit/s}}")
         assert plan_network(result.network, result.tcp).expectations
         assert not result.coordinates or set(result.coordinates) == {site.name for site in result.network.sites}
 
@@ -157,8 +163,8 @@ def test_netmax_racks_has_one_slow_link() -> None:
             "{topohub: topozoo/Abilene}",
             'bandwidth: missing for 14 of the 14 links of "topozoo-Abilene"; use e.g. "bandwidth: 100 Mbit/s".',
         ),
-        ("{use: aws13, rate: 100}", "rate: 100 has no unit"),
-        ("{use: aws13, rate: -1 Mbit/s}", 'rate: must not be negative, got "-1 Mbit/s".'),
+        ("{use: aws13, bandwidth: 100}", "bandwidth: 100 has no unit"),
+        ("{use: aws13, bandwidth: -1 Mbit/s}", 'bandwidth: must not be negative, got "-1 Mbit/s".'),
         ("{use: aws13, rat: 1 Mbit/s}", 'rat: "rat" is not a known key; did you mean "rate"?'),
         ("{use: aws13, preset: star}", 'preset: cannot be combined with "use"; remove one.'),
         (
@@ -176,12 +182,12 @@ def test_netmax_racks_has_one_slow_link() -> None:
             "workers: expected a worker count such as 8 or counts per site such as {paris: 2, tokyo: 1}, got -1.",
         ),
         ("{use: aws10, server: tokio}", 'server: "tokio" is not a site of this network; did you mean "tokyo"?'),
-        ("{use: aws10, slow: 0}", "slow: must be greater than 0, got 0."),
+        ("{use: aws10, slowdown: 0}", "slowdown: must be greater than 0, got 0."),
         (
-            "{use: aws10, places: {tokyo: [139, 35]}}",
+            "{use: aws10, coordinates: {tokyo: [139, 35]}}",
             "places.tokyo: expected a latitude (-90 to 90) and a longitude (-180 to 180), e.g. {paris: [48.9, 2.4]}.",
         ),
-        ("{use: star, places: {tokyo: [35, 139]}}", 'places.tokyo: "tokyo" is not a site of this network'),
+        ("{use: star, coordinates: {tokyo: [35, 139]}}", 'places.tokyo: "tokyo" is not a site of this network'),
         ("topozoo/Abilen", 'topohub: "topozoo/Abilen" is not a topohub network; did you mean "topozoo/Abilene"?'),
         ("{topohub: Abilene}", 'topohub: "Abilene" is not a topohub network; did you mean "topozoo/Abilene"?'),
         ("{matrix: none.csv}", 'matrix: no such file: "none.csv"; expected a CSV file, relative to '),
@@ -258,7 +264,7 @@ def test_resolves_matrix_relative_to_file(tmp_path: Path) -> None:
 )
 def test_reports_invalid_matrix_line(tmp_path: Path, text: str, old: str, new: str, message: str) -> None:
     (tmp_path / "mine.csv").write_text(text.replace(old, new, 1))
-    result = collect_errors("{matrix: mine.csv, rate: 1 Gbit/s}", tmp_path)
+    result = collect_errors("{matrix: mine.csv, bandwidth: 1 Gbit/s}", tmp_path)
     assert f"{tmp_path}/mine.csv:{message}" in [line[: len(f"{tmp_path}/mine.csv:{message}")] for line in result]
 
 
@@ -283,7 +289,7 @@ def test_pairs_use_direct_links() -> None:
 def load_delays(root: Path, table: str) -> dict[tuple[str, str], float]:
     """Return the one-way delay in milliseconds by (source, target)."""
     (root / "mine.csv").write_text(table)
-    network = parse_network("{matrix: mine.csv, rate: 1 Gbit/s}", root).network
+    network = parse_network("{matrix: mine.csv, bandwidth: 1 Gbit/s}", root).network
     channels = [((link.a, link.b), link.forward) for link in network.links]
     channels += [((link.b, link.a), link.backward) for link in network.links]
     return {ends: pytest.approx(1e3 * channel.delay) for ends, channel in channels}
@@ -319,7 +325,7 @@ def test_preserves_asymmetric_measurements(tmp_path: Path) -> None:
     (link,) = parse_network("{matrix: mine.csv}", tmp_path).network.links
     assert (link.forward, link.backward) == (Channel(10e6, 0.020), Channel(20e6, 0.021))
     (tmp_path / "mine.csv").write_text("to,host,owd_ms\nrome,oslo,21\noslo,rome,20\n")
-    (link,) = parse_network("{matrix: mine.csv, rate: 1 Mbit/s}", tmp_path).network.links
+    (link,) = parse_network("{matrix: mine.csv, bandwidth: 1 Mbit/s}", tmp_path).network.links
     assert (link.a, link.forward.delay, link.backward.delay) == ("oslo", 0.021, 0.020)
 
 

@@ -109,8 +109,8 @@ def test_switches_are_sites_and_host_links_are_lans() -> None:
         ({"bw": 80, "delay": "10ms", "max_queue_size": 50}, Channel(80e6, 0.01, 15_140), "lower than in Mininet"),
         ({"bw": 2000, "delay": "10ms"}, Channel(2e9, 0.01, 5_000_000), "stock Mininet ignores"),
         ({"bw": 1.5, "use_tbf": True, "use_htb": True}, Channel(1.5e6, 0, 1_514_000), "not honoured: use_tbf (s1"),
-        ({"bw": 1, "enable_red": True}, Channel(1e6, 0, 70_000, discipline="red"), "approximated RED"),
-        ({"bw": 1, "enable_ecn": True}, Channel(1e6, 0, 70_000, discipline="red"), "not honoured: enable_ecn"),
+        ({"bw": 1, "enable_red": True}, Channel(1e6, 0, 70_000, qdisc="red"), "approximated RED"),
+        ({"bw": 1, "enable_ecn": True}, Channel(1e6, 0, 70_000, qdisc="red"), "not honoured: enable_ecn"),
         ({"bandwidth": 10}, Channel(), "not honoured: bandwidth (s1 to s2)"),
     ],
 )

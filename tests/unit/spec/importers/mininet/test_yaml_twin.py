@@ -27,7 +27,7 @@ KEYS = {
     "controller": {"controller": "ryu.app.simple_switch_13"},
     "nat": {"nat": {"sites": ["s2"]}},
     "events": {"events": [{"at": "1 s", "between": ["s1", "s2"], "slowdown": 3}]},
-    "traffic": {"traffic": [{"between": ["h12", "h31"], "rate": "1 Mbit/s"}]},
+    "traffic": {"traffic": [{"between": ["h12", "h31"], "bandwidth": "1 Mbit/s"}]},
     "tcp": {"tcp": {"streams": 2}},
     "name": {"name": "other"},
     "source": {"source": "measured"},

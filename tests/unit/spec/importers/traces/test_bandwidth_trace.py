@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.spec.importers.traces.bandwidth_trace import Steps, read_trace
+from testbed.spec.importers.traces.bandwidth_trace import Steps, load_trace
 from testbed.spec.importers.traces.mahimahi import fit_rates
 from testbed.spec.parsing.diagnostics import SpecError
 
@@ -17,10 +17,10 @@ PACKET_BITS = 12_112
 """Bits per Mahimahi delivery opportunity: a 1500-byte IP packet and the 14 bytes of its Ethernet header."""
 
 
-def load_trace(root: Path, text: str) -> Steps:
+def read_steps(root: Path, text: str) -> Steps:
     path = root / "trace"
     path.write_text(text)
-    return read_trace(path)
+    return load_trace(path).steps
 
 
 def count_packets(steps: Steps) -> list[float]:
@@ -39,7 +39,7 @@ def count_packets(steps: Steps) -> list[float]:
 )
 def test_parses_csv_trace(tmp_path: Path, text: str, steps: Steps) -> None:
     """Times are relative to the first row. Without an end marker, the last interval repeats the previous length."""
-    assert load_trace(tmp_path, text) == steps
+    assert read_steps(tmp_path, text) == steps
 
 
 @pytest.mark.parametrize(
@@ -53,19 +53,19 @@ def test_parses_csv_trace(tmp_path: Path, text: str, steps: Steps) -> None:
     ],
 )
 def test_uniform_trace_gives_constant_rate(tmp_path: Path, times: list[int], rate: float, end: float) -> None:
-    assert load_trace(tmp_path, "\n".join(map(str, times))) == ((0, pytest.approx(rate)), (end, 0))
+    assert read_steps(tmp_path, "\n".join(map(str, times))) == ((0, pytest.approx(rate)), (end, 0))
 
 
 def test_long_gap_is_outage(tmp_path: Path) -> None:
     """Packets arrive every 10 ms in 0-2 s and 5-7 s. The isolated packet at 9 s gets a 0.1 s interval."""
     times = [*range(10, 2001, 10), *range(5010, 7001, 10), 9000]
-    steps = load_trace(tmp_path, "\n".join(map(str, times)))
+    steps = read_steps(tmp_path, "\n".join(map(str, times)))
     rate = pytest.approx(1.2112e6)
     assert steps == ((0, rate), (2, 0), (5, rate), (7, 0), (8.9, pytest.approx(0.12112e6)), (9, 0))
 
 
 def test_short_gap_is_smoothed(tmp_path: Path) -> None:
-    steps = load_trace(tmp_path, "\n".join(map(str, [*range(10, 2001, 10), *range(2900, 5001, 10)])))
+    steps = read_steps(tmp_path, "\n".join(map(str, [*range(10, 2001, 10), *range(2900, 5001, 10)])))
     assert all(rate for _, rate in steps[:-1])
 
 
@@ -150,5 +150,5 @@ def test_timing_error_is_within_tolerance() -> None:
 )
 def test_reports_invalid_line(tmp_path: Path, text: str, message: str) -> None:
     with pytest.raises(SpecError) as excinfo:
-        load_trace(tmp_path, text)
+        read_steps(tmp_path, text)
     assert str(excinfo.value).removeprefix(f"{tmp_path}/trace").startswith(message)

@@ -53,7 +53,7 @@ def run_python(code: str, name: str) -> subprocess.CompletedProcess[str]:
 def test_loader_is_cached_until_rebuild(loader_file: Path) -> None:
     name = f"{loader_file}:load"
     info, data = get_dataset_info(name), load_dataset(name)
-    assert (info.kind, info.shape, info.classes, info.num_samples) == (Modality.IMAGE, (1, 2, 2), 2, 6)
+    assert (info.kind, info.shape, info.num_classes, info.num_samples) == (Modality.IMAGE, (1, 2, 2), 2, 6)
     assert (info.min_class_size, info.num_groups, info.check()) == (2, 2, "")
     assert data.train_groups is not None and data.train_groups.tolist() == [1, 0, 1, 1, 0, 1]
     assert (data.scale, data.mean, data.std) == (255, (0.5,), (0.5,))  # half black, half white
