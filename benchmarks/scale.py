@@ -50,7 +50,7 @@ class FedAvg(Algorithm[NoHyper]):
         for version in range(ROUNDS):
             message = await node.recv("model", node.server, version=version)
             local_model = await node.train(message.vector, 1)
-            await node.send(node.server, "trained", local_model, version=version, meta={"samples": node.samples})
+            await node.send(node.server, "trained", local_model, version=version, meta={"samples": node.num_samples})
 
 
 class Gossip(Algorithm[NoHyper]):

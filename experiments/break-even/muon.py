@@ -21,7 +21,7 @@ import torch
 from torch import Tensor, nn
 from torch.optim.swa_utils import AveragedModel
 
-from testbed.workload.datasets.registry import get_dataset_info
+from testbed import load_dataset
 
 SECONDS_PER_IMAGE = 0.3 / 16
 EVALUATE_EVERY = 20
@@ -51,7 +51,7 @@ class Images(NamedTuple):
 
 def load_images() -> tuple[Images, Images]:
     """Return the training and the test set, standardised as in the testbed."""
-    data = get_dataset_info("fashion-mnist").load()
+    data = load_dataset("fashion-mnist")
     parts = []
     for pixels, labels in ((data.train_inputs, data.train_labels), (data.test_inputs, data.test_labels)):
         inputs = torch.tensor(pixels).flatten(1) / 255

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from testbed.workload.datasets.registry import load_dataset
+from testbed import load_dataset
 
 NUM_TRAIN, NUM_TEST = 12_000, 5_000
 

@@ -1,4 +1,4 @@
-# Are the epochs of netmax-grid.yaml as long with the scaled payload as at full size, and on both engines?
+# Are NetMax's and its rivals' epochs as long with the scaled payload as at full size, and on both engines?
 #
 #   testbed run experiments/protocol/netmax-scale.yaml
 #   testbed run experiments/protocol/netmax-scale.yaml --engine sim --only scale=1/200

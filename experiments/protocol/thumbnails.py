@@ -5,7 +5,7 @@ import torch
 from torch.nn.functional import avg_pool2d, pad
 from torch.utils.data import Dataset, TensorDataset
 
-from testbed.workload.datasets.registry import load_dataset
+from testbed import load_dataset
 
 SIZE = 8
 VALIDATION_FRACTION = 0.1

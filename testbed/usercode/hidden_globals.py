@@ -30,7 +30,9 @@ def hide_global(value: Any, context: str) -> str:
 
 
 def restore_global(name: str, digest: str, expression: str = "") -> Any:
-    """Return the value of a hidden global. A later command evaluates the `expression` that defined it instead.
+    """Return the value of a global that came from the environment. Code exported from a notebook calls this.
+
+    The exported file holds only the value's `digest`. A later command evaluates the `expression` that defined it.
 
     Raises:
         LookupError: If the value is not available.

@@ -45,7 +45,7 @@ dist.destroy_process_group()
 def test_ring_all_reduce_time_matches_gloo(tmp_path: Path) -> None:
     (tmp_path / "ring.yaml").write_text(EXPERIMENT)
     (tmp_path / "ring.py").write_text(RING)
-    result = run_cli(tmp_path, "exec", "ring.yaml", "--step", "0 s", "--", "python", "ring.py", PATH=VENV_PATH)
+    result = run_cli(tmp_path, "exec", "ring.yaml", "--step-time", "0 s", "--", "python", "ring.py", PATH=VENV_PATH)
     gloo_times = [float(seconds) for seconds in re.findall(r"^w1 \| elapsed (\S+)$", result.stdout, re.MULTILINE)]
     assert len(gloo_times) == 4, result.stderr
 

@@ -35,7 +35,7 @@ class Idea(Algorithm[NoHyper]):
     """Local training."""
 
     async def worker(self, node):
-        node.note("edition", {edition})
+        node.log("edition", {edition})
         model = node.initial_model()
         for version in range(1, 1000):
             model = model - node.lr * (await node.gradient(model)).vector

@@ -80,4 +80,4 @@ def run_invalid_experiment(
 def collect_diagnostics(directory: Path, text: str) -> list[str]:
     with pytest.raises(SpecError) as excinfo:
         load(directory, text)
-    return [str(diagnostic).removeprefix(f"{directory}/") for diagnostic in excinfo.value.faults]
+    return [str(diagnostic).removeprefix(f"{directory}/") for diagnostic in excinfo.value.diagnostics]

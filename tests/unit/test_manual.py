@@ -22,7 +22,7 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.network.topology import load_topology
-from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
+from testbed.spec.parsing.key_aliases import ALIASES
 from testbed.spec.parsing.section import Section
 from testbed.spec.sections.profiles import read_profile
 from tests.support.manual import PAGES, STUDY_PAGES, Block, iter_blocks, write_files
@@ -140,7 +140,7 @@ def extract_code(*pages: str) -> str:
 
 @pytest.mark.parametrize(("name", "options"), list(iter_leaf_commands(COMMANDS, "testbed")))
 def test_every_command_is_documented(name: str, options: set[str]) -> None:
-    code = extract_code("commands.md", "results.md", "clusters.md", "compatibility.md")
+    code = extract_code("commands.md", "results.md", "clusters.md")
     assert re.search(rf"^{re.escape(name)}\b", code, re.MULTILINE)
     assert {option for option in options if option not in code} <= {"--help"}
 
@@ -157,8 +157,7 @@ def iter_sections(base: type[Section] = Section) -> Iterator[type[Section]]:
 def test_every_key_is_documented(section: type[Section]) -> None:
     pages = ("experiments", "networks", "failures", "data", "custom", "sweeps", "what-if", "energy", "cost", "programs")
     words = set(re.findall(r"\w+", extract_code(*(f"{page}.md" for page in pages))))
-    aliases = {key for key, preferred in PREFERRED_KEYS.items() if preferred in words}
-    words |= aliases & set(extract_code("compatibility.md").split())
+    words |= {field for spelling, field in ALIASES.items() if spelling in words}
     assert not section.model_fields.keys() - words
 
 
@@ -218,7 +217,7 @@ def list_anchors(page: Path) -> set[str]:
 
 def test_readme_links_resolve() -> None:
     """Links in docs/ are checked by the site build."""
-    names = ("README.md", "CONTRIBUTING.md", "algorithms/README.md", "experiments/README.md")
+    names = ("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "algorithms/README.md", "experiments/README.md")
     for page in (*(ROOT / name for name in names), *STUDY_PAGES):
         for link in re.findall(r"\]\((?!https?:)([^)]+)\)", page.read_text()):
             assert_link_resolves(page.name + link if link.startswith("#") else link, page.parent)

@@ -1,4 +1,4 @@
-"""Tests that the manual explains every revision that an upgrade from a recent release brings."""
+"""Tests that the changelog explains every revision that an upgrade from a recent release brings."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from testbed.record.revisions import REVISION_LOG
 from tests.support.orphans import ROOT
 
 NUM_OLDER_REVISIONS = 53
-"""Length of `REVISION_LOG` in 0.2.1642, the oldest release with its own section in docs/compatibility.md."""
+"""Length of `REVISION_LOG` in 0.2.1642, from which CHANGELOG.md lists every revision."""
 
 
 def test_every_recent_revision_is_explained() -> None:
@@ -18,6 +18,6 @@ def test_every_recent_revision_is_explained() -> None:
     for component, _ in REVISION_LOG:
         counts[component] += 1
         changes.append(f"{component} {counts[component]} -> {counts[component] + 1}")
-    text = (ROOT / "docs" / "compatibility.md").read_text()
+    text = (ROOT / "CHANGELOG.md").read_text()
     explained = re.findall(r"\| `([\w.-]+ \d+ -> \d+)` \|", text)
-    assert set(explained) == set(changes[NUM_OLDER_REVISIONS:]), "give each revision a row in docs/compatibility.md"
+    assert set(explained) == set(changes[NUM_OLDER_REVISIONS:]), "give each revision a row in CHANGELOG.md"

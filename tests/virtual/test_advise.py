@@ -57,7 +57,7 @@ def test_horizon_allows_for_slowest_link() -> None:
             ["there/mine.yaml", "--algorithms", "./broken.py,ssgd"],
             "broken.py:1: importing the file failed",
         ),  # cwd-relative
-        (["mine.yaml", "--step", "1 s"], "already defines the workload"),
+        (["mine.yaml", "--step-time", "1 s"], "already defines the workload"),
         (["bare.yaml"], "bare.yaml:1: horizon: missing required key"),
     ],
 )

@@ -69,7 +69,7 @@ def test_reported_metrics_are_recorded_and_compared(workdir: Path) -> None:
     assert "already done" in run_without_report(workdir, "x.yaml").stdout
     (workdir / "x.yaml").write_text(EXPERIMENT.replace("  late:", "  # late:"))
     before = (workdir / "results/x/early/seed=1/links.parquet").read_bytes()
-    assert run_without_report(workdir, "x.yaml", "--again").returncode == 0
+    assert run_without_report(workdir, "x.yaml", "--rerun-stale").returncode == 0
     assert (workdir / "results/x/early/seed=1/links.parquet").read_bytes() == before
     (workdir / "report.py").write_text(REPORT + "print('more')\n")
     assert "already done" not in run_without_report(workdir, "x.yaml").stdout

@@ -55,7 +55,7 @@ def run(tmp_path: Path, kernel: Path) -> Run:
 @pytest.mark.exhaustive
 def test_environment_and_placeholders(run: Run, tmp_path: Path) -> None:
     script = "hostname; getent hosts w3; echo $RANK/$WORLD_SIZE $MASTER_ADDR {rank}/{world} {host} {first} {server} {x}"
-    result = run("--on", "w2,w3", "--", "sh", "-c", f"sleep {{rank}}; {script}; pwd; echo $MINE")
+    result = run("--hosts", "w2,w3", "--", "sh", "-c", f"sleep {{rank}}; {script}; pwd; echo $MINE")
     assert result.returncode == 0, result.stderr
     assert result.stdout.splitlines() == [
         f"{host} | {line}"
@@ -64,40 +64,40 @@ def test_environment_and_placeholders(run: Run, tmp_path: Path) -> None:
             host, "10.3.0.2        w3", f"{rank}/2 w2 {rank}/2 {host} w2 server {{x}}", str(tmp_path), "",
         )
     ]  # fmt: skip
-    assert run("--on", "server", "--env", "MINE=yes", "--", "sh", "-c", "echo $MINE").stdout == "yes\n"
+    assert run("--hosts", "server", "--env", "MINE=yes", "--", "sh", "-c", "echo $MINE").stdout == "yes\n"
 
 
 def test_transfer_time_matches_link(run: Run, tmp_path: Path) -> None:
     # 5 MB in packets with 1,448 bytes of 1,514 at 10 Mbit/s: 4.18 s, and slow start on a round trip of 80 ms.
     (tmp_path / "send.py").write_text(SEND)
-    result = run("--on", "w1,w2", "--", "python3", "send.py", "{rank}")
+    result = run("--hosts", "w1,w2", "--", "python3", "send.py", "{rank}")
     (seconds,) = re.findall(r"^w1 \| 5000000 (\S+)$", result.stdout, re.MULTILINE)
     assert float(seconds) == pytest.approx(4.3, abs=0.1)
-    assert result.stdout == run("--on", "w1,w2", "--", "python3", "send.py", "{rank}").stdout
+    assert result.stdout == run("--hosts", "w1,w2", "--", "python3", "send.py", "{rank}").stdout
 
 
 @pytest.mark.exhaustive
 def test_polling_advances_virtual_time(run: Run, tmp_path: Path) -> None:
     # The datagram is sent at 5 s and crosses two links with 20 ms latency each.
     (tmp_path / "poll.py").write_text(POLL)
-    result = run("--on", "w1,w2", "--timeout", "60", "--", "python3", "poll.py", "{rank}")
+    result = run("--hosts", "w1,w2", "--timeout", "60", "--", "python3", "poll.py", "{rank}")
     assert re.fullmatch(r"w1 \| at last 5\.04\d?\n", result.stdout), result.stdout + result.stderr
 
 
 @pytest.mark.exhaustive
 def test_exit_status_and_timeouts(run: Run) -> None:
-    failed = run("--on", "w1,w2", "--", "sh", "-c", "[ $RANK = 0 ] || kill -SEGV $$; exit 3")
+    failed = run("--hosts", "w1,w2", "--", "sh", "-c", "[ $RANK = 0 ] || kill -SEGV $$; exit 3")
     assert (failed.returncode, failed.stdout) == (1, "")
     assert failed.stderr.startswith("failed: w1 (exit code 3), w2 (SIGSEGV); ")
-    timed_out = run("--on", "w1,w2", "--time", "30 s", "--", "sh", "-c", "[ $RANK = 0 ] || sleep 1000")
+    timed_out = run("--hosts", "w1,w2", "--time", "30 s", "--", "sh", "-c", "[ $RANK = 0 ] || sleep 1000")
     assert timed_out.returncode == 1 and timed_out.stderr.startswith(
         "still running: w2; reached the virtual time limit; "
     )
-    spinning = run("--on", "w1", "--timeout", "10", "--", "sh", "-c", "echo go; while :; do :; done")
+    spinning = run("--hosts", "w1", "--timeout", "10", "--", "sh", "-c", "echo go; while :; do :; done")
     assert (spinning.returncode, spinning.stdout) == (1, "go\n") and spinning.stderr.startswith(
         "still running: w1; timed out after 10 s of wall-clock time"
     )
-    daemon = run("--on", "w1", "--", "sh", "-c", "sleep 1000 & echo started")
+    daemon = run("--hosts", "w1", "--", "sh", "-c", "sleep 1000 & echo started")
     assert (daemon.returncode, daemon.stdout) == (0, "started\n")
 
 
@@ -107,7 +107,7 @@ def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
         "import socket, time; t = time.monotonic()\ntry: {}\nexcept OSError as e: print(e, time.monotonic() - t < 0.1)"
     )
     calls = ("socket.getaddrinfo('nowhere.example', 80)", "socket.create_connection(('2001:db8::1', 80))")
-    result = run("--on", "w1", "--", "python3", "-c", "\n".join(map(template.format, calls)))
+    result = run("--hosts", "w1", "--", "python3", "-c", "\n".join(map(template.format, calls)))
     name, address = result.stdout.splitlines()
     assert name.endswith("Name or service not known True")
     assert address.endswith("Network is unreachable True")
@@ -115,7 +115,7 @@ def test_dns_and_ipv6_fail_immediately(run: Run) -> None:
 
 @pytest.mark.exhaustive
 def test_truncates_excessive_output(run: Run) -> None:
-    result = run("--on", "w1", "--", "sh", "-c", f"yes {'y' * 99} | head -c 20000000; echo end >&2")
+    result = run("--hosts", "w1", "--", "sh", "-c", f"yes {'y' * 99} | head -c 20000000; echo end >&2")
     assert result.returncode == 0 and result.stderr.startswith("end\n")
     assert len(result.stdout) < 11_000_000 and result.stdout.endswith("write to a file instead)\n")
 
@@ -150,10 +150,10 @@ programs:
     [
         (("--", "./none"), "./none: command not found; "),
         (("--", "./net.yaml"), "./net.yaml is not executable; run: chmod +x ./net.yaml"),
-        (("--on", "w9", "--", "ls"), '"w9" is not a host of this network. '),
-        (("--on", "w1,w1", "--", "ls"), "w1, w1: duplicate host"),
+        (("--hosts", "w9", "--", "ls"), '"w9" is not a host of this network. '),
+        (("--hosts", "w1,w1", "--", "ls"), "w1, w1: duplicate host"),
         ((), "net.yaml has no programs; add one after --, for example: testbed exec net.yaml -- python train.py"),
-        (("--on", ",", "--", "ls"), '"" is not a host of this network. '),
+        (("--hosts", ",", "--", "ls"), '"" is not a host of this network. '),
         (("--", ""), "(empty name): command not found; "),
         (("--env", "NO_SUCH", "--", "ls"), "--env NO_SUCH: variable is not set"),
     ],

@@ -92,7 +92,7 @@ def project(kernel: Path, tmp_path: Path) -> Path:
 
 
 def test_exec_prints_warnings_and_programs_can_signal_the_controller(project: Path) -> None:
-    result = run_cli(project, "exec", "e.yaml", "--on", "h1", "--", "sh", "-c", "touch apps/signal; ping -c 4 h2")
+    result = run_cli(project, "exec", "e.yaml", "--hosts", "h1", "--", "sh", "-c", "touch apps/signal; ping -c 4 h2")
     assert " 0% packet loss" in result.stdout, result.stderr
     for text in ("set_queue", "REST interface", "saw the signal"):
         assert result.stderr.count(text) == 1, result.stderr

@@ -21,7 +21,7 @@ from testbed.workload.objective import Objective
 
 @dataclass(frozen=True)
 class Trial:
-    """The results of a run. Rows have the columns of `testbed.record.tables`."""
+    """The results of a run. Rows have the columns of the tables of `testbed.Results`."""
 
     snapshots: list[Snapshot]
     """All models submitted for evaluation, regardless of `evaluate_every`."""

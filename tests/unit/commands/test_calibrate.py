@@ -38,9 +38,9 @@ def test_rejects_missing_file(tmp_path: Path) -> None:
 
 def test_rejects_zero_jobs(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    stderr = expect_error(tmp_path, "calibrate", "x.yaml", "--at-once", "0").splitlines()
+    stderr = expect_error(tmp_path, "calibrate", "x.yaml", "--jobs", "0").splitlines()
     errors = [line for line in stderr if line.startswith("Error")]
-    assert len(errors) == 1 and errors[0].startswith("Error: Invalid value for '--jobs' / '-j' / '--at-once': ")
+    assert len(errors) == 1 and errors[0].startswith("Error: Invalid value for '--jobs' / '-j': ")
 
 
 def test_requires_tuned_learning_rates(tmp_path: Path) -> None:

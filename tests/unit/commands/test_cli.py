@@ -66,7 +66,7 @@ def test_sim_engine_needs_no_kernel(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setenv("TESTBED_KERNEL", "/nowhere/linux")
     monkeypatch.chdir(tmp_path)
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    result = CliRunner().invoke(app, ["run", "x.yaml", "--engine", "sim", "--at-once", "2", "--limit", "60"])
+    result = CliRunner().invoke(app, ["run", "x.yaml", "--engine", "sim", "--jobs", "2", "--timeout", "60"])
     assert result.exit_code == 1  # the stub reports every run as failed
     assert calls == [2, 60.0, ("sim", "results/x-sim")]
 
@@ -119,7 +119,7 @@ def test_new_algorithm_is_usable_immediately(tmp_path: Path) -> None:
         (["algorithms", "./none.py"], {}, "none.py; check the path"),
         (["new", "algorithm", "My"], {}, 'invalid algorithm name "My"; use'),
         (["new", "algorithm", "ssgd"], {}, "algorithms/ssgd.py already exists; choose another name"),
-        (["new", "algorithm", "idea", "--folder", "good.yaml"], {}, "cannot write good.yaml: File exists"),
+        (["new", "algorithm", "idea", "--directory", "good.yaml"], {}, "cannot write good.yaml: File exists"),
         (["report", "good.yaml"], {}, "does not exist; run it first"),
         pytest.param(
             ["run", "good.yaml"],
@@ -200,7 +200,7 @@ def test_report_rejects_unwritable_output(tmp_path: Path) -> None:
 def test_trace_does_not_overwrite_other_files(tmp_path: Path) -> None:
     write_demo_results(tmp_path / "results")
     (tmp_path / "mine.txt").write_text("years of work")
-    result = run_cli(tmp_path, "trace", "results/demo", "--out", "mine.txt")
+    result = run_cli(tmp_path, "trace", "results/demo", "--output", "mine.txt")
     assert result.returncode == 2 and "mine.txt exists and is not a timeline" in result.stderr
     assert (tmp_path / "mine.txt").read_text() == "years of work"
     assert [run_cli(tmp_path, "trace", "results/demo").returncode for _ in range(2)] == [0, 0]

@@ -120,7 +120,7 @@ def build_topology(args: str) -> Any:
 
 
 def test_mininet_topology_has_hosts_switches_and_links() -> None:
-    topo = build_topology("wan,aws13,rate=100Mbit/s,workers=2")
+    topo = build_topology("wan,aws13,bandwidth=100Mbit/s,workers=2")
     assert set(topo.hosts()) == {"server", "w1", "w2"}
     assert set(topo.switches()) == {site.name for site in parse_partial_topology("aws13", [TOPOLOGIES]).network.sites}
     link = topo.linkInfo("virginia", "london")
@@ -154,7 +154,7 @@ def test_mininet_switch_names_are_shortened() -> None:
 
 
 def test_mininet_interface_names_fit_ifnamsiz() -> None:
-    topo = build_topology("wan,aws13,rate=1Gbit/s")
+    topo = build_topology("wan,aws13,bandwidth=1Gbit/s")
     names = [
         link.get(f"intfName{end}", f"{link[f'node{end}']}-eth{link[f'port{end}']}")
         for _, _, link in topo.links(withInfo=True)

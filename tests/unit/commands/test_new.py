@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.node.algorithm_loader import algorithm_of_file
+from testbed.node.algorithm_loader import load_algorithm_file
 from testbed.runner.loading import read_experiment
 from testbed.templates.generate import Scaffold, TemplateError, create_algorithm, create_experiment
 from tests.support.cli import run_cli
@@ -57,7 +57,7 @@ def test_creates_algorithm_in_checkout(tmp_path: Path) -> None:
 def test_creates_algorithm_outside_checkout(tmp_path: Path) -> None:
     generated = create_algorithm("my_idea", tmp_path)
     assert generated == Scaffold(tmp_path / "my_idea.py", tmp_path / "test_my_idea.py", "./my_idea.py")
-    assert algorithm_of_file(generated.algorithm).__name__ == "MyIdea"
+    assert load_algorithm_file(generated.algorithm).__name__ == "MyIdea"
     assert "algorithms: [./my_idea.py]" in "\n".join(generated.format_summary())
     assert "3 passed" in run_python(tmp_path, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_my_idea.py")
 
@@ -77,7 +77,7 @@ def test_keeps_tests_out_of_algorithms_package(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["node", "algorithm", "hyper", "annotated"])
 def test_class_name_does_not_shadow_imports(tmp_path: Path, name: str) -> None:
-    cls = algorithm_of_file(create_algorithm(name, tmp_path).algorithm)
+    cls = load_algorithm_file(create_algorithm(name, tmp_path).algorithm)
     assert cls.__name__ == f"{name.capitalize()}Algorithm"
 
 
@@ -147,7 +147,7 @@ def test_new_experiment_falls_back_to_bundled_dataset(
         ([""], "expected a file name such as demo.yaml"),
         (["existing.yaml"], "existing.yaml already exists; choose another name"),
         (["existing.yaml/x"], "cannot write existing.yaml"),
-        (["x", "--like", "quickstar"], '"quickstar" is not a built-in experiment; did you mean "quickstart"?'),
+        (["x", "--template", "quickstar"], '"quickstar" is not a built-in experiment; did you mean "quickstart"?'),
     ],
 )
 def test_new_experiment_rejects_invalid_arguments(arguments: list[str], message: str, tmp_path: Path) -> None:

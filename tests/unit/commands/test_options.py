@@ -13,9 +13,7 @@ from testbed.scripting.sections import TOOL_SECTIONS
 from tests.support.cli_cases import EXPERIMENT, expect_error
 
 
-@pytest.mark.parametrize(
-    "flags", ["--jobs 3 --timeout 70 --rerun-stale", "-j3 --timeout=70 --again", "--at-once 3 --limit 70 --again"]
-)
+@pytest.mark.parametrize("flags", ["--jobs 3 --timeout 70 --rerun-stale", "-j3 --timeout=70 --rerun-stale"])
 def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     received = []
 

@@ -69,9 +69,9 @@ def test_rejects_invalid_profile_path(tmp_path: Path) -> None:
     ("arguments", "message"),
     [
         (["mpl"], 'did you mean "mlp"'),
-        (["mlp", "--data", "digit"], 'did you mean "digits"'),
-        (["mlp", "--data", "digits", "--write", "laptop"], "must have the extension .yaml"),
-        (["lstm", "--data", "digits"], "lstm expects text"),
+        (["mlp", "--dataset", "digit"], 'did you mean "digits"'),
+        (["mlp", "--dataset", "digits", "--output", "laptop"], "must have the extension .yaml"),
+        (["lstm", "--dataset", "digits"], "lstm expects text"),
     ],
 )
 def test_rejects_invalid_arguments(arguments: list[str], message: str) -> None:

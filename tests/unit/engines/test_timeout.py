@@ -17,7 +17,7 @@ def test_default_restarts_only_in_virtual_time(engine, expected):
     assert not restarts_on_progress(3600.0, run)
 
 
-@pytest.mark.parametrize("arguments", [[], ["--timeout", "3600"], ["--limit=3600"]])
+@pytest.mark.parametrize("arguments", [[], ["--timeout", "3600"], ["--timeout=3600"]])
 def test_explicit_option_differs_from_its_default(arguments):
     app = typer.Typer()
 

@@ -68,10 +68,10 @@ class Idea(Algorithm[Hyper]):
     roles = ("monitor",)
 
     async def monitor(self, node: Node) -> None:
-        node.note("beat", 1)
+        node.log("beat", 1)
 
     async def worker(self, node: Node) -> None:
-        node.note("beat", 1)
+        node.log("beat", 1)
 '''
 
 
@@ -175,7 +175,7 @@ def test_failed_import_is_not_cached(tmp_path: Path) -> None:
     assert find_algorithm(make_choice(path)).__name__ == "Idea"
 
 
-MONITOR = '    async def monitor(self, node: Node) -> None:\n        node.note("beat", 1)\n\n'
+MONITOR = '    async def monitor(self, node: Node) -> None:\n        node.log("beat", 1)\n\n'
 
 
 @pytest.mark.parametrize(

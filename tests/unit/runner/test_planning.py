@@ -168,7 +168,7 @@ def test_check_warns_about_conflicting_results(project: Path) -> None:
 
 def test_reruns_stale_runs_on_request(project: Path) -> None:
     fake_old_numpy(project)
-    result = run_without_report(project, "x.yaml", "--again", "--dry-run")
+    result = run_without_report(project, "x.yaml", "--rerun-stale", "--dry-run")
     assert sorted(line.split()[-3] for line in result.stdout.splitlines()[:-1]) == ["mine", "ssgd"]
     assert "one CPU core per run" in result.stdout
     assert result.stderr.startswith("results/x: repeating 2 runs ") and result.stderr.endswith(")\n")

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 import testbed as tb
-from testbed.node.algorithm_loader import algorithm_of_file
+from testbed.node.algorithm_loader import load_algorithm_file
 from testbed.scripting.experiment import parse_experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.usercode.export import export_definition
@@ -98,7 +98,7 @@ def test_exports_class_with_dependencies(script: ModuleType) -> None:
     assert file.name == "local_average.py"
     text = file.read_text()
     assert "UNUSED" not in text and "FACTOR = 1.0" in text
-    cls = algorithm_of_file(file)
+    cls = load_algorithm_file(file)
     assert (cls.__name__, cls.roles, cls.Hyper().steps) == ("LocalAverage", ("server",), 5)
     assert Path(export_definition(script.LocalAverage)) == file  # a stable path keeps finished runs valid
 

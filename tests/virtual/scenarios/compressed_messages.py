@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from testbed.api import Algorithm, Node, NoHyper, dequantise, quantise, sparse_vector, split_sparse
+from testbed.api import Algorithm, Node, NoHyper, decode_sparse, dequantise, quantise, sparse_vector
 
 
 class Compression(Algorithm[NoHyper]):
@@ -15,7 +15,7 @@ class Compression(Algorithm[NoHyper]):
         await self.check_quantised_all_reduce(node)
         await self.check_sparse(node)
         await self.check_quorum(node)
-        node.note("done", 1)
+        node.log("done", 1)
 
     async def check_bit_patterns(self, node: Node) -> None:
         """Payloads must arrive bit for bit, even if they look like signalling NaNs."""
@@ -48,7 +48,7 @@ class Compression(Algorithm[NoHyper]):
         for bits in (None, 32, 2):
             await node.broadcast(node.workers, f"entries {bits}", sparse_vector(selected, values, bits=bits))
             for message in await node.gather(f"entries {bits}", node.workers):
-                indices, received = split_sparse(message.vector)
+                indices, received = decode_sparse(message.vector)
                 assert np.array_equal(indices, np.arange(node.workers.index(message.sender), 20_000, 97))
                 assert np.array_equal(received, np.where(indices % 2, 3, -5))
 

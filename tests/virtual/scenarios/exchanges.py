@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from testbed.api import Algorithm, DeadlinePassed, Message, Node, NoHyper, Vector
+from testbed.api import Algorithm, DeadlineExceededError, Message, Node, NoHyper, Vector
 from tests.virtual.scenarios.slots import is_at, run_cases
 
 CASES = (
@@ -31,9 +31,9 @@ def full(value: float, size: int = 5) -> Vector:
 async def assert_times_out(operation: object) -> None:
     try:
         await operation  # type: ignore[misc]
-    except DeadlinePassed:
+    except DeadlineExceededError:
         return
-    raise AssertionError("expected DeadlinePassed")
+    raise AssertionError("expected DeadlineExceededError")
 
 
 class Exchanges(Algorithm[NoHyper]):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from testbed.api import Algorithm, DeadlinePassed, Node, NoHyper, PeerLost, Vector
+from testbed.api import Algorithm, DeadlineExceededError, Node, NoHyper, PeerLostError, Vector
 
 MEGABYTE = 250_000
 """Number of float32 values in 1 MB, which takes 1.6 s on the link of w3 or w4."""
@@ -21,10 +21,10 @@ def full(value: float, size: int = 5) -> Vector:
 async def assert_peer_lost(peer: str, operation: object) -> None:
     try:
         await operation  # type: ignore[misc]
-    except PeerLost as error:
+    except PeerLostError as error:
         assert error.peer == peer and peer in str(error), str(error)
         return
-    raise AssertionError(f"expected PeerLost for {peer}")
+    raise AssertionError(f"expected PeerLostError for {peer}")
 
 
 class HostFailures(Algorithm[NoHyper]):
@@ -57,19 +57,19 @@ class HostFailures(Algorithm[NoHyper]):
         assert node.now() < 3.1
         assert (await node.recv("last message", "w3", version=1)).vector.tolist() == [7] * 5  # still queued
         assert (await node.recv("ack", "w2")).version == 3
-        node.note("w3 died", 1)
+        node.log("w3 died", 1)
         assert (await node.recv("last message", "w4", version=1)).vector.tolist() == [8] * 5
         await assert_peer_lost("w4", node.recv("large", "w4"))
         assert 6.05 <= node.now() < 6.14  # 50 ms away, behind a queue of up to 80 ms on w4's link
         await node.sleep(3)
         assert node.poll("large") is None  # the partial message is discarded
-        node.note("w4 died", 1)
+        node.log("w4 died", 1)
         await self.check_survivors(node)
 
     async def w2(self, node: Node) -> None:
         await self.sleep_until(node, 2)
         node.publish(full(2), 1)
-        # This collective may time out instead of raising PeerLost, because w2 waits for w1, which never joins.
+        # This collective may time out instead of raising PeerLostError, because w2 waits for w1, which never joins.
         ring = node.spawn(node.reduce_scatter(["w1", "w2", "w3"], "ring", full(1), deadline=2))
         operations = [
             node.pull("w3", name="never", deadline=30), node.gather("never", ["w1", "w3"]), node.recv("never", "w3"),
@@ -83,18 +83,18 @@ class HostFailures(Algorithm[NoHyper]):
             await assert_peer_lost("w3", operation)
         try:
             await ring
-        except DeadlinePassed:
+        except DeadlineExceededError:
             assert 4 <= node.now() < 4.001
         # A broadcast still reaches the surviving peer.
         vector = (await node.recv("to both", "w1")).vector
         assert vector.tolist() == [3] * MEGABYTE
         await node.send("w1", "ack", version=3)
-        node.note("w3 died", 1)
+        node.log("w3 died", 1)
         await self.sleep_until(node, 7)
         # w2 has no connection to w4, so it detects the failure only by contacting it.
         try:
             await node.recv("never", "w4", deadline=0.5)
-        except DeadlinePassed:
+        except DeadlineExceededError:
             await assert_peer_lost("w4", node.exchange("w4", deadline=5))
         assert 7.5 < node.now() < 7.7
         for operation in (
@@ -104,7 +104,7 @@ class HostFailures(Algorithm[NoHyper]):
             node.pull("w4"),
         ):
             await assert_peer_lost("w4", operation)
-        node.note("w4 died", 1)
+        node.log("w4 died", 1)
         await self.check_survivors(node)
 
     async def check_survivors(self, node: Node) -> None:
@@ -113,12 +113,12 @@ class HostFailures(Algorithm[NoHyper]):
         await node.exchange("w2" if node.rank == 0 else "w1")
         if node.rank == 0:
             assert (await node.pull("w2")).vector.tolist() == [2] * 5
-        node.note("survivors", 1)
+        node.log("survivors", 1)
 
     async def w3(self, node: Node) -> None:
         await node.send("w1", "last message", full(7), version=1)
         await node.recv("large", "w1")
-        node.note("unexpected message", 0)
+        node.log("unexpected message", 0)
 
     async def w4(self, node: Node) -> None:
         await self.sleep_until(node, 5)

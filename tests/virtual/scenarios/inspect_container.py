@@ -16,15 +16,15 @@ class InspectContainer(Algorithm):
             (directory / f"from-{node.name}").touch()
         await node.sleep(0.5)
         for file in (file for directory in directories for file in directory.glob("from-*")):
-            node.note("file", 1, str(file))
+            node.log("file", 1, str(file))
         for file in Path("/run/results").rglob("*.*"):
-            node.note("record", 1, file.name.partition("-")[0])
+            node.log("record", 1, file.name.partition("-")[0])
         for kind in ("mnt", "pid", "net", "uts", "ipc"):
-            node.note(kind, os.stat(f"/proc/self/ns/{kind}").st_ino)
-        node.note("processes", sum(name.isdigit() for name in os.listdir("/proc")))
-        node.note("hostname", 1, socket.gethostname())
-        node.note("writable", sum(os.access(path, os.W_OK) for path in (__file__, np.__file__, os.__file__, "/usr")))
-        node.note("sees checkout", (Path(__file__).parents[3] / "README.md").exists())
+            node.log(kind, os.stat(f"/proc/self/ns/{kind}").st_ino)
+        node.log("processes", sum(name.isdigit() for name in os.listdir("/proc")))
+        node.log("hostname", 1, socket.gethostname())
+        node.log("writable", sum(os.access(path, os.W_OK) for path in (__file__, np.__file__, os.__file__, "/usr")))
+        node.log("sees checkout", (Path(__file__).parents[3] / "README.md").exists())
         from scipy.special import factorial  # extension modules that were not loaded before the fork
 
-        node.note("factorial", factorial(4))
+        node.log("factorial", factorial(4))

@@ -48,4 +48,4 @@ class LinkOutage(Algorithm[NoHyper]):
             model -= np.float32(0.1) * (await node.gradient(model)).vector
             model = await node.all_reduce(node.workers, f"step {step}", model) / np.float32(4)
         assert OUTAGE_END < node.now() < OUTAGE_END + 3 * MAX_RTO, node.now()
-        node.note("resumed training", 1)
+        node.log("resumed training", 1)

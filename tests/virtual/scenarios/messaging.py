@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from testbed.api import Algorithm, DeadlinePassed, Node, NoHyper, PeerLost, Vector, split_evenly
+from testbed.api import Algorithm, DeadlineExceededError, Node, NoHyper, PeerLostError, Vector, split_evenly
 from tests.virtual.scenarios.slots import is_at, run_cases
 
 CASES = (
@@ -35,7 +35,7 @@ class Messages(Algorithm[NoHyper]):
 
     async def monitor(self, node: Node) -> None:
         received = await node.gather("done", node.workers)
-        node.note("all done", len(received))
+        node.log("all done", len(received))
 
     async def worker(self, node: Node) -> None:
         await run_cases(self, node, CASES, SLOT_SECONDS)
@@ -110,7 +110,7 @@ class Messages(Algorithm[NoHyper]):
         assert not pull_task.done
         node.publish(local, 2, name="own")
         assert (await pull_task).version == 2 and is_at(node, start + 1)
-        await self.assert_raises(node, node.pull(node.name, name="own", after=2, deadline=0.5), DeadlinePassed)
+        await self.assert_raises(node, node.pull(node.name, name="own", after=2, deadline=0.5), DeadlineExceededError)
         assert is_at(node, start + 1.5)
         pending = node.spawn(node.broadcast(node.workers, "to all", full(node.rank)))
         await node.sleep(0)
@@ -135,7 +135,7 @@ class Messages(Algorithm[NoHyper]):
             await node.send("w3", "x", full(0), version=0)
             assert is_at(node, start)  # the send buffer holds one message
             late = node.spawn(
-                self.assert_raises(node, node.send("w3", "x", full(1), version=1, deadline=0.3), DeadlinePassed)
+                self.assert_raises(node, node.send("w3", "x", full(1), version=1, deadline=0.3), DeadlineExceededError)
             )
             queued = node.spawn(node.send("w3", "x", full(2, 7), version=2))
             await late
@@ -162,7 +162,9 @@ class Messages(Algorithm[NoHyper]):
             start = node.now()
             pending = [node.spawn(node.send("w3", "ctrl", version=k, meta=large)) for k in range(8)]
             await node.sleep(0)
-            await self.assert_raises(node, node.send("w3", "ctrl", version=8, meta=large, deadline=0.1), DeadlinePassed)
+            await self.assert_raises(
+                node, node.send("w3", "ctrl", version=8, meta=large, deadline=0.1), DeadlineExceededError
+            )
             assert is_at(node, start + 0.1)
             await node.send("w3", "ctrl", version=9)
             for task in pending:
@@ -179,7 +181,7 @@ class Messages(Algorithm[NoHyper]):
             await node.broadcast(node.peers, "y", full(0), version=0)
             # The link of w2 is free after 0.8 s and that of w3 after 1.6 s, so only w2 gets this message.
             await self.assert_raises(
-                node, node.broadcast(node.peers, "y", full(1), version=1, deadline=1.3), DeadlinePassed
+                node, node.broadcast(node.peers, "y", full(1), version=1, deadline=1.3), DeadlineExceededError
             )
             assert is_at(node, start + 1.3)
             await node.broadcast(node.peers, "y", version=2)
@@ -199,10 +201,10 @@ class Messages(Algorithm[NoHyper]):
             await node.send("w1", "g", version=2)
             for version in (3, 1, 2):
                 await node.send("w1", "v", version=version)
-            await self.assert_raises(node, node.pull("w1", name="large", deadline=0.2), DeadlinePassed)
+            await self.assert_raises(node, node.pull("w1", name="large", deadline=0.2), DeadlineExceededError)
             assert is_at(node, start + 0.2), node.now() - start  # before anything was published
             await node.sleep(start + 1.5 - node.now())
-            await self.assert_raises(node, node.pull("w1", name="large", deadline=0.3), DeadlinePassed)
+            await self.assert_raises(node, node.pull("w1", name="large", deadline=0.3), DeadlineExceededError)
             assert is_at(node, start + 1.8)  # during the 1 MB transfer
             assert (await node.pull("w1", name="small")).vector.tolist() == [5]
             assert (await node.pull("w1", name="large")).vector.tolist() == [6] * MEGABYTE
@@ -210,14 +212,14 @@ class Messages(Algorithm[NoHyper]):
             await node.sleep(1)
             await node.send("w1", "g", version=3)
         for operation in (node.recv("x", "w9"), node.send("w9", "x"), node.pull("w9"), node.exchange("w9")):
-            error = await self.assert_raises(node, operation, PeerLost)
-            assert isinstance(error, PeerLost) and error.peer == "w9"
+            error = await self.assert_raises(node, operation, PeerLostError)
+            assert isinstance(error, PeerLostError) and error.peer == "w9"
 
     async def check_receive_deadlines(self, node: Node, start: float) -> None:
-        await self.assert_raises(node, node.recv("never", deadline=0), DeadlinePassed)
-        await self.assert_raises(node, node.recv("never", "w2", version=1, deadline=0.25), DeadlinePassed)
+        await self.assert_raises(node, node.recv("never", deadline=0), DeadlineExceededError)
+        await self.assert_raises(node, node.recv("never", "w2", version=1, deadline=0.25), DeadlineExceededError)
         assert is_at(node, start + 0.25)
-        await self.assert_raises(node, node.gather("g", ["w2", "w3"], deadline=0.25), DeadlinePassed)
+        await self.assert_raises(node, node.gather("g", ["w2", "w3"], deadline=0.25), DeadlineExceededError)
         assert is_at(node, start + 0.5)
         first = node.poll("g")  # the timed-out gather requeued its messages in order
         assert first is not None and (first.sender, first.version) == ("w2", 1)
@@ -287,4 +289,4 @@ class Messages(Algorithm[NoHyper]):
             ("resumed", resumed),
             ("restarted", restarted),
         ):
-            node.note(f"norm of {name}", float(np.linalg.norm(vector.astype(np.float64) - model)))
+            node.log(f"norm of {name}", float(np.linalg.norm(vector.astype(np.float64) - model)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from testbed.api import Algorithm, DeadlinePassed, Message, Node, NoHyper, PeerLost, Vector
+from testbed.api import Algorithm, DeadlineExceededError, Message, Node, NoHyper, PeerLostError, Vector
 
 
 class NodeApi(Algorithm[NoHyper]):
@@ -29,7 +29,7 @@ class NodeApi(Algorithm[NoHyper]):
         await self.check_pulls(node)
         await self.check_exchanges(node)
         await self.check_misc(node)
-        node.note("done", 1)
+        node.log("done", 1)
 
     async def check_pulls(self, node: Node) -> None:
         model = np.full(5001, node.rank, np.float32)
@@ -44,9 +44,9 @@ class NodeApi(Algorithm[NoHyper]):
         assert set((await pull_task).vector.tolist()) == {9}
         try:
             await node.pull(peer, name="nothing", deadline=0.25)
-        except DeadlinePassed:
+        except DeadlineExceededError:
             return
-        raise AssertionError("expected DeadlinePassed for an unpublished name")
+        raise AssertionError("expected DeadlineExceededError for an unpublished name")
 
     async def check_exchanges(self, node: Node) -> None:
         self.model: Vector = np.full(5, node.rank, np.float32)
@@ -71,9 +71,9 @@ class NodeApi(Algorithm[NoHyper]):
         if node.rank == 0:
             try:
                 await node.recv("never", node.workers[2])
-            except PeerLost as error:
+            except PeerLostError as error:
                 assert error.peer == node.workers[2]
         elif node.rank == 2:
             await node.send(node.workers[0], "hello")
-            node.note("done", 1)
+            node.log("done", 1)
             await node.sleep(1000)

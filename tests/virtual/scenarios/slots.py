@@ -32,11 +32,11 @@ async def run_cases(algorithm: object, node: Node, cases: Sequence[str], seconds
         await node.sleep((index + 0.95) * seconds - node.now())
         if not task.done:
             task.cancel()
-            node.note(f"{name} timed out", 0)
+            node.log(f"{name} timed out", 0)
             continue
         try:
             await task
         except Exception as error:
-            node.note(f"{name}: {error!r} at line {find_line(error)}", 0)
+            node.log(f"{name}: {error!r} at line {find_line(error)}", 0)
         else:
-            node.note(name, 1)
+            node.log(name, 1)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from testbed.api import Algorithm, Message, Node, PeerLost
+from testbed.api import Algorithm, Message, Node, PeerLostError
 
 
 @dataclass(frozen=True)
@@ -65,17 +65,17 @@ class Termination(Algorithm[Hyper]):
             await node.send("w3", "hello")
             try:
                 await node.recv("never", "w3")
-            except PeerLost:
-                node.note("freed", 1)
+            except PeerLostError:
+                node.log("freed", 1)
             await node.send("w2", "go")
         elif node.rank == 1:
             await node.recv("go", "w1")
-            node.note("freed", 1)
+            node.log("freed", 1)
         else:
             await node.recv("never", "w2")
 
     async def deadlock(self, node: Node) -> None:
         """Enter a permanent circular wait."""
-        node.note("started", 1)
+        node.log("started", 1)
         await node.recv("never", node.workers[node.rank - 1])
-        node.note("unexpected message", 0)
+        node.log("unexpected message", 0)

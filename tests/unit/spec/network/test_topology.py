@@ -247,11 +247,11 @@ def test_several_servers() -> None:
     assert (network.server, network.get_hosts("server")) == ("w2", ("w2", "s"))
     assert network.workers == ("w1",)
     colocated = parse_network(SITES + "roles: {server: [w2, s]}\nworkers: [w1, w2]").network
-    assert (colocated.hosts_of("server"), colocated.workers) == (("w2", "s"), ("w1", "w2"))
+    assert (colocated.get_hosts("server"), colocated.workers) == (("w2", "s"), ("w1", "w2"))
     star = parse_network(
         "preset: star\nworkers: 2\nlinks: {bandwidth: 1 Mbit/s, delay: 1 ms}\nroles: {server: [w1, w2]}"
     ).network
-    assert (star.hosts_of("server"), star.workers) == (("w1", "w2"), ("w1", "w2"))
+    assert (star.get_hosts("server"), star.workers) == (("w1", "w2"), ("w1", "w2"))
 
 
 @pytest.mark.parametrize("text", NETWORKS)

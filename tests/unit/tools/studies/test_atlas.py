@@ -106,7 +106,7 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     rest = rest.replace("tune: {lr: [0.05, 0.3], seeds: [1001], finalists: 2}\n", "").replace("1..4", "[1]")
     (suite / "plain.yaml").write_text(f"{matrix}matrix: {{workload.batch_size: [8, 32]}}\nalgorithms:{rest}")
     assert run_cli(suite, "run", "plain.yaml").returncode == 0
-    result = run_cli(suite, "atlas", "plain.yaml", "--page", "plain.md")
+    result = run_cli(suite, "atlas", "plain.yaml", "--output", "plain.md")
     assert result.returncode == 0, result.stderr
     lines = (suite / "plain.md").read_text().splitlines()
     assert "3 algorithms ran on a simulated network with 1 seed in each configuration. " in " ".join(lines)

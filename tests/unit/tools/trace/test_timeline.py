@@ -145,7 +145,7 @@ def test_command_selects_run_or_reports_error(run: RunDir, tmp_path: Path) -> No
     (tmp_path / "study.yaml").write_text("name: demo\n")
 
     def trace(*arguments: str) -> Any:
-        argv = ["trace", "--results", str(tmp_path), "--out", str(tmp_path / "t.json"), *arguments]
+        argv = ["trace", "--results", str(tmp_path), "--output", str(tmp_path / "t.json"), *arguments]
         return CliRunner().invoke(app, argv).exception
 
     assert trace(str(tmp_path / "study.yaml"), "--algorithm", "ssgd") is None
@@ -159,7 +159,7 @@ def test_command_selects_run_or_reports_error(run: RunDir, tmp_path: Path) -> No
         (str(tmp_path / "demo"), "--algorithm", "sgd"): 'did you mean "ssgd"?',
         (str(tmp_path / "demo"), "--seed", "3"): "use one of 1, 7",
         (str(tmp_path),): f"try {tmp_path / 'demo'}",
-        (str(tmp_path / "demo"), "--out", "x" * 300): "name too long",
+        (str(tmp_path / "demo"), "--output", "x" * 300): "name too long",
     }.items():
         error = trace(*arguments)
         assert isinstance(error, UserError) and hint in str(error)
