@@ -50,11 +50,6 @@ def format_latest_score(progress: Progress, metric: Metric, target: float | None
     return "-" if progress.score is None else metric.format_score(progress.score, target)
 
 
-def format_traffic(progress: Progress) -> str:
-    """Format the megabytes sent on all WAN links, at full size if the run is scaled."""
-    return f"{progress.sent_bytes / progress.scale / 1e6:.1f}"
-
-
 def format_speed(progress: Progress) -> str:
     """Format the ratio of virtual time to wall-clock time, or "-" before the run starts."""
     if progress.machine_seconds <= 0 or progress.time <= 0:

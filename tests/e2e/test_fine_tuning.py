@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from testbed.templates.generate import create_experiment
+from testbed.templates.generate import copy_experiment
 from tests.support.cli import run_cli
 from tests.support.orphans import ROOT
 
@@ -20,7 +20,7 @@ TRAINED_BYTES = 4 * (4 * (6 * (4 * 768 + 2 * 1920) + 768) + 4 * 385)
 
 @pytest.mark.timeout(900)
 def test_fine_tuned_model_reloads_with_its_score(tmp_path: Path) -> None:
-    create_experiment(tmp_path / "tune.yaml", "lora")
+    copy_experiment(tmp_path / "tune.yaml", "lora")
     env = {**os.environ, "PYTHONPATH": str(ROOT), "TESTBED_CONFINE": "0", "OMP_NUM_THREADS": "1"}
     command = [sys.executable, "-m", "tests.support.fine_tuning"]
     result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=840, check=False)
@@ -36,7 +36,7 @@ def test_fine_tuned_model_reloads_with_its_score(tmp_path: Path) -> None:
 
 
 def test_failed_download_gives_one_message(tmp_path: Path) -> None:
-    create_experiment(tmp_path / "tune.yaml", "lora")
+    copy_experiment(tmp_path / "tune.yaml", "lora")
     result = run_cli(tmp_path, "check", "tune.yaml", HF_HUB_CACHE=str(tmp_path / "empty"), HF_HUB_OFFLINE="1")
     assert result.returncode == 2
     (message,) = result.stderr.splitlines()

@@ -15,9 +15,9 @@ from testbed.engines.sim.engine import SimEngine
 from testbed.node.algorithm_loader import build_catalogue
 from testbed.record import load
 from testbed.record.run_dir import RunDir
-from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
 from tests.support.cli import run_cli, run_without_report
+from tests.support.small_experiment import load_experiment
 
 NOTEBOOK = Path(__file__).parents[2] / "results" / "analysis.ipynb"
 EXPERIMENT = """

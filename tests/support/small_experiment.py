@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
@@ -11,9 +12,10 @@ from annotated_types import Ge, Gt, Le
 
 from testbed.cli import main
 from testbed.spec.catalogue import AlgorithmSchema, Catalogue
-from testbed.spec.loader.document import load_experiment
+from testbed.spec.loader.document import parse_experiment
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.parsing.diagnostics import SpecError
+from testbed.spec.parsing.yaml_loader import read_yaml
 
 ROOT = Path(__file__).parents[2]
 
@@ -57,6 +59,10 @@ algorithms: [ssgd]
 seeds: [1]
 horizon: {time: 60 s, evaluate_every: 2 s, target: 80%}
 """
+
+
+def load_experiment(path: Path, catalogue: Catalogue, networks: Iterable[Path] = ()) -> Experiment:
+    return parse_experiment(read_yaml(path), path, catalogue, networks)
 
 
 def load(directory: Path, text: str = FILE) -> Experiment:

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.costs import describe_zero_costs
 from testbed.analysis.text.setup import format_setup
 from testbed.network.model import Channel
@@ -16,6 +15,7 @@ from testbed.record.results import Results
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Compute, Workload
 from testbed.spec.throughput import Compression
+from tests.support.result_warnings import list_warnings
 from tests.support.small_runs import make_small_run, run_virtual, star
 
 pytestmark = pytest.mark.exhaustive

@@ -166,18 +166,23 @@ def test_older_results_resume_and_are_masked(project: Path) -> None:
     assert sorted(search_files(root)) == stored
 
 
-def test_older_directory_with_a_credential_resumes(project: Path) -> None:
+def test_older_directory_with_a_credential_opens_and_is_replaced(project: Path) -> None:
     (project / "x.yaml").write_text(EXPERIMENT.replace("null", "north") + MATRIX.replace(", PLANTED-second", ""))
-    directory = project / "results/x/AXIS_SECRET=PLANTED-first"
-    directory.mkdir(parents=True)
     assert run_without_report(project, "x.yaml").returncode == 0
-    spec = directory / "client/seed=1/spec.yaml"
+    root = project / "results/x"
+    (masked,) = root.glob("AXIS_SECRET=*")
+    spec = masked.rename(root / "AXIS_SECRET=PLANTED-first") / "client/seed=1/spec.yaml"
     spec.write_text(re.sub(r"AXIS_SECRET=\S+", "AXIS_SECRET=PLANTED-first", spec.read_text()))
-    resumed = run_without_report(project, "x.yaml")  # prints the path of the directory
-    assert "already done" in resumed.stdout + resumed.stderr
+    stored = spec.read_text()
     assert run_cli(project, "report", "results/x").returncode == 0
     for name in ("report.html", "sweep.csv"):
-        assert "PLANTED" not in (directory.parent / name).read_text()
+        assert "PLANTED" not in (root / name).read_text()
+
+    refused = run_without_report(project, "x.yaml")
+    assert refused.returncode == 2 and "--replace" in refused.stderr and "PLANTED" not in refused.stderr
+    assert run_without_report(project, "x.yaml", "--replace").returncode == 0
+    assert (project / "results/x-replaced-1" / spec.relative_to(root)).read_text() == stored
+    assert [path.name for path in root.glob("AXIS_SECRET=*")] == [masked.name]
 
 
 def test_globals_of_a_script(project: Path) -> None:

@@ -117,7 +117,6 @@ ZOO = """graph [
 MININET = """
 mininet: ./topo.py:LinearTopo
 args: {k: 3}
-importer: 2
 backpressure: false
 name: line
 server: h2

@@ -17,8 +17,6 @@ from testbed.listing import format_count, list_names
 from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 
-MIN_COMPUTE_GAP = 0.05
-"""Minimum difference in compute fraction that is reported as the cause of a speedup."""
 MIN_OTHER_WAITING = 0.02
 """Fraction of the time above which waiting for other causes than the bottleneck is mentioned."""
 

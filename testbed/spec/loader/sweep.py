@@ -15,7 +15,7 @@ from testbed.spec.loader.matrix import KEY as MATRIX
 from testbed.spec.loader.matrix import expand_matrix, format_cell_name, list_axis_spellings
 from testbed.spec.loader.source_file import SourceFile
 from testbed.spec.parsing.diagnostics import Diagnostic, raise_diagnostics
-from testbed.spec.parsing.yaml_loader import Document, read_yaml
+from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import RunSpec
 from testbed.spec.sections.seeds import format_count_hint
 from testbed.spec.sections.tuning import count_repeats
@@ -96,19 +96,14 @@ class Sweep:
         return replace(self, configs=tuple(configs))
 
 
-def load_sweep(path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None) -> Sweep:
-    """Load all experiments of a file, optionally overriding the engine.
+def parse_sweep(
+    document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
+) -> Sweep:
+    """Build a sweep from the parsed content of the file at `path`, optionally overriding the engine.
 
     Raises:
         SpecError: With all errors of the first invalid matrix cell.
     """
-    return parse_sweep(read_yaml(path), path, catalogue, networks, engine)
-
-
-def parse_sweep(
-    document: Document, path: Path, catalogue: Catalogue, networks: Iterable[Path] = (), engine: str | None = None
-) -> Sweep:
-    """Build a sweep from the parsed content of the file at `path`; see `load_sweep`."""
     configs, tuning_dir = [], ""
     cells, num_runs = expand_matrix(document), 0
     num_trials = 0

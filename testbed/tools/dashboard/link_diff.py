@@ -8,6 +8,7 @@ from testbed.analysis.quantities import MISSING
 from testbed.network.model import Channel, Network
 from testbed.network.scaling import scale_network
 from testbed.record.spec_diff import align_site_names
+from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.parsing.units import DURATION, PERCENTAGE, RATE, SIZE, format_quantity
 from testbed.spec.run import RunSpec
 
@@ -39,7 +40,9 @@ def diff_links(specs: Sequence[RunSpec]) -> dict[str, list[str]]:
         if any(len(distinct) > 1 for distinct in values):
             varying.append(field)
         else:
-            rows[f"network.links.{field}"] = [min(distinct, default=MISSING) for distinct in values]
+            rows[f"network.links.{PREFERRED_KEYS.get(field, field)}"] = [
+                min(distinct, default=MISSING) for distinct in values
+            ]
     for ends in dict.fromkeys(ends for index in links for ends in index):
         cells = [_describe(index[ends], varying) if ends in index else MISSING for index in links]
         rows[f"link {ends[0]} to {ends[1]}"] = cells

@@ -26,7 +26,7 @@ def text():
 def bigram(data):
     import torch
 
-    return torch.nn.Embedding(data.classes, data.classes)
+    return torch.nn.Embedding(data.num_classes, data.num_classes)
 
 
 def skip_zeros(logits, labels):
@@ -62,7 +62,7 @@ def frozen_norm(data):
 
     norm = nn.BatchNorm2d(3).requires_grad_(False)
     norm.running_var += 3
-    return nn.Sequential(norm, nn.Flatten(), nn.Dropout(0.2), nn.Linear(768, data.classes))
+    return nn.Sequential(norm, nn.Flatten(), nn.Dropout(0.2), nn.Linear(768, data.num_classes))
 
 
 def rare_bias(data):
@@ -72,11 +72,11 @@ def rare_bias(data):
         def forward(self, x):
             return torch.nn.functional.linear(x.flatten(1), self.weight, None if self.training else 10 * self.bias)
 
-    return Net(64, data.classes)
+    return Net(64, data.num_classes)
 
 
 def tied(data):
     from torch import nn
 
     shared = nn.Linear(64, 64)
-    return nn.Sequential(nn.Flatten(), shared, nn.Linear(64, 64), nn.ReLU(), shared, nn.Linear(64, data.classes))
+    return nn.Sequential(nn.Flatten(), shared, nn.Linear(64, 64), nn.ReLU(), shared, nn.Linear(64, data.num_classes))

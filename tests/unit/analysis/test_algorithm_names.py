@@ -7,8 +7,7 @@ import pytest
 
 import algorithms
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, get_display_names
-from testbed.analysis.comparison import summarise, summarise_sweep
-from testbed.analysis.exports import comparison_frame
+from testbed.analysis.comparison import Comparison, summarise, summarise_sweep
 from testbed.node.algorithm_loader import find_algorithm
 from testbed.record.results import Results, load_results
 from testbed.spec.run import AlgorithmConfig
@@ -53,7 +52,7 @@ def test_respells_only_default_labels_of_builtins(tmp_path: Path, choice: Algori
     results = make_results(tmp_path, choice)
     assert get_display_names(results) == {choice.label: expected}
     assert summarise(results).with_display_names().algorithms[0].algorithm == expected
-    assert set(comparison_frame(results)["algorithm"]) == {choice.label}
+    assert set(Comparison(results).frame["algorithm"]) == {choice.label}
 
 
 def test_display_names_are_unique(tmp_path: Path) -> None:

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.exports import export, format_comparison
+from testbed.analysis.exports import export
+from testbed.analysis.measures.retarget import retarget
 from testbed.analysis.report.tables import build_result_table
 from testbed.analysis.text.scores import describe_scores
 from testbed.engines.preflight import require_engines
@@ -88,11 +89,10 @@ def test_outputs_name_the_score_beside_the_held_model(by_score, tmp_path):
         assert any("NBSync" in line and held in line[-12:] for line in output.splitlines())
     assert set(comparison.frame["score"]) == {"average"}
     assert "own model" in markdown.read_text() and "held" not in markdown.read_text()
-    assert "held model" in format_comparison(comparison).columns  # scripts select it by this name
 
 
 def test_own_model_column_has_a_score_even_if_all_reach_the_target(by_score):
-    (comparison,) = by_score["average"].with_targets([0.15])
+    comparison = Comparison(retarget(by_score["average"].results, "accuracy", 0.15))
     heading, *rows = render_plain(build_answer_table(comparison.summary), width=120).strip().splitlines()
     assert heading.split()[-3:] == ["Accuracy", "Own", "model"]
     (fedavg,) = (row for row in rows if row.startswith("FedAvg"))

@@ -9,7 +9,6 @@ import pytest
 
 import testbed as tb
 from testbed.analysis.comparison import Comparison
-from testbed.analysis.exports import comparison_frame
 from testbed.analysis.figures.drawing.styles import assign_styles
 from testbed.analysis.measures.curves import compute_scores, compute_time_to_target
 from testbed.record import load
@@ -80,7 +79,7 @@ def test_fastest_control_is_unranked_and_decides_the_verdict(tmp_path):
     assert list(summary.index) == ["fedavg", "ssgd", "alone"]
     assert summary["faster"]["fedavg"] == summary["time"]["ssgd"] / summary["time"]["fedavg"]
     assert math.isnan(summary["faster"]["alone"])
-    assert comparison_frame(results.records).query("algorithm == 'alone'")["factor"].isna().all()
+    assert Comparison(results.records).frame.query("algorithm == 'alone'")["factor"].isna().all()
     assert results.answer.startswith("Reaching 80% needs") and "The best algorithm, FedAvg," in results.answer
     for text in (
         render_blocks(format_answer(Comparison(results.records), verbose=True)),

@@ -10,8 +10,7 @@ import pytest
 from matplotlib.figure import Figure
 
 import testbed as tb
-from testbed.analysis.comparison import summarise_sweep
-from testbed.analysis.exports import comparison_frame
+from testbed.analysis.comparison import Comparison, summarise_sweep
 from testbed.analysis.figures.comparison import _set_log_ticks, plot_time_to_accuracy
 from testbed.analysis.figures.outages import plot_update_shares
 from testbed.analysis.figures.timeline import timeline
@@ -56,7 +55,7 @@ def test_stalled_run_is_done_and_misses_the_target(results):
 
 
 def test_exports_name_the_stall(results):
-    assert set(comparison_frame(results.records).query("algorithm == 'ssgd'")["stall"]) == {STALL}
+    assert set(Comparison(results.records).frame.query("algorithm == 'ssgd'")["stall"]) == {STALL}
     fedavg, ssgd = build_tracked_runs("demo", {}, results.records, results.folder / "none.png")
     assert (ssgd.parameters["stalled"], ssgd.results["stalled_at"]) == (STALL, 12.0)
     assert "stalled" not in fedavg.parameters
@@ -73,7 +72,7 @@ def test_sweep_names_the_stall_and_its_configuration(results):
 
 def test_runs_without_failures_have_no_additional_columns():
     records = RoundLog().add_rounds(20).build()
-    assert "stalled" not in [*summarise_sweep("demo", [({}, records)]).to_frame(), *comparison_frame(records)]
+    assert "stalled" not in [*summarise_sweep("demo", [({}, records)]).to_frame(), *Comparison(records).frame]
     assert plot_update_shares(records) is None
 
 

@@ -58,15 +58,6 @@ def test_bundle_includes_imported_sibling_modules(tmp_path: Path) -> None:
     assert unpack(run, bundles) == remote  # stable paths keep derived caches valid
 
 
-def test_bundle_supports_legacy_module_names(tmp_path: Path) -> None:
-    source = "from testbed.runtime.finder import find_algorithm\n\ndef load():\n    return find_algorithm.__module__\n"
-    for name in ("idea.py", "mine.py"):
-        (tmp_path / name).write_text(source)
-    bundles = pack(make_custom_run(tmp_path))
-    assert [list(bundle.files) for bundle in bundles] == [["idea.py"], ["mine.py"], ["mine.py"]]
-    assert load_function(unpack(make_custom_run(tmp_path), bundles).workload.data)() == "testbed.node.algorithm_loader"
-
-
 @pytest.mark.parametrize(("name", "file"), [("packed.mine", "mine.py"), ("packed", "__init__.py")])
 def test_module_bundle_includes_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, file: str) -> None:
     (tmp_path / "packed").mkdir()

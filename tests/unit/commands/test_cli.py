@@ -17,7 +17,6 @@ from testbed.commands.options import Engine
 from testbed.node.algorithm_loader import build_catalogue, list_algorithm_names
 from testbed.record.run_dir import DirectoryLockedError, ResultsDirectoryError, RunDir, lock_experiment
 from testbed.spec.engines import ENGINES
-from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand, with_engine
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.run import RunSpec
@@ -25,6 +24,7 @@ from tests.support.cli import UNTUNED, run_cli
 from tests.support.cli_cases import EXPERIMENT
 from tests.support.marks import needs_guest_platform
 from tests.support.result_factory import write_demo_results
+from tests.support.small_experiment import load_experiment
 
 
 def test_check_summarises_valid_file(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from testbed.node.algorithm_loader import load_algorithm_file
 from testbed.runner.loading import read_experiment
-from testbed.templates.generate import Scaffold, TemplateError, create_algorithm, create_experiment
+from testbed.templates.generate import Scaffold, TemplateError, copy_experiment, create_algorithm
 from tests.support.cli import run_cli
 
 pytestmark = pytest.mark.exhaustive
@@ -135,7 +135,7 @@ def test_new_experiment_falls_back_to_bundled_dataset(
 ) -> None:
     monkeypatch.setattr("testbed.workload.datasets.fashion_mnist.FASHION_FILES", [tmp_path / "none"])
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    file = create_experiment(tmp_path / "first.yaml", template)
+    file = copy_experiment(tmp_path / "first.yaml", template)[0]
     sweep = read_experiment(file, "sim")
     assert {run.workload.data for run in sweep.runs} == {"digits"}
     assert sweep.first.fair
@@ -158,8 +158,8 @@ def test_new_experiment_rejects_invalid_arguments(arguments: list[str], message:
 
 
 def test_template_is_copied_with_its_data(tmp_path: Path) -> None:
-    create_experiment(tmp_path / "first.yaml", "cross-silo")
-    create_experiment(tmp_path / "second.yaml", "cross-silo")
+    copy_experiment(tmp_path / "first.yaml", "cross-silo")
+    copy_experiment(tmp_path / "second.yaml", "cross-silo")
     assert {"oslo.csv", "lima.csv", "pune.csv"} <= {path.name for path in (tmp_path / "sites").iterdir()}
 
 
@@ -176,6 +176,6 @@ def test_new_experiment_names_every_written_file(template: str, tmp_path: Path) 
 def test_template_does_not_overwrite_code(tmp_path: Path) -> None:
     (tmp_path / "lora.py").write_text("mine")
     with pytest.raises(TemplateError, match=r"lora\.py"):
-        create_experiment(tmp_path / "first.yaml", "lora")
+        copy_experiment(tmp_path / "first.yaml", "lora")
     assert (tmp_path / "lora.py").read_text() == "mine"
     assert not (tmp_path / "first.yaml").exists()

@@ -1,4 +1,4 @@
-"""Tests for option aliases and `--log-level`."""
+"""Tests for the spellings of options, and for `--log-level`."""
 
 import logging
 import re
@@ -14,7 +14,7 @@ from tests.support.cli_cases import EXPERIMENT, expect_error
 
 
 @pytest.mark.parametrize("flags", ["--jobs 3 --timeout 70 --rerun-stale", "-j3 --timeout=70 --rerun-stale"])
-def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_short_and_long_spellings_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     received = []
 
     def record(sweep: object, results: Path, options: ExecutionOptions, listener: object) -> Outcome:
@@ -25,6 +25,21 @@ def test_aliases_set_same_options(flags: str, tmp_path: Path, monkeypatch: pytes
     (tmp_path / "x.yaml").write_text(EXPERIMENT)
     assert CliRunner().invoke(app, ["run", str(tmp_path / "x.yaml"), *flags.split()]).exit_code == 0
     assert received == [ExecutionOptions(3, 70.0, False, True, sections=TOOL_SECTIONS)]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "run x.yaml --at-once 2", "run x.yaml --again", "run x.yaml --limit 9", "advise star --among ssgd",
+        "exec x.yaml --on w1", "exec x.yaml --step 1s", "export x --into y", "trace x --out y", "atlas --page y",
+        "measure-step mlp --write y", "measure-step mlp --batch 8", "models --data digits",
+        "new algorithm x --folder y", "new experiment x --like quickstart",
+    ],
+)  # fmt: skip
+def test_former_option_is_refused(command: str) -> None:
+    result = CliRunner().invoke(app, command.split())
+    option = next(word for word in command.split() if word.startswith("--"))
+    assert result.exit_code == 2 and re.search(rf"No such option:? '?{option}\b", result.output)
 
 
 @pytest.mark.parametrize(

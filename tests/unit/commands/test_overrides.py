@@ -36,7 +36,7 @@ def read(tmp_path: Path, *settings: str, text: str = EXPERIMENT, name: str | Non
 
 def test_settings_equal_an_edited_file(tmp_path: Path) -> None:
     settings = (
-        "workload.lr=0.2", "workload.batch_size=8", "network.links.rate = 5 Mbit/s", "seeds=1..2",
+        "workload.lr=0.2", "workload.batch_size=8", "network.links.bandwidth = 5 Mbit/s", "seeds=1..2",
         "algorithms.FedAvg.local_steps=5", "algorithms.ssgd.lr=0.3", "sim.slow_start=false",
     )  # fmt: skip
     edited = EXPERIMENT.replace("16, lr: 0.1", "8, lr: 0.2").replace("10 Mbit", "5 Mbit").replace("ps: 2", "ps: 5")
@@ -130,23 +130,22 @@ def test_named_variant_is_run_checked_and_reported(tmp_path: Path) -> None:
     assert run_cli(tmp_path, "report", "results/fast-sim", "--baseline", "netmax").returncode == 2
 
 
-@pytest.mark.parametrize(("first", "second"), [("rate", "bandwidth"), ("bandwidth", "rate")])
-def test_sweep_resumes_under_its_stored_spelling(tmp_path: Path, first: str, second: str) -> None:
+def test_sweep_resumes_under_its_stored_axis(tmp_path: Path) -> None:
     file, root = tmp_path / "x.yaml", tmp_path / "results" / "x"
-    text = EXPERIMENT.replace("SSGD, ", "") + "engine: sim\nmatrix: {network.links.%s: [%s]}"
-    file.write_text(text % (first, "2 Mbit/s"))
+    text = EXPERIMENT.replace("SSGD, ", "") + "engine: sim\nmatrix: {%s}"
+    file.write_text(text % "rate: {2 Mbit/s: {network.links.bandwidth: 2 Mbit/s}}")  # as the former key named it
     assert run_without_report(tmp_path, "x.yaml").returncode == 0
-    done = root / f"{first}=2-Mbit-s" / "fedavg" / "seed=1" / "DONE"
+    done = root / "rate=2-Mbit-s" / "fedavg" / "seed=1" / "DONE"
     finished = done.stat().st_mtime_ns
-    file.write_text(text % (second, "2 Mbit/s, 4 Mbit/s"))
-    assert "1 run," in run_cli(tmp_path, "run", "x.yaml", "--dry-run").stdout
-    assert run_without_report(tmp_path, "x.yaml", "--only", f"{first}=4 Mbit/s").returncode == 0
-    assert sorted(path.name for path in root.glob("*=*")) == [f"{first}=2-Mbit-s", f"{first}=4-Mbit-s"]
+    file.write_text(text % "network.links.bandwidth: [2 Mbit/s, 4 Mbit/s]")
+    assert "1 run," in run_cli(tmp_path, "run", "x.yaml", "--only", "bandwidth=4 Mbit/s", "--dry-run").stdout
+    assert run_without_report(tmp_path, "x.yaml", "--only", "rate=4 Mbit/s").returncode == 0
+    assert sorted(path.name for path in root.glob("*=*")) == ["rate=2-Mbit-s", "rate=4-Mbit-s"]
     assert done.stat().st_mtime_ns == finished
     assert run_cli(tmp_path, "report", "x.yaml").returncode == 0
     results = tb.load(root)
     for frame in (pd.read_csv(root / "sweep.csv"), results.summary, results.runs):
-        assert frame.columns[0] == first and list(frame[first]) == list(frame["rate"]) == ["2 Mbit/s", "4 Mbit/s"]
+        assert frame.columns[0] == "rate" and list(frame["rate"]) == ["2 Mbit/s", "4 Mbit/s"]
 
 
 def test_builtin_experiment_never_hides_a_local_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -154,7 +154,7 @@ def test_corrupt_trial_blocks_learning_rate_selection(folder: Path) -> None:
 
 @pytest.mark.exhaustive
 def test_claims_omits_discussion_with_engine_override(folder: Path) -> None:
-    (folder / "c.yaml").write_text(CLAIM.replace("}}]", "}, why: Because of the rain.}]"))
+    (folder / "c.yaml").write_text(CLAIM.replace("}}]", "}, explanation: Because of the rain.}]"))
     assert run_cli(folder, "claims", "c.yaml").returncode == 0
     assert run_cli(folder, "run", "x.yaml", "--engine", "sim").returncode == 0
     assert run_cli(folder, "claims", "c.yaml", "--engine", "sim").returncode == 0

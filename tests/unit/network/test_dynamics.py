@@ -223,7 +223,7 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
          'events[0].between: no link between "site1" and "site2"; specify two adjacent sites.'),
         ([{"at": "1 s", "between": ["site1", "hub"], "bandwidth": "-3 Mbit/s"}],
          'events[0].bandwidth: must not be negative, got "-3 Mbit/s".'),
-        ([{"at": 3, "between": ["site1", "hub"], "slow": 2}],
+        ([{"at": 3, "between": ["site1", "hub"], "slowdown": 2}],
          'events[0].at: 3 has no unit; expected a duration such as "20 ms".'),
         ([{"every": "5 min", "slowdown": [100, 2]}],
          'events[0].slowdown: invalid range: expected 0 < min <= max, e.g. [2, 100].'),
@@ -232,7 +232,7 @@ def test_constant_trace_yields_one_change(tmp_path: Path) -> None:
         ([{"at": "1 s", "slowdown": 3, "site": "hob"}],
          'events[0].site: "hob" is not a site of this network; did you mean "hub"? Choices: hub, site1, site2.'),
         ([{"bursts": "2 s", "duration": "3 s", "loss": "10%"}],
-         'events[0].last: must be less than the interval between bursts.'),
+         'events[0].duration: must be less than the interval between bursts.'),
         ([{"every": "0 s", "slowdown": 3}], 'events[0].every: must be greater than 0, got "0 s".'),
         ([{"every": "1 ns", "slowdown": 3}], 'events[0].every: must be at least 0.001, got "1 ns".'),
         (

@@ -57,13 +57,13 @@ def test_file_subclasses_a_builtin_in_any_order(run_python, names):
     assert run_python({"idea.py": IDEA}, SCRIPT, *names) == ["McMahan"] * len(names)
 
 
-def test_other_import_forms_and_old_names(run_python):
+def test_other_import_forms(run_python):
     script = f"""{SCRIPT}
 import algorithms.fedavg
 from algorithms import netmax
-print(algorithms.fedavg.Hyper().local_steps, netmax.Plan is netmax.Policy, hasattr(algorithms, "unknown"))
+print(algorithms.fedavg.Hyper().local_steps, netmax.NetMax.__name__, hasattr(algorithms, "unknown"))
 """
-    assert run_python({}, script, "fedavg") == ["McMahan", "10", "True", "False"]
+    assert run_python({}, script, "fedavg") == ["McMahan", "10", "NetMax", "False"]
 
 
 @pytest.mark.parametrize("file", ["algorithms/__init__.py", "algorithms/notes.txt"])

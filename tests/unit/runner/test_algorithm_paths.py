@@ -15,12 +15,12 @@ import pytest
 from testbed.node.algorithm_loader import AlgorithmLoadError, build_catalogue, find_algorithm, make_algorithm
 from testbed.record.provenance.environment import collect_environment, hash_algorithm
 from testbed.record.run_dir import RunDir
-from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.experiment import Experiment
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.run import AlgorithmConfig
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
+from tests.support.small_experiment import load_experiment
 
 EXPERIMENT = """\
 network: {preset: star, workers: 2, links: {bandwidth: 10 Mbit/s, delay: 10 ms}}
@@ -94,7 +94,8 @@ def make_choice(path: Path, **hyper: Any) -> AlgorithmConfig:
 def test_algorithms_are_imported_lazily() -> None:
     """NetMax depends on an LP solver that is slow to import."""
     code = (
-        "import sys; from testbed.node.algorithm_loader import catalogue; known = catalogue().algorithms; "
+        "import sys; from testbed.node.algorithm_loader import build_catalogue; "
+        "known = build_catalogue().algorithms; "
         "known['ssgd'], 'netmax' in known; print(sorted(name for name in sys.modules if name[:11] == 'algorithms.'))"
     )
     output = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout

@@ -42,7 +42,6 @@ def test_search_over_a_users_own_type(tmp_path):
     experiment = read_experiment(tmp_path / "x.yaml").first
     search = experiment.searches["mine"]
     assert {point["mode"] for point in search.points} == {"a", "b"}
-    assert search.plan_revision_1().revision == 1
 
 
 @pytest.mark.exhaustive

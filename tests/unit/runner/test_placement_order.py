@@ -10,6 +10,7 @@ from testbed.runner.loading import read_experiment
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import write_spec_yaml
 from testbed.workload.objective import Objective
+from tests.support.cli_cases import expect_error
 
 EXPERIMENT = """
 network: {preset: star, workers: 3, links: {bandwidth: 10 Mbit/s, rtt: 80 ms}}
@@ -33,17 +34,19 @@ def list_clients(run: RunSpec) -> list[float]:
     return [objective.data.train_inputs[shard].mean() for shard in objective.parts]
 
 
-def test_order_is_numeric_unless_stored_runs_sorted_as_text(tmp_path: Path) -> None:
+def test_order_is_numeric_and_conflicts_with_runs_sorted_as_text(tmp_path: Path) -> None:
     run = read_run(tmp_path, [1, 2, 10])
     assert list_clients(run) == [1, 2, 10]
 
     stored = RunDir.for_run(tmp_path / "results", run).path
     stored.mkdir(parents=True)
     (stored / "DONE").touch()
-    for numeric, clients in ((True, [1, 2, 10]), (False, [1, 10, 2])):
-        spec = replace(run, workload=replace(run.workload, numeric_order=numeric))
-        (stored / "spec.yaml").write_text(write_spec_yaml(spec))
-        assert list_clients(read_run(tmp_path, [])) == clients
+    earlier = replace(run, workload=replace(run.workload, numeric_order=False))
+    assert list_clients(earlier) == [1, 10, 2]
+    (stored / "spec.yaml").write_text(write_spec_yaml(earlier))
+    assert read_run(tmp_path, []) == run
+    error = expect_error(tmp_path, "run", "a.yaml")
+    assert "numeric_order" in error and "--replace" in error
 
 
 def test_spec_is_unchanged_if_both_orders_agree(tmp_path: Path) -> None:

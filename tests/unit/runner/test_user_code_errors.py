@@ -56,7 +56,10 @@ def test_common_mistakes_get_hints(text: str, hint: str, tmp_path: Path) -> None
 def test_failure_reason_points_to_user_code(tmp_path: Path) -> None:
     """The exception is raised inside a testbed function that the user's code calls."""
     file = tmp_path / "mine.py"
-    file.write_text("from testbed.spec.parsing.units import DURATION, parse\n\ndef f():\n    parse('20', DURATION)\n")
+    file.write_text(
+        "from testbed.spec.parsing.units import DURATION, parse_quantity\n"
+        "\ndef f():\n    parse_quantity('20', DURATION)\n"
+    )
     with pytest.raises(ValueError, match="no unit") as excinfo:
         import_file(file).f()
     assert excinfo.tb is not None

@@ -73,7 +73,7 @@ class LocalAverage(tb.Algorithm[Settings]):
 def net(data):
     from torch import nn
 
-    return nn.Sequential(nn.Flatten(), nn.Linear(count_features(data.shape), data.classes))
+    return nn.Sequential(nn.Flatten(), nn.Linear(count_features(data.shape), data.num_classes))
 
 
 def count_features(shape):
@@ -147,12 +147,8 @@ def test_errors_omit_line_numbers(change: dict[str, object], message: str) -> No
     ("options", "message"),
     [
         ({"engine": "simm"}, '"simm" is not an engine; did you mean "sim"?'),
-        ({"at_once": 0}, "invalid jobs: expected a number >= 1, got 0"),
-        ({"limit": -1}, "invalid timeout: expected a number >= 1, got -1"),
         ({"jobs": 0}, "invalid jobs: expected a number >= 1, got 0"),
         ({"timeout": 0}, "invalid timeout: expected a number >= 1, got 0"),
-        ({"jobs": 1, "at_once": 2}, "conflicting arguments"),
-        ({"timeout": 10, "limit": 20}, "conflicting arguments"),
         ({"experiment": 3}, "3 is not an experiment; pass a file, a dict, or a testbed.Experiment"),
         ({"experiment": {"name": "x"}}, "x: network: missing required key; "),
         ({"experiment": SECTIONS}, 'an experiment dict requires a "name"'),
@@ -168,12 +164,9 @@ def test_rejects_invalid_arguments_before_writing(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.parametrize(
-    "options", [{"jobs": 3, "timeout": 90, "rerun_stale": True}, {"at_once": 3, "limit": 90, "again": True}]
-)
-def test_option_aliases(options: dict[str, object]) -> None:
+def test_passes_options() -> None:
     with patch("testbed.runner.experiment.run_experiment") as run_experiment:
-        tb.run(tb.Experiment("x", **SECTIONS), engine="sim", progress=False, **options)
+        tb.run(tb.Experiment("x", **SECTIONS), engine="sim", progress=False, jobs=3, timeout=90, rerun_stale=True)
     assert astuple(run_experiment.call_args.args[2])[:4] == (3, 90, False, True)
 
 

@@ -23,7 +23,7 @@ def read_links(project, *settings):
     ("links", "paths", "expected"),
     [
         (BOTH, [".bandwidth=1 Mbit/s", ".rtt=20 ms"], [({1}, 20)] * 2),
-        (BOTH, [".rate=1 Mbit/s", ".up.bandwidth=2 Mbit/s"], [({1, 2}, 40)] * 2),
+        (BOTH, [".bandwidth=1 Mbit/s", ".up.bandwidth=2 Mbit/s"], [({1, 2}, 40)] * 2),
         (BOTH, [".up.bandwidth=2 Mbit/s", ".bandwidth=1 Mbit/s"], [({1, 2}, 40)] * 2),
         (BOTH, [".up=null", ".bandwidth=1 Mbit/s"], [({1, 50}, 40)] * 2),
         (ONE, [".bandwidth=9 Mbit/s"], [({5, 9}, 60)] * 2),

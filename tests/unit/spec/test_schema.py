@@ -15,7 +15,7 @@ from testbed.spec.loader.experiment import Experiment
 from testbed.spec.loader.matrix import expand_matrix
 from testbed.spec.loader.overrides import apply_overrides
 from testbed.spec.parsing.yaml_loader import parse_yaml, read_yaml
-from testbed.templates.generate import TemplateError, create_experiment, write_schema
+from testbed.templates.generate import TemplateError, copy_experiment, write_schema
 from tests.support.manual import PAGES, iter_blocks
 from tests.support.orphans import ROOT
 
@@ -32,7 +32,7 @@ horizon: {time: 2 s, evaluate_every: 1 s, target: 80%}
 
 @pytest.fixture(scope="module")
 def template(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return create_experiment(tmp_path_factory.mktemp("schema") / "new" / "first.yaml", "quickstart")
+    return copy_experiment(tmp_path_factory.mktemp("schema") / "new" / "first.yaml", "quickstart")[0]
 
 
 @pytest.fixture(scope="module")

@@ -37,8 +37,8 @@ def test_plain_network_is_fully_supported() -> None:
 
 @pytest.mark.parametrize(
     ("settings", "expected"),
-    [({"loss": 0.01}, "loss"), ({"jitter": 0.001}, "jitter"), ({"discipline": "red"}, "red"),
-     ({"discipline": "fq_codel"}, "fq_codel")],
+    [({"loss": 0.01}, "loss"), ({"jitter": 0.001}, "jitter"), ({"qdisc": "red"}, "red"),
+     ({"qdisc": "fq_codel"}, "fq_codel")],
 )  # fmt: skip
 def test_detects_setting_on_single_channel(settings: dict[str, object], expected: str) -> None:
     assert list_packet_level_settings(with_link(**settings)) == [expected]

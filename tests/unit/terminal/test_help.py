@@ -45,10 +45,9 @@ def test_groups_run_options_into_sections(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.mark.parametrize("command", [[], ["run"], ["new", "experiment"]])
-def test_short_help_hides_aliases(command: list[str]) -> None:
+def test_short_help(command: list[str]) -> None:
     result = CliRunner().invoke(app, [*command, "-h"])
     assert result.exit_code == 0 and "Usage:" in result.stdout
-    assert not re.search(r"--(again|at-once|limit|like)\b", result.stdout)
 
 
 @pytest.mark.parametrize(

@@ -20,9 +20,9 @@ TEN_CLASSES = get_dataset_info("digits")
     [
         ({}, np.array([0, 3, 9], np.uint8), [9, 6, 0]),
         ({}, np.array([[2, -100]]), [[7, -100]]),
-        ({"classes": 2}, np.array([0.0, 1.0], np.float32), [1, 0]),
-        ({"classes": 3, "multi_label": True}, np.array([[1, 0, 0]], np.uint8), [[0, 1, 1]]),
-        ({"classes": 0}, np.array([1.5, -2], np.float32), [-1.5, 2]),
+        ({"num_classes": 2}, np.array([0.0, 1.0], np.float32), [1, 0]),
+        ({"num_classes": 3, "multi_label": True}, np.array([[1, 0, 0]], np.uint8), [[0, 1, 1]]),
+        ({"num_classes": 0}, np.array([1.5, -2], np.float32), [-1.5, 2]),
     ],
 )
 def test_flips_each_kind_of_label(fields, labels, expected):

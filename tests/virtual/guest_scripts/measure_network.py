@@ -9,7 +9,8 @@ from pathlib import Path
 
 from testbed.emulation import probe
 from testbed.emulation.build import build_network, raise_network_limits
-from testbed.emulation.shaping import PortCounterReader, apply_shaping
+from testbed.emulation.port_counters import PortCounterReader
+from testbed.emulation.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise, serialise
 

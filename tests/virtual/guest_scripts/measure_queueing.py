@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 from testbed.emulation.build import build_network
-from testbed.emulation.shaping import PortCounterReader, apply_shaping
+from testbed.emulation.port_counters import PortCounterReader
+from testbed.emulation.shaping import apply_shaping
 from testbed.network.plan import Plan
 from testbed.spec.serialisation import deserialise
 

@@ -280,8 +280,6 @@ def _render_tuning(summary: StudySummary) -> Iterator[str]:
 
 def describe_validation(tune: TuneSection) -> str:
     """Describe the data on which the tuning trials were evaluated."""
-    if not tune.validation:
-        return "Trials were evaluated on the test set (version 0.1.0), so all results may be slightly optimistic."
     return (
         f"Trials were evaluated on a held-out {100 * tune.validation:g}% of the training data, or on the loader's "
         "validation split if it has one, and not on the test set."

@@ -23,7 +23,7 @@ from testbed.analysis.figures.comparison import plot_time_to_accuracy, save_comp
 from testbed.analysis.figures.drawing.png import render_png
 from testbed.analysis.figures.drawing.screen_layout import create_screen_figure
 from testbed.analysis.figures.drawing.styles import RED
-from testbed.analysis.text.caption import format_seeds, list_warnings
+from testbed.analysis.text.caption import format_seeds
 from testbed.analysis.text.environment import describe_network
 from testbed.analysis.text.explanation import describe_bottleneck
 from testbed.analysis.text.phrases.settings import list_compute_phrases
@@ -38,6 +38,7 @@ from testbed.spec.run import AlgorithmConfig, Compute, Jitter, SpeedChange, Stra
 from testbed.terminal.comparison_table import build_comparison_table
 from testbed.terminal.console import render_plain
 from tests.support.result_factory import FakeRun, build_star, make_run_spec, write_demo_results
+from tests.support.result_warnings import list_warnings
 from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive

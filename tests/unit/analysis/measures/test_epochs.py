@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from testbed.analysis.comparison import summarise
-from testbed.analysis.exports import comparison_frame, format_comparison
+from testbed.analysis.comparison import Comparison, summarise
+from testbed.analysis.exports import format_comparison
 from testbed.analysis.figures.paper.epochs import plot_epochs
 from testbed.analysis.measures.inference.significance import compute_epoch_speedup
 from testbed.analysis.measures.milestones import milestones
@@ -55,7 +55,7 @@ def test_epoch_covers_samples_of_all_workers(results: Results) -> None:
 def test_epoch_time_is_independent_of_target(results: Results) -> None:
     epoch_times = milestones(results, [0.8]).set_index(["algorithm", "seed"])["epoch"]
     assert epoch_times["slow", 1] == pytest.approx(250.0)
-    tidy = comparison_frame(results, "slow").set_index(["algorithm", "quantity"])
+    tidy = Comparison(results, "slow").frame.set_index(["algorithm", "quantity"])
     assert tidy.loc[("fast", "epoch"), "factor"] == pytest.approx(250 / 55)
     cells = format_comparison(results, "slow").set_index("algorithm")["time per epoch (s)"]
     assert cells.to_dict() == {"fast": "55 [50, 60]", "slow": "250"}

@@ -18,7 +18,6 @@ from testbed.analysis.text.setup import format_setup
 from testbed.record.progress_file import read_report
 from testbed.record.results import load_results
 from testbed.record.run_dir import RunDir
-from testbed.terminal.progress import format_traffic
 from testbed.tools.trace.timeline import write_trace
 from tests.support.cli import run_cli
 from tests.support.frame_factory import make_run_results
@@ -61,7 +60,7 @@ def test_every_output_of_a_scaled_run_is_at_full_size(tmp_path: Path) -> None:
     process = run_cli(tmp_path, "--log-level", "debug", "run", "x.yaml")
     output = " ".join((process.stdout + process.stderr).split())
     progress = read_report(tmp_path / "results/x/allreduce/seed=1/progress.json").progress
-    assert 2000 <= float(format_traffic(progress)) <= 2200  # with packet headers
+    assert 2000 <= progress.sent_bytes / progress.scale / 1e6 <= 2200  # with packet headers
     assert re.search(r"of 1,00\d\.\d", output) and "Traffic is reported at full size" in output
 
     results = load_results(tmp_path / "results", "x")

@@ -8,12 +8,12 @@ import pytest
 
 from testbed.analysis.comparison import format_delivery_warning, summarise
 from testbed.analysis.measures.activity import drop_control_messages
-from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.headline import format_headline
 from testbed.network.scaling import scale_network
 from testbed.spec.run import RunSpec
 from tests.support.frame_factory import make_run_results
 from tests.support.result_factory import build_star, make_run_spec
+from tests.support.result_warnings import list_warnings
 
 SLOW = build_star((1e5, 5e4))
 """Star network with 100 and 50 kbit/s links and RTTs of 20 and 40 ms."""

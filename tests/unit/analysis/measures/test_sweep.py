@@ -23,11 +23,11 @@ from testbed.analysis.text.formatting import unescape_formula
 from testbed.analysis.text.sweep import describe_lead, format_fastest, format_sweep_headline, format_sweep_rows
 from testbed.engines import runtime_estimate
 from testbed.engines.runtime_estimate import RuntimePredictor, estimate_runtime
-from testbed.node.algorithm_loader import build_catalogue
 from testbed.record.progress import Progress
 from testbed.runner.forecast import EtaEstimator, format_timeout_warning
+from testbed.runner.loading import read_experiment
 from testbed.runner.reporting.comparison import log_progress
-from testbed.spec.loader.sweep import Sweep, load_sweep
+from testbed.spec.loader.sweep import Sweep
 from testbed.spec.metric import ACCURACY
 from testbed.spec.run import RunSpec
 from testbed.terminal.console import render_plain
@@ -42,7 +42,7 @@ MATRIX = "matrix: {network.links.bandwidth: [5 Mbit/s, 50 Mbit/s], workload.lr: 
 @pytest.fixture
 def sweep(tmp_path: Path) -> Sweep:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + MATRIX)
-    return load_sweep(tmp_path / "x.yaml", build_catalogue(), engine="sim")
+    return read_experiment(tmp_path / "x.yaml", "sim")
 
 
 def test_expands_each_combination(sweep: Sweep) -> None:
@@ -50,7 +50,7 @@ def test_expands_each_combination(sweep: Sweep) -> None:
     assert len(sweep.runs) == 2 * 3 * 2 * 3  # rates, learning rates, algorithms, seeds
     assert len({(run.title, run.seed) for run in sweep.runs}) == len(sweep.runs)
     last = sweep.runs[-1]
-    assert last.experiment == "x-sim/rate=50-Mbit-s,lr=0.3"
+    assert last.experiment == "x-sim/bandwidth=50-Mbit-s,lr=0.3"
     assert (last.workload.lr, last.network.links[0].forward.rate) == (0.3, 50e6)
 
 
@@ -294,7 +294,7 @@ def test_escapes_spreadsheet_formulas() -> None:
 
 def test_replaces_newlines_in_axis_labels(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT + 'matrix: {workload.lr: {"a\\nb": 0.1, c: 0.2}}\n')
-    assert [part.values for part in load_sweep(tmp_path / "x.yaml", build_catalogue()).configs] == [
+    assert [part.values for part in read_experiment(tmp_path / "x.yaml").configs] == [
         {"lr": "a b"},
         {"lr": "c"},
     ]

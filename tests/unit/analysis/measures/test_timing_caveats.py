@@ -12,7 +12,6 @@ from matplotlib.text import Text
 from testbed.analysis.comparison import summarise_sweep
 from testbed.analysis.exports import export
 from testbed.analysis.figures.sweeps.sweep import plot_sweep_screen
-from testbed.analysis.text.caption import list_warnings
 from testbed.analysis.text.environment import format_buffers
 from testbed.network.sysctl import build_sysctls
 from testbed.record.annotations.scale_error import ScaleEstimate
@@ -28,6 +27,7 @@ from testbed.tools.trace.timeline import write_trace
 from testbed.tools.trackers.tracked_run import build_tracked_runs
 from tests.support.cli import run_cli
 from tests.support.result_factory import FakeRun
+from tests.support.result_warnings import list_warnings
 
 
 def write_experiment(directory: Path, links: str, scale: str = "1/100", tcp: str = "{}") -> Sweep:

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from testbed.engines.programs.byte_counters import ByteCounters
-from testbed.engines.programs.timing_logs import find_timed_job, summarise_job
+from testbed.engines.programs.timing_logs import summarise_job
+from testbed.engines.programs.timing_traffic import find_timed_job
 from testbed.errors import UserError
 from testbed.runner.programs import read_programs
 from tests.support.cli import run_cli

@@ -65,14 +65,6 @@ def test_tracks_imported_user_code(project: Path) -> None:
     assert diff_provenance(before, compute_provenance(make_custom_run(project), {})) == []
 
 
-def test_legacy_import_adds_no_entries(project: Path) -> None:
-    before = compute_provenance(make_custom_run(project), {})
-    file = project / "idea.py"
-    file.write_text("from testbed.runtime.finder import find_algorithm\n" + file.read_text())
-    after = compute_provenance(make_custom_run(project), {})
-    assert after.keys() == before.keys() and find_changed_keys(before, after) == ["idea.py"]
-
-
 def test_shows_versions_but_not_digests() -> None:
     old = {"torch": "2.12.0", KERNEL: "a", CORE: "b", "algorithms/ssgd.py": "c", "Python": "3.11"}
     new = {"torch": "2.13.0", KERNEL: "x", CORE: "y", "algorithms/ssgd.py": "z", "Python": "3.11", "scipy": "1"}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 
 import pandas as pd
@@ -10,13 +9,12 @@ import pytest
 
 from testbed.analysis.text.tuning import describe_tuning
 from testbed.record import load_results
-from testbed.record.run_dir import RunDir
 from testbed.runner.events import Listener
 from testbed.runner.executor import LocalExecutor
 from testbed.runner.loading import read_experiment
 from testbed.runner.planning import ExperimentPlan
 from testbed.runner.tuner.search import count_trials
-from testbed.runner.tuner.tuning_trials import build_trial, run_trials
+from testbed.runner.tuner.tuning_trials import run_trials
 from testbed.spec.parsing.diagnostics import SpecError
 from testbed.workload.partition.iid_sampling import make_node_rng
 from tests.support.cli import run_without_report
@@ -108,53 +106,10 @@ def test_second_seed_overrules_a_lucky_trial_after_an_interruption(tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_search_of_an_earlier_version_keeps_its_winner(tmp_path):
-    (tmp_path / "delayed.py").write_text(LUCKY)
-    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 4"))
-    results, sweep = tmp_path / "results", read_experiment(tmp_path / "x.yaml")
-    while trials := ExperimentPlan(sweep, results).trials:
-        run_trials(trials, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
-        for path in results.rglob("env.json"):  # as earlier versions wrote it
-            path.write_text(path.read_text().replace(' "selection": 2,\n', ""))
-    for options in ((), ("--rerun-stale",)):
-        result = run_without_report(tmp_path, "x.yaml", *options)
-        assert result.returncode == 0 and len(list(results.glob("x/trials/*"))) == 4
-        assert load_results(results, "x").specs["delayed", 1].algorithm.hyper == {"delay": 5}
-    assert "already done" in result.stdout
-    assert pd.read_csv(results / "x/trials.csv")["time_limit"].tolist() == [40, 40, 11, 11]  # from the best time
-
-
-@pytest.mark.exhaustive
 def test_default_settings_win_if_the_space_has_nothing_better(tmp_path):
     (tmp_path / "delayed.py").write_text(ALGORITHM.replace("= 30.0", "= 2.0"))
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", "trials: 2"))
     assert "selected {lr: 0.2, delay: 2, sgd_momentum: 0.5}" in run_without_report(tmp_path, "x.yaml").stdout
-
-
-@pytest.mark.exhaustive
-def test_search_of_revision_1_resumes_until_it_is_rerun(tmp_path):
-    def run(num_trials, *options):
-        (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", f"trials: {num_trials}"))
-        result = run_without_report(tmp_path, "x.yaml", *options)
-        assert result.returncode == 0, result.stderr
-        (spec,) = load_results(results, "x").specs.values()
-        delays = [json.loads(text)["delay"] for text in pd.read_csv(results / "x/trials.csv")["settings"]]
-        return delays, spec.algorithm.hyper["delay"], "keeping a search by an earlier version" in result.stderr
-
-    (tmp_path / "delayed.py").write_text(ALGORITHM)
-    (tmp_path / "x.yaml").write_text(EXPERIMENT)
-    experiment, results, work = read_experiment(tmp_path / "x.yaml").first, tmp_path / "results", []
-    for delay in (9.0, 5.0):  # the first batch, under the names that version 0.2.893 gave it
-        digest = hashlib.sha256(f"([('delay', {delay})], 0.2, 0.5, 40.0)".encode()).hexdigest()[:10]
-        point = {"lr": 0.2, "delay": delay, "sgd_momentum": 0.5}
-        (spec,) = build_trial(experiment, f"x/trials/trial={digest}", experiment.algorithms[0], point, 40.0).runs
-        work.append((spec, RunDir.for_run(results, spec)))
-    run_trials(work, LocalExecutor(None, 1, TIMEOUT), Listener(), keep_going=False)
-    stored = {path: path.stat().st_mtime_ns for path in results.rglob("DONE")}
-    assert run(2) == ([9, 5], 5, True) and len(list(results.glob("x/trials/*"))) == 2
-    assert run(4) == ([9, 5, 13, 7], 5, True)
-    assert run(2, "--rerun-stale") == run(2) == ([30, 9], 9, False)
-    assert all(path.stat().st_mtime_ns == time for path, time in stored.items())
 
 
 @pytest.mark.exhaustive
@@ -223,20 +178,21 @@ def test_rejects_invalid_search(settings, message, tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_search_keeps_its_trials_when_a_hyperparameter_becomes_an_extension(tmp_path):
+def test_search_that_no_longer_varies_an_extension_keeps_the_old_results(tmp_path):
     def run(*options, tune="trials: 2"):
         (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("trials: 6", tune))
-        result = run_without_report(tmp_path, "x.yaml", *options)
-        assert result.returncode == 0, result.stderr
-        (spec,) = load_results(tmp_path / "results", "x").specs.values()
-        return spec.algorithm.hyper, "keeping a search that includes the extensions of delayed" in result.stderr
+        return run_without_report(tmp_path, "x.yaml", *options)
+
+    def read_winner(name):
+        (spec,) = load_results(tmp_path / "results", name).specs.values()
+        return spec.algorithm.hyper
 
     (tmp_path / "delayed.py").write_text(ALGORITHM.replace("search_space", "published = ()\n    extension_space"))
-    assert run(tune="trials: 2, extensions: true") == ({"delay": 9}, False)  # the trials of an earlier version
-    stored = {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")}
-    assert run() == ({"delay": 9}, True)
-    assert {path: path.stat().st_mtime_ns for path in (tmp_path / "results").rglob("DONE")} == stored
-    assert run("--rerun-stale") == run() == ({}, False)
+    assert run(tune="trials: 2, extensions: true").returncode == 0
+    refused = run()
+    assert refused.returncode == 2 and "--replace" in refused.stderr
+    assert run("--replace").returncode == 0
+    assert (read_winner("x-replaced-1"), read_winner("x")) == ({"delay": 9}, {})
 
 
 @pytest.mark.exhaustive

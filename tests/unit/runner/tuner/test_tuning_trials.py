@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 from pathlib import Path
 
@@ -98,8 +97,7 @@ def test_lowest_final_loss_wins_if_no_trial_reaches_the_target(tmp_path: Path) -
     assert list(outcomes.values()) == [TrialResult(math.inf, 0, score) for score in (-1.5, -0.5, -0.75)]
 
 
-@pytest.mark.parametrize(("is_earlier", "winner"), [(False, 0.01), (True, 0.3)])
-def test_end_of_a_swinging_curve_is_averaged_unless_an_earlier_version_ran_it(tmp_path, is_earlier, winner) -> None:
+def test_end_of_a_swinging_curve_is_averaged(tmp_path) -> None:
     (tmp_path / "x.yaml").write_text(EXPERIMENT.replace(", finalists: 2", ""))
     sweep, curves = read_experiment(tmp_path / "x.yaml", None), {0.01: [0.6] * 12, 0.3: [0.3, 0.7] * 6}
     for run in list_trials(sweep, tmp_path):
@@ -109,11 +107,7 @@ def test_end_of_a_swinging_curve_is_averaged_unless_an_earlier_version_ran_it(tm
         for table, rows in FakeRun(run.algorithm.label, run.seed, points).build_rows().items():
             write_rows(run_dir.table_path(table), table, rows)
         run_dir.finish()
-        if is_earlier:
-            environment = json.loads((run_dir.path / "env.json").read_text())
-            del environment["selection"]
-            (run_dir.path / "env.json").write_text(json.dumps(environment))
-    assert {config.lr for config in apply_tuning(sweep, tmp_path).first.algorithms} == {winner}
+    assert {config.lr for config in apply_tuning(sweep, tmp_path).first.algorithms} == {0.01}
 
 
 def test_repeated_trials_rank_by_mean_time_then_by_successes() -> None:

@@ -1,14 +1,11 @@
 """Warnings about settings precede the runs, and stay with their results."""
 
-import pkgutil
-
 import pytest
 import yaml
 
 import testbed as tb
 from testbed.analysis.comparison import Comparison
 from testbed.errors import UserError
-from testbed.node.algorithm_loader import build_catalogue
 from testbed.paths import EXPERIMENTS
 from testbed.record import load_results
 from testbed.record.caveat import FILE, read_caveats, select_caveats
@@ -119,18 +116,3 @@ def test_corrupt_file_is_named(tmp_path, text):
     (tmp_path / FILE).write_text(text)
     with pytest.raises(UserError, match=f"{FILE} is corrupt"):
         read_caveats(tmp_path)
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_old_checks_still_return_strings(tmp_path):
-    sections = {"fidelity": {"flows": 1}, "failure_timeout": "7 s", "compute": {"interconnect": "1 GB/s"}}
-    sweep = read_experiment(write(tmp_path, algorithms=["dgc"], workload={"momentum": 0.9}, **sections))
-    calls = [
-        ("loader.ineffective_settings:iter_failure_warnings", [sweep.runs], "failure_timeout"),
-        ("loader.ineffective_settings:iter_sim_warnings", [sweep.first], "fidelity"),
-        ("loader.ineffective_settings:iter_key_warnings", [sweep], "compute.interconnect"),
-        ("sections.algorithm_options:list_option_warnings", [sweep.runs, build_catalogue()], "dgc: "),
-    ]
-    for name, arguments, start in calls:
-        (warning,) = pkgutil.resolve_name(f"testbed.spec.{name}")(*arguments)
-        assert warning.startswith(start)

@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 
 from testbed.network.model import Channel, Link, Site
 from testbed.runner.loading import read_experiment
-from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
 from testbed.spec.loader.experiment_name import derive_name
 from testbed.spec.loader.sweep import parse_sweep
@@ -20,7 +19,7 @@ from testbed.spec.parsing.diagnostics import SpecError
 from testbed.spec.parsing.yaml_loader import Document, parse_yaml
 from testbed.spec.run import AlgorithmConfig, Compute, Failure, FlowModel, Jitter, RunSpec, SpeedChange, Stragglers
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from tests.support.small_experiment import CATALOGUE, FILE, ROOT, collect_diagnostics, load
+from tests.support.small_experiment import CATALOGUE, FILE, ROOT, collect_diagnostics, load, load_experiment
 
 
 def test_quickstart() -> None:

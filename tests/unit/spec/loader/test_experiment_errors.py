@@ -8,10 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
 from testbed.spec.parsing.diagnostics import SpecError
-from tests.support.small_experiment import CATALOGUE, FILE, collect_diagnostics, load
+from tests.support.small_experiment import CATALOGUE, FILE, collect_diagnostics, load, load_experiment
 
 
 @pytest.mark.parametrize(
@@ -35,7 +34,7 @@ from tests.support.small_experiment import CATALOGUE, FILE, collect_diagnostics,
         ),
         ("batch_size: 32", "batch_size: 1.5", "5: workload.batch_size: ", "expected an integer, got 1.5."),
         ("batch_size: 32", "batch_size: true", "5: workload.batch_size: ", "expected an integer, got true."),
-        ("batch_size: 32", "bach: 32", "5: workload.bach: ", '"bach" is not a known key; did you mean "batch"?'),
+        ("batch_size: 32", "bach_size: 32", "5: workload.bach_size: ", 'not a known key; did you mean "batch_size"?'),
         ("lr: 0.1", "lr: 0", "5: workload.lr: ", "must be greater than 0, got 0."),
         ("lr: 0.1", "lr: .inf", "5: workload.lr: ", "expected a finite number, got inf."),
         ("0.1}", "0.1, momentum: 1}", "5: workload.momentum: ", "must be less than 1, got 1."),

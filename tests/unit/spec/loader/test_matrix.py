@@ -22,21 +22,21 @@ matrix:
 def test_expands_cartesian_product() -> None:
     result = expand_matrix(parse_yaml(FILE, "x.yaml"))
     assert [cell.name for cell in result] == [
-        "rate=5-Mbit-s,slowdown=equal", "rate=5-Mbit-s,slowdown=mixed",
-        "rate=50-Mbit-s,slowdown=equal", "rate=50-Mbit-s,slowdown=mixed",
+        "bandwidth=5-Mbit-s,slowdown=equal", "bandwidth=5-Mbit-s,slowdown=mixed",
+        "bandwidth=50-Mbit-s,slowdown=equal", "bandwidth=50-Mbit-s,slowdown=mixed",
     ]  # fmt: skip
     assert result[1].values == {"bandwidth": "5 Mbit/s", "slowdown": "mixed"}
     assert result[1].document.value == {
         "network": {"preset": "star", "links": {"bandwidth": "5 Mbit/s", "delay": "1 ms"}},
         "compute": {"step": "10 ms", "slowdown": [1, 2]},
     }
-    assert result[2].document.value["network"]["links"]["rate"] == "50 Mbit/s"
+    assert result[2].document.value["network"]["links"]["bandwidth"] == "50 Mbit/s"
 
 
 def test_overrides_keep_matrix_line_numbers() -> None:
     mixed = expand_matrix(parse_yaml(FILE, "x.yaml"))[1].document
     assert mixed.line(("compute", "slowdown", 1)) == 8
-    assert mixed.line(("network", "links", "rate")) == 5
+    assert mixed.line(("network", "links", "bandwidth")) == 5
     assert mixed.line(("network", "links", "delay")) == 2
 
 
@@ -77,7 +77,7 @@ matrix:
         ("{a..b: [1]}", 'matrix["a..b"]: invalid field path; use e.g. "network.links[0].bandwidth".'),
         (
             "{word.bandwidth: [1]}",
-            'matrix["word.bandwidth"]: cannot set rate because word is "aws10"; '
+            'matrix["word.bandwidth"]: cannot set bandwidth because word is "aws10"; '
             "define the field in the file or correct the path.",
         ),
         (
@@ -91,7 +91,8 @@ matrix:
         ),
         (
             "{size: {small: {word.bandwidth: 1}}}",
-            'matrix.size: cannot set rate because word is "aws10"; define the field in the file or correct the path.',
+            'matrix.size: cannot set bandwidth because word is "aws10"; '
+            "define the field in the file or correct the path.",
         ),
         (
             "{engine: [sim, live]}",

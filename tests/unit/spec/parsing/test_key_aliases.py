@@ -30,7 +30,7 @@ compute:
   changes: [{at: 1 s, worker: w1, slowdown: 3, duration: 4 s}]
 algorithms: [ssgd]
 horizon: {time: 60 s, evaluate_every: 2 s, target: 80%}
-failures: [{host: w2, at: 9 s, duration: 5 s}]
+failures: {w2: {at: 9 s, duration: 5 s}}
 network:
   preset: star
   workers: 2
@@ -62,7 +62,7 @@ def test_american_spelling_gives_the_same_run() -> None:
     assert [run] == load(FILE).runs
 
 
-@pytest.mark.parametrize(("key", "axis"), product(("optimiser", "optimizer"), repeat=2))
+@pytest.mark.parametrize(("key", "axis"), list(product(("optimiser", "optimizer"), repeat=2)))
 def test_matrix_overrides_either_spelling(key: str, axis: str) -> None:
     (run,) = load(FILE.replace("optimiser", key) + f"matrix: {{workload.{axis}: [adamw]}}").runs
     assert (run.experiment, run.workload.optimiser) == (f"x/{axis}=adamw", "adamw")

@@ -8,11 +8,10 @@ import pytest
 import torch
 
 from testbed.node.algorithm_loader import build_catalogue
-from testbed.spec.loader.document import load_experiment
 from testbed.spec.loader.expand import expand
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from tests.support.small_experiment import FILE, run_invalid_experiment
+from tests.support.small_experiment import FILE, load_experiment, run_invalid_experiment
 
 TARGET = "target: 80%"
 
@@ -127,7 +126,7 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
         ("data: digits", "data: ./no.py:load", "data", "no such file: "),
         ("lr: 0.1}", "lr: 0.1, betas: [0.9, 0.99]}", "betas", "does not apply to sgd; remove it or use adam."),
         ("lr: 0.1}", "lr: 0.1, lr_warm_up: 9, lr_cosine: 9}", "lr_warm_up", 'must be less than "lr_cosine"'),
-        ("batch_size: 32", "batch_size: 100000", "batch", "must be at most 65536, got 100000."),
+        ("batch_size: 32", "batch_size: 100000", "batch_size", "must be at most 65536, got 100000."),
         (TARGET, "target: {loss: 0}", "horizon.target.loss", "must be greater than 0, got 0."),
         (TARGET, "target: {los: 1}", "horizon.target.los", '"los" is not a metric; did you mean "loss"?'),
         (

@@ -49,7 +49,7 @@ tune: {trials: 1}
 horizon: {time: 1 s, evaluate_every: 0.5 s, target: 99%}
 engine: sim
 """
-ONLY = ("bandwidth=5 Mbit/s", "rate=1 Mbit/s", "batch=8")
+ONLY = ("bandwidth=5 Mbit/s", "bandwidth=1 Mbit/s", "batch_size=8")
 
 
 def make_summary(**times):
@@ -125,7 +125,7 @@ def test_verdict_covers_the_grid_but_not_the_confirmation():
     [
         ("5 Mbit/s", 'use AXIS=VALUE, such as "bandwidth=1 Mbit/s"'),
         ("bandwith=5 Mbit/s", 'did you mean "bandwidth"'),
-        ("rate=7 Mbit/s", "is not a value of rate"),
+        ("bandwidth=7 Mbit/s", "is not a value of bandwidth"),
     ],
 )
 def test_rejects_invalid_selection(selection, message, tmp_path):

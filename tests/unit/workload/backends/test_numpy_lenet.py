@@ -18,7 +18,7 @@ def test_matches_torch(name):
     rng = np.random.default_rng(3)
     inputs = rng.normal(size=(20, *data.shape)).astype(np.float32)
     inputs[:, :, :10] = 0.3  # a uniform background causes ties in max pooling
-    labels = rng.integers(0, data.classes, 20)
+    labels = rng.integers(0, data.num_classes, 20)
     gradient, loss = net.compute_gradient(net.initial, inputs, labels)
     expected, expected_loss = reference.compute_gradient(net.initial, inputs, labels)
     assert loss == pytest.approx(expected_loss, rel=1e-6)

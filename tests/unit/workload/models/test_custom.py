@@ -22,7 +22,7 @@ import torch
 from torch import nn
 
 def net(data, out=None):
-    return nn.Sequential(nn.Flatten(), nn.Linear(64, 5), nn.Linear(5, out or data.classes))
+    return nn.Sequential(nn.Flatten(), nn.Linear(64, 5), nn.Linear(5, out or data.num_classes))
 
 def narrow(data):
     return net(data, 7)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.analysis.comparison import summarise, summarise_sweep
-from testbed.analysis.exports import comparison_frame, format_comparison
+from testbed.analysis.comparison import Comparison, summarise, summarise_sweep
+from testbed.analysis.exports import format_comparison
 from testbed.analysis.figures.energy import plot_energy_to_accuracy, save_energy_figure
 from testbed.analysis.measures.cost.energy import build_energy_frame, compute_energy, compute_host_energy
 from testbed.analysis.quantities import format_joules, format_kilojoules
@@ -63,7 +63,7 @@ def test_energy_appears_in_headline_table_and_frames(results: Results) -> None:
     assert format_headline(summarise(results)).endswith(expected)
     table = format_comparison(results).set_index("algorithm")
     assert table["energy (kJ)"].to_dict() == {"fedavg": "0.291 [0.265, 0.317]", "ssgd": "0.37 [0.34, 0.436]"}
-    tidy = comparison_frame(results).set_index(["quantity", "algorithm"])
+    tidy = Comparison(results).frame.set_index(["quantity", "algorithm"])
     assert tidy.loc[("energy", "fedavg"), ["median", "factor"]].tolist() == pytest.approx([291, 370 / 291])
     frame = summarise_sweep("x", [({"joules": "1"}, results)]).to_frame()
     assert frame.set_index("algorithm")["joules"].to_dict() == pytest.approx({"fedavg": 291, "ssgd": 370})

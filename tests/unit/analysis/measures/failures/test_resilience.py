@@ -12,10 +12,10 @@ from testbed.analysis.measures.cost.energy import build_energy_frame
 from testbed.analysis.measures.failures.contributions import build_contribution_frame
 from testbed.analysis.measures.failures.outages import compute_downtime_profile
 from testbed.analysis.measures.failures.recovery import build_outage_frame
-from testbed.analysis.text.caption import list_warnings
 from testbed.spec.run import Failure
 from testbed.spec.sections.power import Power
 from tests.support.failure_runs import END, RoundLog
+from tests.support.result_warnings import list_warnings
 
 SURVIVORS = ("w0", "w1")
 

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 import pytest
 
 from testbed.analysis.measures.waiting.stragglers import (
     StragglerStats,
-    analyse_stragglers,
     describe_stragglers,
     find_blocking_messages,
+    find_stragglers,
 )
 from tests.support.frame_factory import make_run_results
 from tests.support.result_factory import make_run_spec
@@ -22,8 +24,9 @@ Message = tuple[str, str, str, int, int, float, float]
 
 
 def analyse(spans: Iterable[Span], messages: Iterable[Message], horizon: float) -> StragglerStats:
-    run = make_run_results(make_run_spec("any", 1), spans=list(spans), messages=list(messages))
-    return analyse_stragglers(run.spans, run.messages, horizon)
+    run = make_run_spec("any", 1)
+    run = replace(run, horizon=replace(run.horizon, time=horizon))
+    return find_stragglers(make_run_results(run, spans=list(spans), messages=list(messages)), "any")
 
 
 def make_spans(node: str, *times: tuple[float, float]) -> list[Span]:
@@ -67,9 +70,8 @@ def test_attributes_wait_to_last_sender() -> None:
 def test_accepts_spans_whose_empty_peers_are_missing() -> None:
     """That is how pandas reads them from a CSV file."""
     spans, messages = make_barrier_rounds()
-    run = make_run_results(make_run_spec("any", 1), spans=spans, messages=messages)
-    peers = run.spans["peer"]
-    stats = analyse_stragglers(run.spans.assign(peer=peers.where(peers != "")), run.messages, horizon=25.0)
+    spans = [(node, phase, peer or math.nan, start, end) for node, phase, peer, start, end in spans]
+    stats = analyse(spans, messages, horizon=25.0)
     assert stats.fractions == pytest.approx({"w3": 0.4, "w2": 0.28})
 
 

@@ -186,6 +186,6 @@ def test_handwritten_graphml(tmp_path: Path, namespace: str) -> None:
         <graph edgedefault="undirected">
         <node id="rome"/><node id="oslo"/><node id="bonn"/><edge source="rome" target="oslo"/>
         <edge source="rome" target="bonn"><data key="delay">5</data></edge></graph></graphml>"""
-    result = import_file(tmp_path, "graph", text, "server: siteoslo", name="net.graphml")
+    result = import_file(tmp_path, "graph", text, "server: oslo", name="net.graphml")
     assert (get_rtt(result, "rome", "oslo"), get_rtt(result, "rome", "bonn")) == (60, 10)
     assert result.network.get_site("server").name == "oslo"

@@ -165,7 +165,7 @@ def test_netmax_racks_has_one_slow_link() -> None:
         ),
         ("{use: aws13, bandwidth: 100}", "bandwidth: 100 has no unit"),
         ("{use: aws13, bandwidth: -1 Mbit/s}", 'bandwidth: must not be negative, got "-1 Mbit/s".'),
-        ("{use: aws13, rat: 1 Mbit/s}", 'rat: "rat" is not a known key; did you mean "rate"?'),
+        ("{use: aws13, rate: 1 Mbit/s}", 'rate: "rate" is not a known key; did you mean "bandwidth"?'),
         ("{use: aws13, preset: star}", 'preset: cannot be combined with "use"; remove one.'),
         (
             "{use: aws10, workers: {lodon: 1}}",
@@ -185,9 +185,10 @@ def test_netmax_racks_has_one_slow_link() -> None:
         ("{use: aws10, slowdown: 0}", "slowdown: must be greater than 0, got 0."),
         (
             "{use: aws10, coordinates: {tokyo: [139, 35]}}",
-            "places.tokyo: expected a latitude (-90 to 90) and a longitude (-180 to 180), e.g. {paris: [48.9, 2.4]}.",
+            "coordinates.tokyo: expected a latitude (-90 to 90) and a longitude (-180 to 180), "
+            "e.g. {paris: [48.9, 2.4]}.",
         ),
-        ("{use: star, coordinates: {tokyo: [35, 139]}}", 'places.tokyo: "tokyo" is not a site of this network'),
+        ("{use: star, coordinates: {tokyo: [35, 139]}}", 'coordinates.tokyo: "tokyo" is not a site of this network'),
         ("topozoo/Abilen", 'topohub: "topozoo/Abilen" is not a topohub network; did you mean "topozoo/Abilene"?'),
         ("{topohub: Abilene}", 'topohub: "Abilene" is not a topohub network; did you mean "topozoo/Abilene"?'),
         ("{matrix: none.csv}", 'matrix: no such file: "none.csv"; expected a CSV file, relative to '),

@@ -5,11 +5,8 @@ from pathlib import Path
 import pytest
 
 from testbed.network.routes import get_bottleneck_rate
-from testbed.record.run_dir import RunDir
-from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_experiment
 from testbed.spec.loader.network_checks import check_networks
-from testbed.spec.parsing.diagnostics import SpecError
 
 EXPERIMENT = """\
 network: {use: ./net.py:__main__}
@@ -96,38 +93,6 @@ def test_event_can_still_slow_a_link_that_only_bandwidth_limits():
     assert [change.link.forward.rate for change in read(*settings).runs[0].changes] == [5e6]
     (warning,) = list_warnings(*settings)
     assert "no rate: lima to sw2;" in warning
-
-
-@pytest.mark.parametrize(
-    ("settings", "differs"),
-    [
-        ([], False),
-        ([SAME_RATE], True),
-        ([SAME_RATE, "network.default_bandwidth=20 Mbit/s"], False),
-        ([SAME_RATE, "network.default_bandwidth=30 Mbit/s"], True),
-        ([SAME_RATE, "network.lan={bandwidth: 1 Gbit/s}"], False),
-    ],
-)
-def test_third_importer_stays_and_warns_only_if_its_links_differ(settings, differs):
-    write(BRANCHES)
-    (old,) = read(*settings, "network.importer=3").runs
-    assert bool(diff_specs(old, read(*settings).runs[0])) == differs
-    assert any("importer: 4" in text for text in list_warnings(*settings, "network.importer=3")) == differs
-    run_dir = RunDir.for_run(Path("results"), old)
-    run_dir.begin(old, {})
-    run_dir.finish()
-    (resumed,) = read(*settings).runs
-    assert diff_specs(old, resumed) == []
-    assert resumed.network.script.version == (3 if differs else 4)
-
-
-def test_error_names_the_change_of_the_importer_that_causes_it():
-    """The hosts of sw2 no longer have equal links, so each has its own site."""
-    write([("tokyo", "sw1", {}), ("sw1", "sw2", WAN), ("h1", "sw2", {}), ("h2", "sw2", {"bw": 5})])
-    with pytest.raises(SpecError, match='set "importer: 3"'):
-        read(SAME_RATE, "compute.slowdown={sw2: 2}")
-    with pytest.raises(SpecError, match='set "server: h1"'):
-        read(SAME_RATE, "compute.slowdown={tokyo: 2}")
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,6 @@ import pytest
 import testbed as tb
 from testbed.network.model import Channel
 from testbed.network.routes import compute_rtt, get_bottleneck_rate
-from testbed.record.spec_diff import diff_specs
 from testbed.runner.loading import read_experiment
 from testbed.spec.importers.mininet.queues import Egress
 from testbed.spec.importers.mininet.tc import TcError, TcTree
@@ -270,27 +269,6 @@ def test_server_is_the_first_host_that_is_added(link: str, matters: bool) -> Non
     assert ("guessed that h1" in get_warnings(topology)) == matters
 
 
-@pytest.mark.parametrize(("names", "workers"), [("tokyo lima berlin", {"lima", "tokyo"}), ("tokyo berlin", None)])
-def test_changed_default_server_is_reported_with_the_keys_that_restore_it(names: str, workers: set[str] | None) -> None:
-    assert "earlier versions chose berlin" in get_warnings(load(define_star("bw=100", f"{names} zurich")))
-    topology = load(define_star("bw=100", names))
-    (caveat,) = (item for item in topology.network.script.caveats if "server" in item.text)
-    keys = ", ".join(re.findall(r'"(\w+: \w+)"', caveat.action))
-    Path("e.yaml").write_text(EXPERIMENT.replace("./net.py", f"./net.py:__main__, {keys}"))
-    network = read_experiment(Path("e.yaml")).runs[0].network
-    assert (network.server, set(network.workers)) == ("berlin", workers or {"berlin", "tokyo"})
-
-
-@pytest.mark.parametrize(("worker", "is_explained"), [("tokyo", True), ("paris", False)])
-def test_error_that_the_changed_default_server_causes_says_so(worker: str, is_explained: bool) -> None:
-    load(define_star("bw=10", "tokyo lima berlin"))
-    text = EXPERIMENT.replace("./net.py", "./net.py:__main__")
-    Path("e.yaml").write_text(text.replace("50 ms", f"50 ms, slowdown: {{{worker}: 3}}"))
-    with pytest.raises(SpecError, match="is not a worker") as refusal:
-        read_experiment(Path("e.yaml"))
-    assert ('from berlin to tokyo; to restore that, set "server: berlin"' in str(refusal.value)) == is_explained
-
-
 @pytest.mark.parametrize(("delay", "is_limited"), [("5ms", False), ("20ms", True)])
 def test_loss_warns_if_it_limits_tcp(delay: str, is_limited: bool) -> None:
     # At 1% loss, the window is 12 segments, or 18 kB. The paths hold 12.5 kB and 50 kB.
@@ -302,21 +280,6 @@ def test_queue_that_packets_in_flight_fill_has_one_warning() -> None:
     topology = load(define_star("bw=20, delay='40ms', max_queue_size=20"), server="h1")
     (warning,) = get_warnings(topology).splitlines()
     assert "higher than in Mininet" in warning and "h1 to s1" in warning
-
-
-@pytest.mark.parametrize(("names", "server", "version"), [("h1 c1 c2", "c1", 2), ("a1 c1 c2", "a1", 4)])
-def test_second_importer_stays_only_if_runs_need_it(tmp_path: Path, names: str, server: str, version: int) -> None:
-    load(define_star("bw=100", names))
-    text = EXPERIMENT.replace("./net.py", "'./net.py:__main__'").replace("lr:", "payload: 1 MB, scale: 0.1, lr:")
-    Path("e.yaml").write_text(text)
-    (old,) = read_experiment(Path("e.yaml"), settings=["network.importer=2"]).runs
-    directory = tmp_path / "results/e/ssgd/seed=1"
-    directory.mkdir(parents=True)
-    (directory / "spec.yaml").write_text(write_spec_yaml(old))
-    (directory / "DONE").touch()
-    (new,) = read_experiment(Path("e.yaml"), results=Path("results")).runs
-    assert (new.network.server, new.network.script.version) == (server, version)
-    assert diff_specs(old, new) == []
 
 
 def apply_tc(commands: str) -> tuple[Egress, list[str]]:
@@ -398,14 +361,22 @@ def test_guess_is_in_the_outputs_until_it_is_confirmed(tmp_path: Path) -> None:
     assert guess not in Path("results/e/report.html").read_text()
 
 
-def test_stored_runs_keep_their_importer(tmp_path: Path) -> None:
-    Path("e.yaml").write_text(EXPERIMENT.replace("net.py", "net.py, importer: 1"))
+def test_runs_of_an_earlier_importer_open_and_conflict(tmp_path: Path) -> None:
+    """The first importer stored no script, and chose the first host by name as the server."""
+    Path("e.yaml").write_text(EXPERIMENT.replace("net.py", "net.py, server: client-1"))
     tb.run("e.yaml", progress=False)
     spec = Path("results/e/ssgd/seed=1/spec.yaml")
-    spec.write_text(re.sub(r"  script:\n(    .*\n)+", "", spec.read_text()))  # as earlier versions wrote it
-    Path("e.yaml").write_text(f"{EXPERIMENT}seeds: [1, 2]\n")
-    tb.run("e.yaml", progress=False)
-    network = read_spec_yaml(Path("results/e/ssgd/seed=2/spec.yaml").read_text()).network
-    assert (network.server, network.sites[0].lan.queue) == ("client-1", 50 * 1514 - 10_000)
-    assert read_experiment(Path("e.yaml"), settings=["compute.slowdown={fl-server: 2}"], results=Path("results")).runs
-    assert read_experiment(Path("e.yaml"), results=Path("other")).runs[0].network.server == "fl-server"
+    spec.write_text(stored := re.sub(r"  script:\n(    .*\n)+", "", spec.read_text()))
+    assert list(tb.load("results/e").runs["state"]) == ["done"]
+
+    Path("e.yaml").write_text(EXPERIMENT)
+    with pytest.raises(tb.UserError, match="replace=True"):
+        tb.run("e.yaml", progress=False)
+    tb.run("e.yaml", progress=False, replace=True)
+    assert read_spec_yaml(spec.read_text()).network.server == "fl-server"
+    assert Path("results/e-replaced-1/ssgd/seed=1/spec.yaml").read_text() == stored
+
+
+def test_importer_key_is_refused() -> None:
+    with pytest.raises(SpecError, match=r"network\.importer: .*remove this key"):
+        read_experiment(Path("e.yaml"), settings=["network.importer=3"])

@@ -105,17 +105,13 @@ def test_switches_are_sites_and_host_links_are_lans() -> None:
         ({"jitter": "3ms"}, Channel(), "not honoured: jitter without a delay"),
         ({"bw": 0}, Channel(), "bw=0"),
         ({"max_queue_size": 50}, Channel(), "not honoured: the queue options"),
-        ({"bw": 8, "delay": "10ms", "max_queue_size": 50}, Channel(8e6, 0.01, 75_700 - 10_000), ""),
-        ({"bw": 80, "delay": "10ms", "max_queue_size": 50}, Channel(80e6, 0.01, 15_140), "lower than in Mininet"),
-        ({"bw": 2000, "delay": "10ms"}, Channel(2e9, 0.01, 5_000_000), "stock Mininet ignores"),
-        ({"bw": 1.5, "use_tbf": True, "use_htb": True}, Channel(1.5e6, 0, 1_514_000), "not honoured: use_tbf (s1"),
+        ({"bw": 2000, "delay": "10ms"}, Channel(2e9, 0.01, 1000 * 45 * 1514 - 2_500_000), "stock Mininet ignores"),
         ({"bw": 1, "enable_red": True}, Channel(1e6, 0, 70_000, qdisc="red"), "approximated RED"),
-        ({"bw": 1, "enable_ecn": True}, Channel(1e6, 0, 70_000, qdisc="red"), "not honoured: enable_ecn"),
         ({"bandwidth": 10}, Channel(), "not honoured: bandwidth (s1 to s2)"),
     ],
 )
 def test_link_options(options: dict[str, Any], expected: Channel, note: str) -> None:
-    topology = load(DUMBBELL, args=options, importer=1)
+    topology = load(DUMBBELL, args=options)
     assert topology.network.links[0].forward == expected
     assert note in get_notes(topology)
 
@@ -195,7 +191,6 @@ def test_link_class_of_the_launch_code() -> None:
     script = "def main({}):\n    link = partial(TCLink, bw=bw)\n    Mininet(Dumbbell(3), link=link, controller=None)\n"
     topology = load(DUMBBELL + "bw = 3\n" + script.format(""))
     assert (topology.network.links[0].forward.rate, topology.network.sites[0].lan.rate) == (3e6, 100e6)
-    assert "not Dumbbell(3)" in get_notes(load_topology(Path("topo.py"), {"importer": 1}))
     assert len(topology.network.hosts) == 6 and "its options controller" in get_notes(topology)
     topology = load(DUMBBELL + "bw = 3\n" + script.format("bw"))
     assert topology.network.links[0].is_unshaped and "not honoured: link=link" in get_notes(topology)

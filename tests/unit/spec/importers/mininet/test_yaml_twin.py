@@ -11,8 +11,8 @@ from testbed.spec.network.sites import SitesSection
 from testbed.spec.network.topology import parse_topology
 
 KEYS = {
-    "rate": {"bandwidth": "7 Mbit/s"},
-    "slow": {"slowdown": 4},
+    "bandwidth": {"bandwidth": "7 Mbit/s"},
+    "slowdown": {"slowdown": 4},
     "loss": {"loss": "1%"},
     "mtu": {"mtu": 1200},
     "connection_bandwidth": {"connection_bandwidth": "1 Mbit/s"},
@@ -31,13 +31,12 @@ KEYS = {
     "tcp": {"tcp": {"streams": 2}},
     "name": {"name": "other"},
     "source": {"source": "measured"},
-    "places": {"coordinates": {"s1": [48.9, 2.4]}},
+    "coordinates": {"coordinates": {"s1": [48.9, 2.4]}},
     "lan": {"lan": {"bandwidth": "300 Mbit/s", "delay": "2 ms"}},
     "default_bandwidth": {"default_bandwidth": "40 Mbit/s"},
     "default_delay": {"default_delay": "3 ms"},
     "default_rtt": {"default_rtt": "6 ms"},
     "args": {"args": []},
-    "importer": {"importer": 4},
     "backpressure": {"backpressure": False},
 }
 """An example for each field."""
@@ -117,7 +116,7 @@ def test_every_key_has_an_example():
 
 
 def test_each_key_gives_the_same_links_alone_and_with_the_keys_that_change_all_links(twins):
-    for first, second in product(KEYS.values(), [{}, KEYS["rate"], KEYS["slow"], KEYS["loss"]]):
+    for first, second in product(KEYS.values(), [{}, KEYS["bandwidth"], KEYS["slowdown"], KEYS["loss"]]):
         keys = first | second
         assert describe(twins.load_script(keys)) == describe(twins.load_yaml(keys)), keys
 
