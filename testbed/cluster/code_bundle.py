@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -20,12 +21,15 @@ from testbed.errors import UserError
 from testbed.paths import ALGORITHMS
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import DATA, list_references, replace_references
+from testbed.usercode.credentials import is_credential
 from testbed.usercode.hidden_globals import select_hidden_globals
-from testbed.usercode.manifest import Dependencies, UserFile, trace_reference
+from testbed.usercode.inputs.variables import select_variables
+from testbed.usercode.manifest import Dependencies, Manifest, UserFile, trace_reference
 from testbed.usercode.observation import note_inputs
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import find_spec, is_library, is_library_path, pin_packages
 from testbed.workload.datasets.user.loader import list_read_files
+from testbed.workload.datasets.user.refresh import list_loader_variables
 
 Files: TypeAlias = Mapping[str, bytes]
 """File contents by relative path."""
@@ -33,6 +37,7 @@ MAX_INPUT_BYTES = 100_000_000
 """Maximum size of an input that is sent with every run. Larger ones must be on the workers."""
 MAX_DATA_INPUT_BYTES = 1_000_000
 """The same for a dataset's loader, whose settings are sent but whose data is expected on the workers."""
+_MACHINE_VARIABLE = re.compile(r"HOME|USER|LOGNAME|SHELL|PATH|PWD|TMPDIR|HOSTNAME|(LD|XDG|SLURM|DASK|TESTBED)_.*")
 
 
 @dataclass(frozen=True)
@@ -55,7 +60,7 @@ class CodeBundle:
     required: Sequence[str] = ()
     """Unsent inputs without which a worker would run something else."""
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """Environment variables with the code's hidden globals."""
+    """The environment variables that the code reads, and those with its hidden globals."""
 
     @property
     def contents(self) -> dict[str, bytes]:
@@ -78,10 +83,25 @@ def pack(run: RunSpec) -> list[CodeBundle]:
         if paths:
             bundle = _make_bundle(name, str(reference.file or ""), paths, dependencies.packages)
             required = [str(file.path) for file in dependencies.files if file.path not in paths and _is_required(file)]
-            bundles.append(replace(bundle, unsent=_list_unsent(paths, inputs), required=required))
+            variables = {**_select_settings(role, name), **bundle.variables}
+            bundles.append(replace(bundle, unsent=_list_unsent(paths, inputs), required=required, variables=variables))
     if path := run.workload.checkpoint:
         bundles.append(_make_bundle(path, path, {Path(path)}, {}))
     return [replace(bundle, dirname=_name_mirror(bundle, bundles)) for bundle in bundles]
+
+
+def is_machine_variable(name: str) -> bool:
+    """Return whether a variable describes a machine, so that a worker keeps its own value."""
+    return bool(_MACHINE_VARIABLE.fullmatch(name))
+
+
+def _select_settings(role: str, reference: str) -> dict[str, str]:
+    """Return the variables that some code reads. A worker has its own credentials."""
+    names = Manifest.from_references({role: reference}).variables
+    if role == DATA:
+        names |= list_loader_variables(reference)
+    variables = select_variables(names).items()
+    return {name: value for name, value in variables if not (is_machine_variable(name) or is_credential(name, value))}
 
 
 def _list_paths(dependencies: Dependencies) -> list[Path]:

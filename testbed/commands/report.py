@@ -23,6 +23,7 @@ from testbed.commands.options import (
 from testbed.errors import UserError
 from testbed.scripting.sections import TOOL_SECTIONS
 from testbed.terminal.console import echo_unwrapped
+from testbed.usercode.inputs.loader_policy import NotCachedError, use_cached_data
 
 if TYPE_CHECKING:
     from testbed.runner.reporting.comparison import DirectoryComparison
@@ -40,6 +41,7 @@ MAIN_PAPER_FILES = {
 _option = partial(typer.Option, rich_help_panel="Report options")
 
 
+@use_cached_data(forbid_calls=True)
 def report(
     file: Annotated[Path, typer.Argument(callback=check_path, help="An experiment file or its results directory.")],
     results: ResultsDir = Path("results"),
@@ -79,10 +81,8 @@ def report(
         comparison = _compare_directory(file)
     elif not file.suffix and not file.exists() and not find_builtin_experiment(file):
         raise UserError(f"no results in {file}; run the experiment first, or pass its file")
-    elif name is not None and not settings:  # the runs may have any settings
-        comparison = _compare_directory(_find_named_results(file, results, engine, name))
     else:
-        comparison = _compare_experiment(file, results, engine, settings or (), name)
+        comparison = _compare_file(file, results, engine, settings or (), name)
     if baseline is not None:
         comparison = with_baseline(comparison, baseline)
     comparison = report_comparison(comparison, TerminalListener(verbose=verbose), target or "", TOOL_SECTIONS)
@@ -107,6 +107,31 @@ def _write_paper(comparison: DirectoryComparison, main_only: bool) -> None:
         for path in sorted(out_dir.glob("over_time-*.pdf")):
             echo_unwrapped(f"Further metric: {path}")
     echo_unwrapped(f"{out_dir}: {count} files")
+
+
+def _compare_file(
+    file: Path, results: Path, engine: Engine | None, settings: Sequence[str], name: str | None
+) -> DirectoryComparison:
+    try:
+        if name is not None and not settings:  # the runs may have any settings
+            return _compare_directory(_find_named_results(file, results, engine, name))
+        return _compare_experiment(file, results, engine, settings, name)
+    except NotCachedError:  # the file cannot be validated without its data, but the runs can be read
+        return _compare_directory(_guess_results(file, results, engine, name))
+
+
+def _guess_results(file: Path, results: Path, engine: Engine | None, name: str | None) -> Path:
+    """Return the directory of an experiment's runs, without validating its file."""
+    from testbed.runner.loading import contains_runs
+    from testbed.spec.engines import ENGINES
+    from testbed.spec.loader.experiment_name import read_name
+
+    name = name or read_name(file)
+    names = [f"{name}-{engine}", name] if engine else [name, *(f"{name}-{other}" for other in ENGINES)]
+    root = next(filter(contains_runs, (results / name for name in names)), None)
+    if root is None:
+        raise UserError(f"{results / names[0]} does not contain any runs; run the experiment first")
+    return root
 
 
 def _find_named_results(file: Path, results: Path, engine: Engine | None, name: str) -> Path:

@@ -44,7 +44,9 @@ def what_if(
     only: Only = None,
     settings: Settings = None,
     name: Name = None,
-    rerun_stale: Annotated[bool, _option("--rerun-stale", help="Repeat outdated runs.")] = False,
+    rerun_stale: Annotated[
+        bool, _option("--rerun-stale", help="Repeat runs of another library, kernel or CPU.")
+    ] = False,
     keep_going: Annotated[bool, _option("--keep-going", help="Continue after a failed network check.")] = False,
     results: ResultsDir = Path("results"),
     jobs: Jobs = None,

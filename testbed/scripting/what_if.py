@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from testbed.scripting.experiment import Experiment, parse_experiment
+from testbed.usercode.inputs.loader_policy import call_loaders_once
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -54,6 +55,7 @@ class WhatIf:
         return "\n\n".join([*paragraphs, "\n".join(list_remarks(self._findings))])
 
 
+@call_loaders_once()
 def what_if(
     experiment: Experiment | Mapping[str, Any] | Path | str,
     *,
@@ -84,7 +86,7 @@ def what_if(
         jobs: Maximum number of parallel runs. Defaults to one per CPU core.
         timeout: Wall-clock timeout per run, in seconds.
         keep_going: Whether to train even if the measured network is outside its tolerance.
-        rerun_stale: Whether to repeat finished runs that were produced by a different version of the code.
+        rerun_stale: Whether to repeat finished runs that used another library, kernel or CPU.
         cluster: Address of a Dask scheduler, or "slurm" within a Slurm job. By default, runs execute locally.
         progress: Whether to display progress, or a `testbed.runner.events.Listener` that receives it.
 

@@ -6,12 +6,16 @@ import os
 import re
 import shlex
 from collections.abc import Iterable
+from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir, get_home_dir
 
 MAX_SOURCE_BYTES = 1_000_000
 """Maximum size of a source file. Larger files are inputs only."""
+_MAX_PROBES = 32
+"""Number of a directory's entries among which results are looked for."""
 _SHELL_SUFFIXES = (".sh", ".bash", ".zsh")
 _SOURCE_SUFFIXES = (
     ".py", ".pyx", ".c", ".cc", ".cpp", ".cu", ".h", ".hpp", ".go", ".java", ".jl", ".js", ".lua", ".pl", ".r", ".rb",
@@ -58,6 +62,21 @@ def is_saved_model(path: Path) -> bool:
     return path.name == "final_model.pt" and _is_run_dir(path.parent)
 
 
+def holds_results(path: Path) -> bool:
+    """Return whether a path is the directory of an experiment, or one that has such directories."""
+    if path.name == "results" or _is_experiment(path):
+        return True
+    with suppress(OSError), os.scandir(path) as entries:
+        return any(entry.is_dir() and _is_experiment(Path(entry.path)) for entry in islice(entries, _MAX_PROBES))
+    return False
+
+
+def _is_experiment(path: Path) -> bool:
+    if not _has(path, ".lock"):
+        return False
+    return any(_has(path, name) for name in ("report.html", "trials", "invocation.json"))
+
+
 def _is_run_dir(path: Path) -> bool:
     return _has(path, "env.json") and _has(path, "spec.yaml")
 
@@ -94,8 +113,7 @@ class UserFileFilter:
             return True
         if not os.path.isdir(path):
             return bool(_LIBRARY_FILE.fullmatch(path.name)) and self._projects.isdisjoint(path.parents)
-        is_experiment = _has(path, ".lock") and (_has(path, "report.html") or _has(path, "trials"))
-        return is_experiment or _is_run_dir(path)
+        return _is_experiment(path) or _is_run_dir(path)
 
 
 def _is_prefix(directory: Path) -> bool:

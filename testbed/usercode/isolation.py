@@ -29,6 +29,7 @@ from types import CodeType, FrameType, ModuleType
 from typing import Any
 
 from testbed.usercode.errors import UserCodeError
+from testbed.usercode.inputs.variables import watch_variables
 from testbed.usercode.loaded_code import note_code
 from testbed.usercode.observation import note_import, note_search_path, note_source
 from testbed.usercode.search import find_user_package, is_known_library, is_library_path, list_locations
@@ -352,6 +353,7 @@ class _UserFinder(MetaPathFinder):
 
 @cache
 def _install_hooks() -> None:
+    watch_variables()
     sys.meta_path.insert(0, _UserFinder())
     import_module = importlib.import_module
 

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from testbed.usercode.ast_digest import hash_code
+from testbed.usercode.inputs.variables import forget_reads, start_variable_log, stop_variable_log
 
 VERSION_LOG = ".versions.jsonl"
 """File of an unfinished run. Each line has the real path of a module or the name of a dataset, and a digest."""
@@ -24,12 +25,14 @@ _run_dirs: set[Path] = set()
 def start_version_log(run_dir: Path) -> None:
     """Log for a run the code that is loaded, and whatever this process and its forks load from now on."""
     _run_dirs.add(run_dir)
+    start_variable_log(run_dir)
     write_versions(run_dir, [_describe_source(*source) for source in _sources])
 
 
 def stop_version_log(run_dir: Path) -> None:
     """Log nothing more for a run."""
     _run_dirs.discard(run_dir)
+    stop_variable_log(run_dir)
 
 
 def note_code(path: str, text: bytes) -> None:
@@ -63,6 +66,7 @@ def list_edited_code() -> list[str]:
 def forget_code() -> None:
     """Note that all user code was unloaded."""
     _sources.clear()
+    forget_reads()
 
 
 def write_versions(run_dir: Path, versions: Iterable[tuple[str, str]]) -> None:

@@ -24,7 +24,7 @@ from testbed.usercode.ast_digest import hash_file
 from testbed.usercode.file_references import SYSTEM_DIRS, get_file_stamp
 from testbed.usercode.search import is_library_path
 
-Kind: TypeAlias = Literal["import", "read", "write", "search_path"]
+Kind: TypeAlias = Literal["import", "read", "write", "variable", "search_path"]
 _IGNORED_DIRS = (*SYSTEM_DIRS, "/run/", "/usr/lib/", "/usr/share/")
 _ACCESS_EVENTS = ("open", "os.listdir", "os.scandir", "sqlite3.connect")
 _OWN_DIR = f"{PACKAGE}/usercode/"
@@ -37,6 +37,7 @@ class Observations:
     imports: set[str] = field(default_factory=set)
     reads: set[str] = field(default_factory=set)
     writes: set[str] = field(default_factory=set)
+    variables: set[str] = field(default_factory=set)
     search_path: list[str] = field(default_factory=list)
     """Directories that it imported from, the most recent first."""
 
@@ -46,7 +47,7 @@ class Observations:
             previous = self.search_path
             self.search_path = list(dict.fromkeys([*value.split("\0"), *previous]))
             return self.search_path != previous
-        values = {"import": self.imports, "read": self.reads, "write": self.writes}[kind]
+        values = {"import": self.imports, "read": self.reads, "write": self.writes, "variable": self.variables}[kind]
         is_new = value not in values
         values.add(value)
         return is_new
@@ -67,6 +68,8 @@ class _Observer:
 _observer = _Observer()
 _stamps: dict[str, str] = {}
 """State of each file when the loaded code executed or read it. It is empty for code that was loaded unobserved."""
+_values: dict[bytes, bytes | None] = {}
+"""The variables that the loaded code has read, with their values when it last returned."""
 
 
 def read_observations(file: Path) -> Observations:
@@ -94,6 +97,7 @@ def record_accesses() -> Iterator[set[str]]:
         yield _observer.accessed
     finally:
         vars(_observer).update(previous)
+        _values.update({name: os.environb.get(name) for name in _values})
 
 
 @contextmanager
@@ -118,6 +122,17 @@ def note_import(module: str) -> None:
         _store(frame.f_code.co_filename, "import", module)
 
 
+def note_variable(name: str, caller: str) -> tuple[str, bool]:
+    """Note that user code reads a variable. Return the responsible file, and whether it does so for a dataset."""
+    frame = _find_responsible_frame()
+    source = frame.f_code.co_filename if frame and name != "*" else caller
+    is_data = _observer.reads_data and not (frame and frame.f_code.co_name == "<module>")
+    if _observer.is_active and frame and not is_data:
+        _values.setdefault(os.fsencode(name), os.environb.get(os.fsencode(name)))
+        _store(source, "variable", name)
+    return source, is_data
+
+
 def note_search_path(file: Path, directories: Sequence[str]) -> None:
     """Note the directories from which a referenced file imports."""
     if _observer.is_active and directories:
@@ -132,13 +147,16 @@ def note_inputs(source: Path, inputs: Sequence[Path]) -> None:
 
 
 def is_loaded_code_current() -> bool:
-    """Return whether all loaded code was observed, and neither it nor a file that it read has changed since."""
+    """Return whether all loaded code was observed, and neither it nor what it read has changed since."""
+    if any(os.environb.get(name) != value for name, value in _values.items()):
+        return False
     return all(_stamp(path) == stamp for path, stamp in _stamps.items())
 
 
 def forget_loaded_code() -> None:
     """Forget which files were loaded."""
     _stamps.clear()
+    _values.clear()
 
 
 def _stamp(path: str) -> str:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from testbed.usercode import open_monitor
-from testbed.usercode.open_monitor import LINK, MISSED, PAUSED, READ, STARTED, UPDATE, WRITE, get_content_stamp
+from testbed.usercode.open_monitor import LINK, LIST, MISSED, PAUSED, READ, STARTED, UPDATE, WRITE, get_content_stamp
 
 _COMMAND = (sys.executable, "-I", "-S", open_monitor.__file__)
 _IGNORED = "ignored"
@@ -52,6 +52,12 @@ class OpenRecorder:
         """Return the events so far."""
         fd = self._log.fileno()
         return parse_events(os.pread(fd, os.fstat(fd).st_size, 0))
+
+    def take_events(self) -> list[OpenEvent]:
+        """Return the events so far, and empty the log."""
+        events = self.read_events()
+        os.ftruncate(self._log.fileno(), 0)
+        return events
 
     def add_events(self, events: Iterable[OpenEvent]) -> None:
         """Append events from another source."""
@@ -121,6 +127,8 @@ class OpenedFiles:
     """The files that it changed, and the directories and links that it put in place."""
     links: set[str] = field(default_factory=set)
     """The symbolic links that it resolved, other than its own."""
+    listings: dict[str, list[str]] = field(default_factory=dict)
+    """The names in each directory when it first listed them."""
 
     @classmethod
     def from_events(cls, events: list[OpenEvent]) -> OpenedFiles:
@@ -140,6 +148,8 @@ class OpenedFiles:
                     opened.inputs[path] += f" {event.stamp}"
             elif event.kind == LINK and os.path.islink(path) and _resolve_parent(path) not in opened.outputs:
                 opened.links.add(path)
+            elif event.kind == LIST:
+                opened.listings.setdefault(path, list(filter(None, event.stamp.split("/"))))
         ignored = {event.path for event in events if event.kind == _IGNORED}
         opened.inputs = {path: stamp for path, stamp in opened.inputs.items() if os.path.realpath(path) not in ignored}
         return opened

@@ -32,6 +32,8 @@ UPDATE = "update"
 """An open for both reading and writing. SQLite uses it to read, and guests use it to write."""
 WRITE = "write"
 LINK = "link"
+LIST = "list"
+"""An open of a directory. Instead of a stamp, the event has the names in it, joined by slashes."""
 STARTED = "started"
 """Event that confirms that the kernel reports opens."""
 MISSED = "missed"
@@ -97,6 +99,12 @@ def get_content_stamp(path: str) -> str:
     return f"{status.st_ino}-{status.st_size}-{status.st_mtime_ns}"
 
 
+def _list_names(directory: str) -> str:
+    with suppress(OSError, ValueError):
+        return "/".join(os.listdir(directory))
+    return ""
+
+
 class _EventLog:
     """Writer of one JSON line, [label, kind, path, stamp], for the first access of each kind to a path.
 
@@ -123,7 +131,9 @@ class _EventLog:
         event = (label, kind, path)
         if label == PAUSED or (event in self._seen and kind != READ):
             return
-        stamp = get_content_stamp(path)
+        if kind == LIST:
+            self._seen[event] = ""  # an audit hook would otherwise report this listing too
+        stamp = _list_names(path) if kind == LIST else get_content_stamp(path)
         if kind != READ or stamp not in ("", self._seen.get(event)):
             self._write(event, stamp)
 
@@ -147,6 +157,8 @@ class _EventLog:
 
 
 def _classify(flags: int) -> str:
+    if flags & os.O_DIRECTORY:
+        return LIST
     if flags & (os.O_WRONLY | os.O_TRUNC):
         return WRITE
     return UPDATE if flags & (os.O_RDWR | os.O_CREAT) else READ
@@ -214,6 +226,8 @@ def _install_audit_hook(log: _EventLog) -> None:
             kind, path = _classify(args[2]), args[0]
         elif event in ("os.rename", "os.link", "os.symlink"):
             kind, path = WRITE, args[1]
+        elif event in ("os.listdir", "os.scandir"):
+            kind, path = LIST, args[0] or "."
         elif event == "sqlite3.connect":
             kind, path = UPDATE, args[0]
         else:
@@ -251,7 +265,7 @@ def _answer(listener: int, log: _EventLog) -> None:
     directory_index, path_index, kind = _SYSCALLS[number]
     try:
         if isinstance(kind, int):
-            if args[kind] & (os.O_DIRECTORY | os.O_PATH):
+            if args[kind] & os.O_PATH or args[kind] & os.O_TMPFILE == os.O_TMPFILE:
                 return
             kind = _classify(args[kind])
         directory = _AT_FDCWD if directory_index is None else ctypes.c_int(args[directory_index]).value

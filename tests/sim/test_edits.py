@@ -20,6 +20,7 @@ from testbed.runner.reporting.stored_runs import compare, compare_directory
 from testbed.terminal.console import render_blocks
 from testbed.terminal.listener import format_result
 from testbed.tools.dashboard.overview import ResultIndex
+from tests.support.edited_inputs import INPUTS, InputProject
 from tests.support.edited_project import MINE, Project
 
 ALGORITHMS = ["fedavg", "ssgd", MINE]
@@ -135,3 +136,26 @@ def test_short_sequences(seed: int, tmp_path: Path) -> None:
 @pytest.mark.parametrize("seed", range(100, 100 + int(os.environ.get("EDIT_SEQUENCES", "4"))))
 def test_long_sequences(seed: int, tmp_path: Path) -> None:
     check_sequence(tmp_path, seed, num_edits=12, draws=seed % 4 == 0)
+
+
+def check_input_sequence(directory: Path, seed: int, num_rounds: int) -> None:
+    """Edit every input in a random order, and compare each state with an empty directory and an empty cache."""
+    rng = random.Random(seed)
+    project = InputProject(directory, is_slow=seed % 2 == 1)
+    history = []
+    scores = project.run()
+    for _ in range(num_rounds):
+        for kind in rng.sample(INPUTS, len(INPUTS)):
+            history.append(kind)
+            project.edit(kind)
+            previous, scores = scores, project.run()
+            assert previous != scores == project.run(fresh=True), history
+        project.add_clutter()
+        assert project.is_done(), history
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("seed", range(int(os.environ.get("EDIT_SEQUENCES", "2"))))
+def test_sequences_of_edited_inputs(seed: int, tmp_path: Path) -> None:
+    check_input_sequence(tmp_path, seed, num_rounds=1 + seed // 2 % 2)

@@ -25,12 +25,13 @@ from itertools import groupby
 
 import numpy as np
 
+from testbed.builtin_import import BUILTIN_PACKAGE
 from testbed.compute.determinism import enable_determinism
 from testbed.paths import ALGORITHMS, PACKAGE, get_cache_dir
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS, import_builtin
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import ALGORITHM, DATA, build_manifest, list_references
-from testbed.usercode.file_references import SYSTEM_DIRS
+from testbed.usercode.file_references import SYSTEM_DIRS, get_file_stamp
 from testbed.usercode.observation import record_accesses
 from testbed.usercode.reference import Reference
 from testbed.usercode.search import find_spec, is_library, is_library_path
@@ -41,6 +42,8 @@ REQUEST = "TESTBED_PRELOAD"
 IMPORT_TIMEOUT = 120.0
 LIBRARY_VARIABLES: dict[str, str] = {}
 """The environment variables that the preloaded libraries have set."""
+_built_in_stamps: dict[str, str] = {}
+"""The state of each built-in algorithm's file before any was preloaded."""
 _PRELOADS_LIBRARIES = ContextVar("preloads_libraries", default=False)
 _CONFIGURES_IMPORTS = re.compile(rb"\benviron\b(?!\.get\()|putenv|dotenv|\bsys\.(path|modules|meta_path)\b|addsitedir")
 """Code after which an import may give something else, as after `os.environ["KERAS_BACKEND"] = "torch"`."""
@@ -70,6 +73,13 @@ def request_libraries(runs: Sequence[RunSpec]) -> Iterator[None]:
         yield
     finally:
         os.environ.pop(REQUEST, None)
+
+
+def forget_edited_built_ins() -> None:
+    """Make a run import the built-in algorithms again if one was edited since the fork server preloaded them."""
+    if any(get_file_stamp(file) != stamp for file, stamp in _built_in_stamps.items()):
+        for name in [name for name in sys.modules if name.partition(".")[0] in (ALGORITHMS.name, BUILTIN_PACKAGE)]:
+            del sys.modules[name]
 
 
 def list_libraries(runs: Iterable[RunSpec]) -> list[str]:
@@ -159,6 +169,7 @@ def import_requested_libraries() -> None:
     for _, group in groupby(modules, lambda name: name.partition(".")[0]):
         if missing := [name for name in group if not _is_imported(name)]:
             _import_or_roll_back(missing)
+    _built_in_stamps.update({str(file): get_file_stamp(file) for file in ALGORITHMS.glob("*.py")})
     for name in built_ins:
         with suppress(Exception):  # reported by the run
             import_builtin(name)

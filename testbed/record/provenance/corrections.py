@@ -1,4 +1,4 @@
-"""Corrections that may affect a stored run, although its revisions are current."""
+"""The corrections of the testbed that a stored run predates."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from operator import itemgetter
 from pathlib import Path
 
 from testbed.record.json_file import read_json
-from testbed.record.revisions import FEATURES, FLOW_CONGESTION
+from testbed.record.provenance.collect import format_key, read_provenance
+from testbed.record.revisions import FEATURES, FLOW_CONGESTION, get_revision
 from testbed.record.tables import read_rows
 from testbed.spec.run import RunSpec
 
@@ -19,7 +20,21 @@ _EARLIER_CONGESTION = range(637, 1965)
 _SELECTS = re.compile(rb"\b(select_clients|start_round|ClientPool|choose)\(")
 
 
-def may_have_lagged(run: RunSpec, run_dir: Path) -> bool:
+def list_corrections(run: RunSpec, run_dir: Path) -> list[str]:
+    """Name the parts of the testbed that a run used, and that have been corrected since."""
+    stored = read_provenance(run_dir, run)
+    corrected = [
+        key for key, revision in stored.items() if revision.isdigit() and 0 < int(revision) < get_revision(key)
+    ]
+    names = [format_key(key) for key in corrected]
+    if _may_have_lagged(run, run_dir):
+        names.append("the learning rate schedule")
+    if _has_earlier_congestion(run, run_dir):
+        names.append("the flow model's TCP")
+    return names
+
+
+def _may_have_lagged(run: RunSpec, run_dir: Path) -> bool:
     """Return whether a custom worker may have kept the schedule's pace of an earlier selection of clients."""
     if not (run.algorithm.is_custom and run.workload.has_lr_schedule):
         return False
@@ -53,7 +68,7 @@ def _only_answers_models(run: RunSpec, run_dir: Path) -> bool:
     return True
 
 
-def has_earlier_congestion(run: RunSpec, run_dir: Path) -> bool:
+def _has_earlier_congestion(run: RunSpec, run_dir: Path) -> bool:
     """Return whether a run used the flow model's earlier TCP, on a network where that matters little."""
     if not FEATURES["engine.sim.flows"](run) or not run.sim.slow_start:
         return False

@@ -12,11 +12,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from testbed.paths import ALGORITHMS
 from testbed.record.provenance.collect import get_data_key
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import DATA, list_references
 from testbed.usercode.ast_digest import DIGEST_LENGTH, hash_file
+from testbed.usercode.inputs.variables import hash_variables, name_variables, take_logged_reads
 from testbed.usercode.loaded_code import read_versions
 from testbed.usercode.manifest import Manifest
 
@@ -24,6 +26,8 @@ EXPECTED_KEY = "expected_versions"
 """Entry of an unfinished run's `env.json` with the result of `describe_expected`."""
 LAZY_KEY = "lazy_data"
 """Entry of `env.json` that says that the run executes its dataset's code."""
+VARIABLES_KEY = "variables_recorded"
+"""Entry of `env.json` that says that `code` has the variables that the run read. Earlier versions recorded none."""
 
 
 def hash_modules(paths: Iterable[Path | str]) -> dict[str, str]:
@@ -76,6 +80,21 @@ def apply_loaded_versions(environment: Mapping[str, Any], run_dir: Path) -> dict
             digests |= _find_other_versions(expected["data_modules"], loaded)
         code[data_key] = _combine(digests)
     return final | {"code": code}
+
+
+def add_variables(environment: Mapping[str, Any], run_dir: Path) -> dict[str, Any]:
+    """Return the `env.json` of a run that has ended, with the variables that its code read, except its data's."""
+    sources = {os.path.realpath(entry["path"]) for entry in environment["manifest"].values()}
+    reads = []
+    for source, name in take_logged_reads(run_dir):
+        if os.path.realpath(source) in sources or Path(source).is_relative_to(ALGORITHMS):
+            reads.append((source, name))
+    return {**environment, "code": environment["code"] | hash_variables(name_variables(reads))}
+
+
+def discover_variables(run: RunSpec, manifest: Manifest) -> set[str]:
+    """Return the variables that a run's code is likely to read. A dataset is compared by its content instead."""
+    return manifest.select(*list_references(run).keys() - {DATA}).variables
 
 
 def _find_other_versions(expected: Mapping[str, str], loaded: Mapping[str, set[str]]) -> set[str]:

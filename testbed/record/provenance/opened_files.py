@@ -17,12 +17,14 @@ from typing import Any
 from testbed.atomic_write import write_atomically
 from testbed.paths import ALGORITHMS
 from testbed.record.provenance.input_files import drop_outputs
+from testbed.record.provenance.listed_dirs import locate_path, write_listings
 from testbed.record.provenance.user_code import list_source_copies, name_source_copy
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import CHECKPOINT, DATA, PROGRAM, list_role_dirs
 from testbed.usercode.ast_digest import DIGEST_LENGTH
 from testbed.usercode.file_kinds import UserFileFilter, is_saved_model, is_source_code
 from testbed.usercode.file_references import get_file_stamp
+from testbed.usercode.inputs.listings import describe_listings, list_named_files
 from testbed.usercode.manifest import Manifest, UserFile
 from testbed.usercode.open_log import OpenedFiles, parse_events
 from testbed.usercode.open_monitor import get_content_stamp
@@ -109,6 +111,12 @@ class _ManifestBuilder:
         self._review_discovered_files()
         self._add_opened_files()
         self._update_copies(discovered)
+        entries = self._entries.values()
+        named = list_named_files(Path(entry["path"]) for entry in entries if entry["source"])
+        if PROGRAM in self._directories:  # its arguments
+            named.update(map(os.path.basename, discovered))
+        listings = describe_listings(self._opened, self._filter, self._directories.values(), named)
+        write_listings(self._run_dir, listings, self._directories)
         return {
             "manifest": self._entries,
             "code": self._code,
@@ -193,9 +201,8 @@ class _ManifestBuilder:
 
     def _describe(self, path: Path) -> UserFile:
         """Attribute a file to the role whose directory is nearest."""
-        names = {role: os.path.relpath(path, directory) for role, directory in self._directories.items()}
-        role = min(names, key=lambda role: names[role].count("../"))
-        return UserFile(role, names[role], path, is_source_code(path))
+        role, name = locate_path(path, self._directories)
+        return UserFile(role, name, path, is_source_code(path))
 
     def _is_as_opened(self, path: Path) -> bool:
         return get_content_stamp(str(path)) == self._stamps.get(os.path.realpath(path))

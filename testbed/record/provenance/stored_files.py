@@ -21,6 +21,7 @@ from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.user_files import PROGRAM, list_role_dirs
 from testbed.usercode.file_kinds import UserFileFilter, is_saved_model
 from testbed.usercode.file_references import get_file_stamp
+from testbed.usercode.inputs.variables import rehash_variables
 from testbed.usercode.manifest import UserFile
 from testbed.usercode.open_log import OpenedFiles
 from testbed.usercode.search import is_library_path
@@ -58,7 +59,7 @@ class StoredFiles:
             current: Digests of the code and data that the spec now names.
             more_inputs: Content of the run's `MORE_INPUTS_FILE`.
         """
-        present = {**self.hash_files(), **self.drop_guesses(current)}
+        present = {**self.hash_files(), **self.drop_guesses(current), **rehash_variables(stored)}
         changed = {key: present[key] for key in find_changed_keys(stored, present)}
         edits = []
         data_key = get_data_key(self._data)

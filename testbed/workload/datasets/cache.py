@@ -16,8 +16,9 @@ from testbed.locks import lock_file
 from testbed.paths import get_cache_dir
 from testbed.workload.datasets.base import Array, DatasetError
 
-_METADATA_FILE = "facts.json"
+METADATA_FILE = "facts.json"
 """File name fixed by the cache format."""
+LOCK_FILE = ".lock"
 
 
 def get_array_path(name: str) -> Path:
@@ -56,26 +57,26 @@ def save_arrays(name: str, arrays: Mapping[str, Array], metadata: Mapping[str, A
     Raises:
         DatasetError: If the cache directory is not writable.
     """
-    directory = _get_dataset_dir(name)
+    directory = get_dataset_dir(name)
     with ensure_writable(directory):
-        (directory / _METADATA_FILE).unlink(missing_ok=True)
+        (directory / METADATA_FILE).unlink(missing_ok=True)
         for key, array in arrays.items():
             with replace_atomically(get_array_path(f"{name}/{key}")) as temp_path:
                 np.save(temp_path, np.ascontiguousarray(array))
-        write_atomically(directory / _METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
+        write_atomically(directory / METADATA_FILE, json.dumps({**metadata, "arrays": list(arrays)}))
 
 
 def update_metadata(name: str, entries: Mapping[str, Any]) -> None:
     """Add entries to the metadata of a cached dataset."""
     if metadata := load_metadata(name):
-        with ensure_writable(_get_dataset_dir(name)):
-            write_atomically(_get_dataset_dir(name) / _METADATA_FILE, json.dumps({**metadata, **entries}))
+        with ensure_writable(get_dataset_dir(name)):
+            write_atomically(get_dataset_dir(name) / METADATA_FILE, json.dumps({**metadata, **entries}))
 
 
 def load_metadata(name: str) -> dict[str, Any] | None:
     """Return the metadata of a cached dataset, or None if it is missing or incomplete."""
     try:
-        return cast(dict[str, Any], json.loads((_get_dataset_dir(name) / _METADATA_FILE).read_bytes()))
+        return cast(dict[str, Any], json.loads((get_dataset_dir(name) / METADATA_FILE).read_bytes()))
     except (OSError, ValueError):
         return None
 
@@ -87,7 +88,7 @@ def load_arrays(name: str, hint: str) -> dict[str, Any]:
         DatasetError: If an array is missing or corrupt. `hint` is appended to the message.
     """
     if (metadata := load_metadata(name)) is None:
-        raise DatasetError(f"{_get_dataset_dir(name)} contains no dataset; {hint}")
+        raise DatasetError(f"{get_dataset_dir(name)} contains no dataset; {hint}")
     arrays = {}
     for key in metadata["arrays"]:
         path = get_array_path(f"{name}/{key}")
@@ -108,9 +109,9 @@ def check_cache(name: str, hint: str) -> str:
 
 def lock_dataset(name: str) -> IO[bytes]:
     """Lock a dataset so that only one process builds it at a time. Closing the returned file releases the lock."""
-    directory = _get_dataset_dir(name)
+    directory = get_dataset_dir(name)
     with ensure_writable(directory):
-        return lock_file(directory / ".lock")
+        return lock_file(directory / LOCK_FILE)
 
 
 @contextmanager
@@ -124,7 +125,8 @@ def ensure_writable(directory: Path) -> Iterator[None]:
         raise DatasetError(f"{message}; free up space or set XDG_CACHE_HOME to another directory") from None
 
 
-def _get_dataset_dir(name: str) -> Path:
+def get_dataset_dir(name: str) -> Path:
+    """Return the directory of a cached dataset, which may not exist."""
     return get_cache_dir() / "data" / name
 
 

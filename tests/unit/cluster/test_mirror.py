@@ -18,7 +18,8 @@ from testbed.errors import UserError
 from testbed.spec.run import AlgorithmConfig, RunSpec
 from testbed.spec.serialisation import serialise
 from testbed.usercode.loader import import_file, observe
-from testbed.workload.datasets.registry import get_dataset_digest, refresh_dataset
+from testbed.workload.datasets.registry import get_dataset_digest
+from testbed.workload.datasets.user.refresh import refresh_custom
 from tests.support.result_factory import make_run_spec
 
 LOADER = """
@@ -110,7 +111,7 @@ def test_loader_finds_large_data_from_its_own_path(project: Path, directory: str
         inputs = np.random.default_rng(seed).normal(size=(2000, 64))
         labels = (inputs[:, 0] > 0).astype(int)
         np.savez(file, train_inputs=inputs, train_labels=labels, test_inputs=inputs + 1, test_labels=labels)
-        refresh_dataset(run.workload.data)
+        refresh_custom(run.workload.data)
         (bundle,) = pack(run)
         assert list(bundle.files) == ["loader.py"]
         example = serialise(run), [asdict(bundle)], get_dataset_digest(run.workload.data)

@@ -6,7 +6,13 @@ import torch
 
 from testbed.engines.inputs import CHECKED_OUTPUTS, describe_misread_outputs
 from testbed.usercode.loader import import_file
-from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, get_partition_info, refresh_dataset
+from testbed.workload.datasets.registry import (
+    get_dataset_digest,
+    get_dataset_info,
+    get_inputs_digest,
+    get_partition_info,
+)
+from testbed.workload.datasets.user.refresh import refresh_custom
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import make_run
 
@@ -172,9 +178,9 @@ def test_unseeded_transform_keeps_its_digest_until_the_code_or_the_data_changes(
     def inspect(rate, comment=""):
         samples = f"[(x * np.load('{tmp_path}/scale.npy').item(), y) for x, y in make(200)]"
         name = write_loader(tmp_path, f"Flipped({samples}, np.random.default_rng(), {rate}), make(32)  # {comment}")
-        refresh_dataset(name)
+        refresh_custom(name)
         assert "private RNG" in get_dataset_info(name).notes[0]
-        return get_dataset_digest(name)
+        return get_dataset_digest(name), get_inputs_digest(name)
 
     np.save(tmp_path / "scale.npy", 1.0)
     first = inspect(0.1)

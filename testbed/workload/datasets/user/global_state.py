@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import hashlib
 import pickle
 import warnings
@@ -70,25 +69,6 @@ def watch_globals(function: Any, files: Iterable[Path], changes: dict[str, bool]
         for name in before | after:
             if name.partition(".")[0] in roots:
                 changes[name] = any(f"{other}.".startswith(f"{name}.") for other in changed)
-
-
-def list_variables(files: Iterable[Path]) -> set[str]:
-    """Return the names of the globals that could change at all, which excludes functions, imports and constants."""
-    names: set[str] = set()
-    for file in files:
-        with suppress(SyntaxError, ValueError):
-            for statement in ast.parse(file.read_bytes()).body:
-                is_fixed = isinstance(
-                    getattr(statement, "value", statement), ast.FunctionDef | ast.ClassDef | ast.Constant
-                )
-                for node in ast.walk(statement):
-                    if isinstance(node, ast.Global):
-                        names.update(node.names)
-                    elif isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
-                        names.update(ast.unparse(node).split("."))
-                    elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) and not is_fixed:
-                        names.add(node.id)
-    return names
 
 
 def _find_namespaces(function: Any, files: set[str]) -> list[dict[str, Any]]:

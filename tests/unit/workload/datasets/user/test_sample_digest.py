@@ -15,11 +15,10 @@ from testbed.spec.run import Workload
 from testbed.workload.datasets.registry import (
     get_dataset_digest,
     get_samples_digest,
-    list_edited_data,
-    refresh_dataset,
 )
 from testbed.workload.datasets.user import lazy_inspection
 from testbed.workload.datasets.user.lazy_inspection import SampleHashes, inspect_lazy
+from testbed.workload.datasets.user.refresh import refresh_custom
 from tests.support.edited_project import Project
 
 LOADER = """
@@ -80,7 +79,7 @@ def is_repeated(project, **options):
 
 def compute_digests(workload):
     """Return the digests of the inspected samples, of all samples, and of those that a trial uses."""
-    refresh_dataset(workload.data)
+    refresh_custom(workload.data)
     trial = replace(workload, validation=0.1)
     return get_dataset_digest(workload.data), get_samples_digest(workload), get_samples_digest(trial)
 
@@ -156,31 +155,12 @@ def test_digest_does_not_depend_on_other_reads_from_a_seeded_generator(directory
     assert digests[0] == digests[1] != compute_digests(workload)[1]
 
 
-def test_cache_without_the_digest_gains_it_if_the_data_still_exists(directory, workload):
-    refresh_dataset(workload.data, hash_samples=False)
-    digest = get_dataset_digest(workload.data)
-    moved = (directory / "settings.txt").rename(directory.parent / "moved.txt")
-    assert compute_digests(workload) == (digest, "", "")
-    moved.rename(directory / "settings.txt")
-    assert compute_digests(workload)[0] == digest
-    assert get_samples_digest(workload)
-
-
 def test_probe_of_a_cluster_reads_no_further_samples(tmp_path, directory, workload, monkeypatch):
     digest = compute_digests(workload)[0]
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "worker"))
     (directory / "train.txt").write_text("0.9")
     _update_dataset(workload.data, digest)
     assert get_samples_digest(workload) == ""
-
-
-def test_edit_during_a_command_needs_other_content_in_an_opened_file(directory, workload):
-    refresh_dataset(workload.data)
-    (directory / "best.pt").write_text("epoch 2")
-    (directory / "settings.txt").write_text("0.5")
-    assert list_edited_data(workload.data) == []
-    (directory / "settings.txt").write_text("0.6")
-    assert list_edited_data(workload.data) == [f"{directory}/settings.txt"]
 
 
 @pytest.mark.exhaustive
