@@ -4,25 +4,33 @@ from __future__ import annotations
 
 import html
 import json
+import re
 import shutil
 from contextlib import suppress
+from itertools import starmap
 from pathlib import Path
 
 from testbed.errors import UserError
 from testbed.record.json_file import read_json
 from testbed.record.provenance import invocation
+from testbed.record.provenance.masked_source import read_masked_source
 from testbed.spec.hidden_values import list_hidden_values, mask_hidden_values
 from testbed.spec.run import RunSpec
 from testbed.spec.spec_yaml import read_spec_yaml, write_spec_yaml
-from testbed.usercode.credentials import MASK, mask_text
+from testbed.usercode.credentials import MASK, is_secret_setting, mask_text
+from testbed.usercode.file_kinds import is_source_code
 
 _SPEC = "spec.yaml"
+_SETTING = re.compile(r"^ {4,}([\w-]+):\s+(?:- )?(.+)$", re.MULTILINE)
+"""A line of a spec that may be a hyperparameter."""
 _SPEC_PATTERNS = (_SPEC, f"*/seed=*/{_SPEC}", f"*=*/*/seed=*/{_SPEC}")
 """Locations of the specs, from the directory of a run, an experiment and a sweep."""
 
 
 def mask_file(path: Path) -> str | None:
     """Return a text file of a run or an experiment with its credentials masked, or None if the runs store none."""
+    if is_source_code(path):
+        return read_masked_source(path).decode(errors="replace")
     runs = _read_exposed_runs(path.parent)
     if not runs:
         return None
@@ -65,6 +73,6 @@ def _read_exposed_runs(directory: Path) -> list[RunSpec]:
         for file in directory.glob(pattern):
             with suppress(OSError, ValueError, KeyError, UserError):  # damaged runs are reported when they are loaded
                 text = file.read_text(encoding="utf-8")
-                if "- run: " in text:  # parsing is slow, and only programs have variables
+                if "- run: " in text or any(starmap(is_secret_setting, _SETTING.findall(text))):  # parsing is slow
                     runs.append(read_spec_yaml(text))
     return [run for run in runs if list_hidden_values(run)]

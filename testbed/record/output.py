@@ -102,8 +102,10 @@ class OutputLog:
 
     def write_error(self, error: BaseException, origin: Origin | None = None) -> None:
         """Add the user's part of a traceback, if it has one."""
+        from testbed.record.provenance.masked_source import mask_literals  # only failures need its patterns
+
         self.flush()
-        lines = format_user_traceback(error).encode(errors="backslashreplace").splitlines()
+        lines = mask_literals(format_user_traceback(error)).encode(errors="backslashreplace").splitlines()
         self._append(origin or self.locate(), RAISED, lines)
 
     def _append(self, origin: Origin, kind: str, texts: Sequence[bytes]) -> None:

@@ -27,19 +27,31 @@ _ORDINARY = re.compile(
     r"|_(SORT|LABEL|TARGET|INPUT|TEXT|IMAGE|METRIC|GROUP|PARTITION|CACHE|PUBLIC)_KEYS?_"
     r"|_(FORWARD|BACKWARD)_PASS_"
 )
-_ATTRIBUTE = re.compile(r"_(FILE|PATH|DIR|SOCK|NAME|TYPE|MODE|METHOD|COLUMN|LENGTH|SIZE|COUNT|LIMIT|BUDGET)_$")
+_ATTRIBUTE = re.compile(
+    r"_(FILE|PATH|DIR|SOCK|NAME|TYPE|MODE|METHOD|COLUMN|LENGTH|SIZE|COUNT|LIMIT|BUDGET|SHARING|SHARES|SCHEME)_$"
+)
 """Endings of names that describe a credential, but do not hold it."""
 _SWITCH = re.compile(r"|[01]|true|false|yes|no|on|off|none", re.IGNORECASE)
 _QUANTITY = re.compile(r"\d{1,4}(\.\d+)?(e-?\d)?")
 _URL_WITH_CREDENTIAL = re.compile(r"://[^/\s:@]*:[^/\s@]+@|https?://[^/\s@?#]+@", re.IGNORECASE)
 """A URL with a password, or an HTTP URL with a user name, in whose place many services expect a token."""
+KNOWN_TOKEN = re.compile(
+    r"\b(hf_[A-Za-z0-9]{30,}|sk-(?=[\w-]*\d)[\w-]{30,}|gh[pousr]_[A-Za-z0-9]{30,}|github_pat_\w{30,}|glpat-[\w-]{20,}"
+    r"|AKIA[A-Z0-9]{16}|xox[abp]-[\w-]{20,})|(?<=Bearer )(?=[\w.~+/=-]*\d)[\w.~+/=-]{12,}"
+)
+"""Tokens that their form gives away, whatever their name."""
+_ALWAYS_SECRET = re.compile(r"TOKEN|BEARER|JWT|PWD", re.IGNORECASE)
+_PLAIN_WORDS = re.compile(r"[A-Z]?[a-z]{0,15}\d{0,2}([_./ ][a-z]{0,15}\d{0,2})*")
+"""A word, a column's name or a path, as in `key="val_loss"`."""
+_PLACEHOLDER = re.compile(r"<[^<>]*>|\[\w*\]|\{[^{}]*\}|\$\{?\w+\}?|%\w|\W*")
+"""A tokeniser's special token, or text that stands for a value from elsewhere."""
 
 
 def is_credential(name: str, value: str) -> bool:
     """Return whether a variable's name suggests a credential, or its value has a URL with a password or a token."""
     if _URL_WITH_CREDENTIAL.search(value):
         return True
-    words = re.sub(r"[^A-Za-z]+|(?<=[a-z])(?=[A-Z])", "_", f"_{name}_").upper()
+    words = _split_words(name)
     if _SWITCH.fullmatch(value) or _ATTRIBUTE.search(words):
         return False
     if _PASSWORD.search(words):
@@ -47,6 +59,23 @@ def is_credential(name: str, value: str) -> bool:
     if _QUANTITY.fullmatch(value):
         return False
     return bool(_AMBIGUOUS.search(_ORDINARY.sub("_", words)))
+
+
+def _split_words(name: str) -> str:
+    return re.sub(r"[^A-Za-z]+|(?<=[a-z])(?=[A-Z])", "_", f"_{name}_").upper()
+
+
+def is_secret_setting(name: str, value: str) -> bool:
+    """Like `is_credential`, for a hyperparameter, an option or a literal. Words such as "key" are common in those."""
+    if KNOWN_TOKEN.search(value) or _URL_WITH_CREDENTIAL.search(value):
+        return True
+    if _PLACEHOLDER.fullmatch(value) or not is_credential(name, value):
+        return False
+    if _PASSWORD.search(_split_words(name)):
+        return not _QUANTITY.fullmatch(value) or "SECRET" not in name.upper()
+    if len(value) < MIN_MASKED_LENGTH:
+        return False
+    return bool(_ALWAYS_SECRET.search(name)) or not _PLAIN_WORDS.fullmatch(value)
 
 
 def is_digest(text: str) -> bool:

@@ -19,6 +19,8 @@ MAX_BYTES = 64_000
 """Maximum size of a value. Linux limits an environment variable to twice this."""
 EXPRESSION_NAMES = {"os": os, "environ": os.environ, "getenv": os.getenv}
 """The names, besides built-in types, that the expression of a global can use."""
+PRIVATE_VALUES: set[str] = set()
+"""Further texts to mask: the credentials among the hyperparameters of this process's runs."""
 _CALL = re.compile(rb"^\S+ = restore_global(\(.*\))$", re.MULTILINE)
 
 
@@ -85,7 +87,7 @@ def mask_environment(text: str) -> str:
 
 def list_private_values() -> list[str]:
     """Return the texts in the hidden globals, and the credentials in this process's environment."""
-    values: list[str] = []
+    values = list(PRIVATE_VALUES)
     for name, value in os.environ.items():
         if name.startswith(PREFIX):
             values += iter_texts(ast.literal_eval(value))

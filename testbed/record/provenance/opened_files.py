@@ -18,6 +18,7 @@ from testbed.atomic_write import write_atomically
 from testbed.paths import ALGORITHMS
 from testbed.record.provenance.input_files import drop_outputs
 from testbed.record.provenance.listed_dirs import locate_path, write_listings
+from testbed.record.provenance.masked_source import read_masked_source
 from testbed.record.provenance.user_code import list_source_copies, name_source_copy
 from testbed.spec.run import RunSpec
 from testbed.spec.user_files import CHECKPOINT, DATA, PROGRAM, list_role_dirs
@@ -230,7 +231,7 @@ class _ManifestBuilder:
                 copies[name] = Path(path)
         for name, file in copies.items():
             if self._is_as_opened(file):
-                write_atomically(self._run_dir / name, file.read_bytes())
+                write_atomically(self._run_dir / name, read_masked_source(file))
 
 
 def adopt_manifest(remote: Mapping[str, Any], local: Mapping[str, Any]) -> dict[str, Any]:

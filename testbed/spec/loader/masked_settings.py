@@ -13,10 +13,11 @@ from typing import Any
 
 from testbed.errors import UserError
 from testbed.spec.hidden_values import mask_assignments
-from testbed.usercode.credentials import MASK, is_credential
+from testbed.usercode.credentials import MASK, is_credential, is_secret_setting
 
 HIDDEN_LABEL = "hidden-"
 """Start of the label of a credential on an axis of a matrix. Its position follows."""
+_ITEM = re.compile(r"'([^']*)': \[?'([^']*)'")
 _ENV_PATH = re.compile(r"\.env(\[\d+\])?(\.(?P<names>.+))?$")
 
 
@@ -26,6 +27,9 @@ def mask_settings(value: Any, path: str = "") -> Any:
         return {key: mask_settings(item, f"{path}.{key}") for key, item in value.items()}
     if isinstance(value, list):
         return [mask_settings(item, path) for item in value]
+    if "algorithms" in path and "programs" not in path:
+        name = path.rpartition(".")[2]
+        return MASK if isinstance(value, str) and is_secret_setting(name, value) else value
     if value is None or "programs" not in path:
         return value
     if match := _ENV_PATH.search(path):
@@ -43,13 +47,14 @@ def is_credential_label(axis: str, label: str) -> bool:
     if label.startswith(HIDDEN_LABEL):
         return False
     name = axis.rpartition(".")[2]
-    return (name.isupper() and is_credential(name, label)) or mask_assignments(label) != label
+    is_secret = is_credential if name.isupper() else is_secret_setting
+    return is_secret(name, label) or mask_assignments(label) != label
 
 
 def mask_override(setting: str) -> str:
     """Mask the credentials in the `PATH=VALUE` of a `--set` option."""
     path, _, text = setting.partition("=")
-    if "programs" not in setting:
+    if "programs" not in setting and "algorithms" not in setting:
         return setting
     from testbed.spec.parsing.yaml_loader import parse_yaml  # imports pydantic
 
@@ -95,7 +100,7 @@ def _mask_call(command: str) -> str:
         case ast.Call(args=[ast.Dict(keys, values)]):
             masked_command = command
             for key, node in zip(keys, values, strict=True):
-                if isinstance(key, ast.Constant) and key.value in ("programs", "matrix"):
+                if isinstance(key, ast.Constant) and key.value in ("programs", "algorithms", "matrix"):
                     source = str(ast.get_source_segment(command, node))
                     masked_command = masked_command.replace(source, _mask_section(str(key.value), source))
             return masked_command
@@ -106,4 +111,5 @@ def _mask_section(key: str, source: str) -> str:
     try:
         return repr(mask_settings(ast.literal_eval(source), key))
     except ValueError:
-        return repr(MASK) if "programs" in key + source else source
+        has_secret = any(is_secret_setting(name, text) for name, text in _ITEM.findall(source))
+        return repr(MASK) if has_secret or "programs" in key + source else source

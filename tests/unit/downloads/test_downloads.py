@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import gzip
 import hashlib
 import shutil
@@ -91,3 +92,39 @@ def test_fashion_mnist_is_verified_and_installed_without_a_debian_mirror(server,
     fashion_mnist.FASHION_MNIST.install(1)
     assert fashion_mnist.check_fashion_mnist() == ""
     assert fashion_mnist.load_fashion_mnist().test_labels.tolist() == [3]
+
+
+@pytest.mark.parametrize(("typed", "password"), [("p%40ss%2F1", "p@ss/1"), ("p@ss", "p@ss"), ("pa/ss#1", "pa/ss#1")])
+def test_password_goes_only_into_basic_authentication_with_its_server(tmp_path, monkeypatch, typed, password):
+    requests = []
+
+    class Handler(SimpleHTTPRequestHandler):
+        def do_GET(self):
+            requests.append((self.path, self.headers["Authorization"]))
+            if self.path == "/a@1/moved":
+                self.send_response(302)
+                self.send_header("Location", f"http://localhost:{self.server.server_port}/file")
+                self.end_headers()
+            else:
+                super().do_GET()
+
+    def resolve(host, *arguments):
+        assert host in ("127.0.0.1", "localhost")
+        return getaddrinfo("127.0.0.1", *arguments)
+
+    getaddrinfo = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    monkeypatch.setenv("no_proxy", "*")
+    (tmp_path / "file").write_text("abc")
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(Handler, directory=tmp_path)) as httpd:
+        threading.Thread(target=httpd.serve_forever, args=(0.01,), daemon=True).start()
+        root = f"http://me:{typed}@127.0.0.1:{httpd.server_port}"
+        try:
+            assert download_file(f"{root}/a@1/moved", tmp_path / "copy", SHA256_OF_ABC).read_text() == "abc"
+            with pytest.raises(DownloadError, match=r"cannot download http://127.0.0.1:\d+/none ") as error:
+                download_file(f"{root}/none", tmp_path / "other", SHA256_OF_ABC)
+        finally:
+            httpd.shutdown()
+    header = "Basic " + base64.b64encode(f"me:{password}".encode()).decode()
+    assert requests == [("/a@1/moved", header), ("/file", None), ("/none", header)]
+    assert typed not in str(error.value)
