@@ -115,6 +115,7 @@ class AsyncDiLoCo(Algorithm[Hyper]):
             PLAIN_SGD,
             has_stale_updates=True,
             supplies_average=True,
+            has_common_rounds=False,
             needs_lr_agreement=False,
             updates_per_round=1,
         )

@@ -85,4 +85,10 @@ class DivShare(Algorithm[Hyper]):
                 await node.send(peer, f"fragment {index}", model[fragments[index]], version=version)
 
     def get_traits(self) -> Traits:
-        return replace(PLAIN_SGD, scored_model="replicas", graph=self.fixed_graph, needs_lr_agreement=False)
+        return replace(
+            PLAIN_SGD,
+            scored_model="replicas",
+            graph=self.fixed_graph,
+            has_common_rounds=False,
+            needs_lr_agreement=False,
+        )

@@ -14,7 +14,7 @@ the workload's momentum at every push. The paper's partial gradient averaging is
 from dataclasses import replace
 from itertools import count
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, NoHyper, Traits
+from testbed.api import PLAIN_SGD, Algorithm, Node, NoHyper, Traits, send_model
 
 
 class FairASGD(Algorithm[NoHyper]):
@@ -27,7 +27,7 @@ class FairASGD(Algorithm[NoHyper]):
 
     async def server(self, node: Node) -> None:
         model, optimiser, version = node.initial_model(), node.optimiser(), 0
-        await node.broadcast(node.workers, "model", model, version=version)
+        await send_model(node, node.workers, "model", model, version=version)
         for iteration in count():
             for _ in node.workers:
                 update = await node.recv("gradient", version=iteration)  # later versions remain queued

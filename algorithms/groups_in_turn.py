@@ -17,7 +17,7 @@ from typing import Annotated
 
 from annotated_types import Ge, Le
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, get_count, split_evenly, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, get_count, send_model, split_evenly, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,7 @@ class GroupsInTurn(Algorithm[Hyper]):
         if self.hyper.groups:
             groups = [workers[part] for part in split_evenly(len(workers), min(self.hyper.groups, len(workers)))]
         model, optimiser = node.initial_model(), node.optimiser()
-        await node.broadcast(workers, "model", model)
+        await send_model(node, workers, "model", model)
         await node.broadcast(groups[0], "turn")
         for version in count():
             group, next_group = groups[version % len(groups)], groups[(version + 1) % len(groups)]

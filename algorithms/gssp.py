@@ -21,7 +21,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import PLAIN_SGD, Algorithm, Clocks, Node, Range, Traits, split_evenly
+from testbed.api import PLAIN_SGD, Algorithm, Clocks, Node, Range, Traits, send_model, split_evenly
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class GSSP(Algorithm[Hyper]):
         total, num_pushes = np.zeros_like(model), 0
         while clocks.steps:  # a server with no workers exits
             for worker in clocks.ready():
-                node.spawn(node.send(worker, "model", model, version=version))
+                node.spawn(send_model(node, [worker], "model", model, version=version))
             message = await node.recv("gradient")
             optimiser.step(model, message.vector, node.lr / len(node.workers))
             version += 1

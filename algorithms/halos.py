@@ -121,6 +121,7 @@ class HALoS(Algorithm[Hyper]):
             PLAIN_SGD,
             has_stale_updates=True,
             groups_by_site=True,
+            has_common_rounds=False,
             needs_lr_agreement=False,
             updates_per_round=get_count(self.hyper, "merge_after"),
         )

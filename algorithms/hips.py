@@ -114,6 +114,7 @@ class HiPS(Algorithm[Hyper]):
             has_stale_updates=self.hyper.asynchronous,
             supplies_average=self.hyper.asynchronous,
             groups_by_site=True,
+            has_common_rounds=not self.hyper.asynchronous,
             needs_lr_agreement=False,
             updates_per_worker=get_count(self.hyper, "local_rounds"),
         )

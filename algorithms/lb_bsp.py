@@ -21,7 +21,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Le, Lt
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, apportion, weighted_mean
+from testbed.api import PLAIN_SGD, Algorithm, Node, Traits, apportion, send_model, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -51,7 +51,7 @@ class LBBSP(Algorithm[Hyper]):
         batch_sizes, speeds = [node.batch_size] * num_workers, np.zeros(num_workers)
         for version in count():
             meta = {"sizes": batch_sizes, "sent": node.now()}
-            await node.broadcast(node.workers, "model", model, version=version, meta=meta)
+            await send_model(node, node.workers, "model", model, version=version, meta=meta)
             messages = await node.gather("gradient", node.workers, version=version)
             gradient = weighted_mean([message.vector for message in messages], batch_sizes)
             optimiser.step(model, gradient, node.lr, raw=True)  # x = x - eta * sum_i b_i g_i / sum_i b_i

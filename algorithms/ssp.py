@@ -26,7 +26,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import PLAIN_SGD, Algorithm, Clocks, Node, Range, Traits, Vector
+from testbed.api import PLAIN_SGD, Algorithm, Clocks, Node, Range, Traits, Vector, send_model
 
 
 @dataclass(frozen=True)
@@ -59,7 +59,7 @@ class SSP(Algorithm[Hyper]):
         while True:
             for worker in clocks.ready():
                 meta = {"clock": clocks.steps[worker], "until": clocks.last(worker)}
-                node.spawn(node.send(worker, "model", model, version=version, meta=meta))
+                node.spawn(send_model(node, [worker], "model", model, version=version, meta=meta))
             update = await node.recv("gradient")
             node.log("staleness", version - update.version, update.sender)
             optimiser.step(model, update.vector, node.lr / len(node.workers))  # W <- W + u, u = -lr * g

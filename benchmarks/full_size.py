@@ -45,6 +45,7 @@ def build_run(network: str, algorithm: str, scale: float = 1, rounds: int = 1) -
         "workload": workload,
         "compute": {"step": "200 ms"},
         "algorithms": [algorithm],
+        "fair": False,  # the first round transfers the model in both directions
         "fidelity": {"flows": 1},
         "horizon": {"rounds": rounds, "time": "2 h", "evaluate_every": "2 h", "target": "99%"},
     }

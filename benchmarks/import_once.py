@@ -30,7 +30,6 @@ network:
   links: [{between: [oslo, lima], bandwidth: 20 Mbit/s, rtt: 210 ms}]
   server: server
 compute: {step: 20 ms}
-fair: true
 """
 EXPERIMENTS = {
     "idea": """\

@@ -67,6 +67,7 @@ def build_experiment(network: Any, payload: str, rounds: int) -> dict[str, Any]:
         "workload": {"data": "digits", "model": "softmax", "batch_size": 32, "lr": 0.2, "payload": payload},
         "compute": {"step": "200 ms"},
         "algorithms": ["fedavg"],
+        "fair": False,  # the first round transfers the model in both directions
         "seeds": [1],
         "fidelity": {"flows": 1},
         "horizon": {"rounds": rounds, "time": "2 h", "evaluate_every": "2 h", "target": "99%"},

@@ -23,7 +23,7 @@ compute:
 # The best of 12 configurations each, on validation data and other seeds: python benchmarks/tune_four_regions.py
 algorithms:
   - nbsync: {lr: 0.08, normalise: true, server_lr: 0.5, tuned: true}
-  - netmax: {lr: 0.02, period: 5, tuned: true}
+  - netmax: {lr: 0.02, period: 5, graph: complete, tuned: true}
   - fedavg: {lr: 0.08, local_steps: 5, tuned: true}
   - adpsgd: {lr: 0.01, graph: ring, tuned: true}
   - ssgd: {lr: 0.04, tuned: true}

@@ -10,6 +10,7 @@ network: {preset: star, workers: 8, links: {bandwidth: 2 Mbit/s, rtt: 30 ms}, tc
 workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.5}}
 compute: {step: 40 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0.1}}
 
+fair: false    # as this study ran: each algorithm follows its paper
 # The best of 12 trials each, on validation data and other seeds: experiments/protocol/nbsync-tuning.yaml
 algorithms:
   - nbsync: {lr: 0.224, sgd_momentum: 0.5, tuned: true}

@@ -21,6 +21,7 @@ workload:
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
+fair: false    # as this study ran: each algorithm follows its paper
 # The best of 8 trials each, on validation data and other seeds: experiments/netmax-tuning.csv
 # "Equal traffic" and "Rare pulls" ignore the links. The former pulls from other machines as often as NetMax does on sim.
 # NetMax does so less often in emulation, which --set algorithms.equal-traffic.pull_fraction=0.25 matches.

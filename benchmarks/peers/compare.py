@@ -78,7 +78,7 @@ def compare_simgrid(program: str, num_workers: int) -> None:
 
 def compare_ns3(program: str, work_dir: Path, full_size: bool) -> None:
     """Benchmark the virtual engine against ns-3 and print the result."""
-    experiment = YAML(typ="safe").load(QUICKSTART) | {"algorithms": ["fedavg"], "seeds": [1]}
+    experiment = YAML(typ="safe").load(QUICKSTART) | {"algorithms": ["fedavg"], "seeds": [1], "fair": False}
     if full_size:
         experiment["workload"]["payload"] = "resnet18"
         experiment["horizon"] |= {"rounds": 1, "time": "300 s"}

@@ -15,10 +15,11 @@ workload:
   batch_size: 128                    # per worker
   lr: 0.1
   weight_decay: 0.0005
+  weighting: equal
 
 compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 
-fair: true    # every algorithm is scored by the average of its workers' models
+fair: false    # as this study ran: the workers of a server download the initial model
 
 # Each lr_cosine is about what the algorithm processes in 1,200 s. Measure it again for another network or other workers.
 # The learning rates were selected on this experiment. The other settings are those of the template `cifar`, and were
@@ -34,6 +35,6 @@ algorithms:
 
 seeds: 1..3
 
-horizon: {time: 1200 s, evaluate_every: 20 s, target: 75%, sustain: 3}
+horizon: {time: 1200 s, evaluate_every: 20 s, target: 75%, sustain: 3, score: average}
 
 engine: virtual

@@ -16,11 +16,12 @@ workload:
   lr: 0.1
   momentum: 0.9
   weight_decay: 0.0005
+  weighting: equal
   lr_drops: {12 epochs: 0.1, 18 epochs: 0.1}
 
 compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 
-fair: true    # every algorithm is scored by the average of its workers' models
+fair: false    # as this study ran: the workers of a server download the initial model
 
 # The best of 16 trials each, on smaller images and without the test set: see experiments/protocol/README.md
 algorithms:
@@ -35,6 +36,6 @@ algorithms:
 
 seeds: 1..3
 
-horizon: {epochs: 24, evaluate_every: 20 s, target: 75%, sustain: 3}
+horizon: {epochs: 24, evaluate_every: 20 s, target: 75%, sustain: 3, score: average}
 
 engine: virtual

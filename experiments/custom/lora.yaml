@@ -18,7 +18,6 @@ workload:
   optimizer: adamw
   save_model: trainable
 compute: {step: 300 ms, slowdown: {w3: 2}}
-fair: true    # the same score, weighting of workers and gossip graph for all algorithms
 algorithms:
   - nbsync
   - netmax: {period: 5}

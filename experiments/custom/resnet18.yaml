@@ -21,8 +21,6 @@ compute:
 
 # torch: {device: cuda}    # computes the gradients on this machine's GPUs
 
-fair: true    # every algorithm is scored by the average of its workers' models
-
 # Tuned for this network and these step times, but with ResNet-8 on images of 8 x 8 pixels
 algorithms:
   - nbsync: {lr: 0.4, sgd_momentum: 0.5}

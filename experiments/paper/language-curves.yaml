@@ -26,6 +26,7 @@ workload:
 
 compute: {step: 999 ms}    # lets step 100 and its averaging finish before the evaluation at 100 s
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms:                # published hyperparameters for this model; no tuning
   - {use: diloco, label: diloco-50, local_steps: 50}
   - allreduce: {chunks: 1}

@@ -7,6 +7,7 @@
 network: aws4-measured
 workload: {data: digits, model: softmax, payload: resnet18, batch_size: 128, lr: 0.1}
 compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [ssgd, allreduce]
 horizon: {rounds: 40, evaluate_every: 1 s, target: 70%}
 engine: sim

@@ -16,6 +16,7 @@ workload:
   lr_drops: {4 epochs: 0.1, 6 epochs: 0.1}
 
 compute: {step: 300 ms}
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [local]
 horizon: {epochs: 8, evaluate_every: 40 s, target: 75%, sustain: 3}
 engine: sim

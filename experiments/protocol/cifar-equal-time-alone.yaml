@@ -19,6 +19,7 @@ workload:
 
 compute: {step: 300 ms}
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms:
   - local: {label: one-worker-untuned}
 

@@ -14,11 +14,12 @@ workload:
   batch_size: 128
   lr: 0.1
   weight_decay: 0.0005
+  weighting: equal
   lr_drops: {6 epochs: 0.1, 9 epochs: 0.1}
 
 compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 
-fair: true
+fair: false    # as this study ran: the workers of a server download the initial model
 algorithms:
   - ssgd: {label: ssgd-1, lr: 0.27, sgd_momentum: 0.9}
   - ssgd: {label: ssgd-2, lr: 0.55, sgd_momentum: 0.9}
@@ -46,5 +47,5 @@ algorithms:
   - nbsync: {label: nbsync-extended-4, lr: 0.25, sgd_momentum: 0.9, server_lr: 0.5}
 
 seeds: [1001]
-horizon: {epochs: 12, target: 52%, sustain: 3, evaluation: adaptive, until_target: true}
+horizon: {epochs: 12, target: 52%, sustain: 3, score: average, evaluation: adaptive, until_target: true}
 engine: sim

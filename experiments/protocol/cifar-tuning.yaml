@@ -15,11 +15,12 @@ workload:
   lr: 0.1
   momentum: 0.9
   weight_decay: 0.0005
+  weighting: equal
   lr_drops: {6 epochs: 0.1, 9 epochs: 0.1}
 
 compute: {step: 300 ms, slowdown: [1, 2, 3, 1, 1, 3, 2, 1]}
 
-fair: true
+fair: false    # as this study ran: the workers of a server download the initial model
 algorithms:
   - nbsync
   - netmax: {graph: bipartite, period: 10}    # the links never change, so the period matters little
@@ -33,5 +34,5 @@ tune:
   momentum: [0, 0.9]
   space: {fedavg: {local_steps: {min: 2, max: 64}}}
 
-horizon: {epochs: 12, target: 52%, sustain: 3, evaluation: adaptive}
+horizon: {epochs: 12, target: 52%, sustain: 3, score: average, evaluation: adaptive}
 engine: sim

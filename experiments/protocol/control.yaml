@@ -22,6 +22,7 @@ matrix:
       horizon.target: 80%
       tune.validation: 10%
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [local]
 
 tune: {trials: 12, effective_lr: {min: 0.1, max: 1.5}, validation: 20%, target: 100%}

@@ -15,6 +15,7 @@ workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.032, pay
 
 compute: {step: 30 ms, slowdown: [1, 1, 1, 1, 117, 117]}
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [ssgd, {esync: {slack: 0.5}}]
 
 seeds: 11..13

@@ -23,6 +23,7 @@ matrix:
     up to 5x: [1, 1, 1, 2, 2, 3, 4, 5]
     up to 20x: [1, 1, 1, 2, 4, 8, 14, 20]
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms:
   - nbsync
   - ssgd

@@ -18,6 +18,7 @@ compute: {step: 200 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 
 matrix:
   workload.partition: [iid]
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [nbsync, ssgd, fedavg, fedasync, {esync: {query: pipelined}}, local]
 
 tune: {trials: 12, effective_lr: {min: 0.1, max: 1.5}, validation: 20%, target: 85.5%}

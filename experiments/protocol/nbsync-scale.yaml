@@ -18,6 +18,7 @@ matrix:
   network.links.bandwidth: [50 Mbit/s, 155 Mbit/s, 500 Mbit/s]
   workload.scale: [1, 1/200]
 
+fair: false    # as this study ran: each algorithm follows its paper
 # SSGD's rounds are almost entirely communication, so its error bounds that of FedAvg and ESync.
 algorithms: [nbsync, ssgd]
 

@@ -7,6 +7,7 @@ network: {preset: star, workers: 8, links: {bandwidth: 2 Mbit/s, rtt: 30 ms}, tc
 workload: {data: fashion-mnist-small, model: mlp, batch_size: 64, lr: 0.1, partition: {dirichlet: 0.5}}
 compute: {step: 40 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0.1}}
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [nbsync, fedavg, fedasync, esync, ssgd]
 
 tune:

@@ -27,6 +27,7 @@ matrix:
     moving slow link:
       network: {use: three-servers, links: *links, events: [{every: 10 s, slowdown: [2, 10]}]}
 
+fair: false    # as this study ran: each algorithm follows its paper
 # NetMax uses the complete graph. AD-PSGD's published protocol needs a bipartite one, and its passive workers keep
 # computing.
 algorithms:

@@ -16,6 +16,7 @@ compute: {step: 200 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 matrix:
   workload.scale: [1, 1/200]
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [{netmax: {period: 6}}, prague, {allreduce: {chunks: 1}}, adpsgd]
 
 fidelity: {flows: 1}

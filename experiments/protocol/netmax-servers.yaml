@@ -17,6 +17,7 @@ workload:
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
+fair: false    # as this study ran: each algorithm follows its paper
 # The best of 8 trials each, on validation data and other seeds: netmax-servers-tuning.csv
 algorithms:
   - netmax: {lr: 0.097, sgd_momentum: 0.9, consensus_fraction: 0.0322, tuned: true}

@@ -14,6 +14,7 @@ matrix:
     digits: {workload.data: digits, workload.batch_size: 64, horizon.samples: 8628, horizon.target: 95%}
     fashion-softmax: {workload.model: softmax, horizon.samples: 72000, horizon.target: 80%, tune.validation: 10%}
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms: [{use: ssgd, label: centralised}]
 
 # No trial reaches 100%, so the best final accuracy decides.

@@ -14,6 +14,7 @@ workload:
 
 compute: {step: 200 ms, slowdown: [1, 1, 1, 2, 2, 3, 4, 5], jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
+fair: false    # as this study ran: each algorithm follows its paper
 algorithms:
   - nbsync
   - ssgd

@@ -18,6 +18,7 @@ workload:
 
 compute: {step: 100 ms, jitter: {lognormal: 0.1}, aggregation: 5 GB/s}
 
+fair: false    # as this study ran: each algorithm follows its paper
 # NetMax uses the complete graph. AD-PSGD's published protocol needs a bipartite one, and its passive workers keep
 # computing.
 algorithms:

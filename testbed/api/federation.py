@@ -25,6 +25,7 @@ from testbed.api.options import Requirement
 from testbed.api.rounds import RoundOptions, Rounds, recv_latest
 from testbed.api.selection import RECEIPT_TAG, SelectionOptions, SlowestFirst
 from testbed.api.server_optimisers import ServerOptimiser
+from testbed.api.start import INITIAL
 
 _COMPUTE_TIME = "compute_time"
 """Metadata key of the seconds between a worker's receipt of the model and its reply."""
@@ -210,8 +211,10 @@ class FederatedClient:
         node = self._node
         message = await recv_latest(node, tag, node.server)
         self._version = message.version
+        self._start = node.now()
+        if INITIAL in message.meta:  # there was no transfer to time, and there is nothing to decrypt
+            return replace(message, vector=self._cipher.unpad(message.vector))
         if self._is_scheduled:
-            self._start = node.now()
             node.post(node.server, RECEIPT_TAG, version=message.version)
         return replace(message, vector=await self._cipher.decrypt(message.vector))
 

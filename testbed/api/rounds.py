@@ -12,6 +12,7 @@ from annotated_types import Ge, Le
 from testbed.api.datatypes import MembershipEvent, Message, Seconds, Vector
 from testbed.api.errors import DeadlineExceededError, PeerLostError
 from testbed.api.node import Node, Task
+from testbed.api.start import omit_initial_model, send_model
 
 PROBES_PER_TIMEOUT = 4
 """Number of times per timeout that a server checks whether the sampled workers that it awaits still respond."""
@@ -85,6 +86,7 @@ class Rounds:
     def __init__(self, node: Node, options: object = None) -> None:
         self._node, self._options = node, options if isinstance(options, RoundOptions) else RoundOptions()
         self._latest: tuple[str, Vector | None, int, dict[str, Any] | None] | None = None
+        self._first_version: int | None = None
         self._recipients: Sequence[str] = ()
         self._outdated: set[str] = set()
         """Recipients to which the latest model has not been sent."""
@@ -124,6 +126,8 @@ class Rounds:
         """
         self._latest = tag, None if model is None else model.copy(), version, meta
         self._recipients, self._outdated = workers, set()
+        if self._first_version is None:
+            self._first_version = version
 
     @staticmethod
     async def join(node: Node, tag: str) -> tuple[Vector, int]:
@@ -148,6 +152,7 @@ class Rounds:
         """Send a model to the live workers among `workers`, and to the others when they return.
 
         With a timeout, this does not block, and a worker whose link is still busy skips to the latest model.
+        The initial model is not downloaded; see `send_model`.
 
         Args:
             workers: Destination workers.
@@ -161,6 +166,8 @@ class Rounds:
         live = [worker for worker in workers if node.is_alive(worker)]
         if self._options.timeout is None:
             self._outdated = set(workers).difference(live)
+            if model is not None and version == self._first_version:
+                model, meta = omit_initial_model(node, live, model, meta)
             with suppress(PeerLostError):
                 await node.broadcast(live, tag, model, version=version, meta=meta)
         else:
@@ -270,6 +277,8 @@ class Rounds:
         while worker in self._outdated and self._latest is not None and self._node.is_alive(worker):
             self._outdated.remove(worker)
             tag, model, version, meta = self._latest
+            if model is not None and version == self._first_version:
+                model, meta = omit_initial_model(self._node, [worker], model, meta)
             await self._node.post(worker, tag, model, version=version, meta=meta)
 
 
@@ -343,6 +352,8 @@ async def serve_model(
 ) -> dict[str, Vector]:
     """Send an asynchronous server's model to all workers, and again to each worker that restarts.
 
+    The initial model is not downloaded; see `send_model`.
+
     Args:
         node: The server.
         tag: Message tag.
@@ -364,5 +375,5 @@ async def serve_model(
     if now:
         model, version = get_model()
         with suppress(PeerLostError):
-            await node.broadcast(node.workers, tag, model, version=version)
+            await send_model(node, node.workers, tag, model, version=version)
     return sent

@@ -151,8 +151,13 @@ def _compare_experiment(
     from testbed.runner.experiment import read_with_results
     from testbed.runner.loading import format_rerun_command
     from testbed.runner.reporting.stored_runs import compare
+    from testbed.runner.upgrades import UpgradeError
 
-    sweep = read_with_results(file, engine, results, settings, name)
+    try:
+        sweep = read_with_results(file, engine, results, settings, name)
+    except UpgradeError as error:
+        log.warning("showing the stored runs, although %s", error.cause)
+        return _compare_directory(error.root)
     if (comparison := compare(sweep, results)) is None:
         command = format_rerun_command(sweep, results)
         raise UserError(f"{results / sweep.name} contains no finished runs; run the experiment again: {command}")

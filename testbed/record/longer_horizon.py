@@ -8,6 +8,7 @@ from pathlib import Path
 
 from testbed.network.gso import get_gso_max_segs
 from testbed.record.json_file import read_json
+from testbed.spec.horizon import DEFAULT_EVALUATIONS
 from testbed.spec.run import RunSpec
 
 
@@ -18,7 +19,8 @@ def extend_horizon(stored: RunSpec, run_dir: Path, time: float) -> RunSpec:
     """
     if time <= stored.horizon.time or stored.horizon.open_end or not _has_stopped_early(stored, run_dir):
         return stored
-    longer = replace(stored, horizon=replace(stored.horizon, time=time))
+    max_interval = time / DEFAULT_EVALUATIONS if stored.horizon.max_interval else 0.0
+    longer = replace(stored, horizon=replace(stored.horizon, time=time, max_interval=max_interval))
     if _depends_on_horizon(stored, longer):
         return stored
     return longer
@@ -30,7 +32,11 @@ def _has_stopped_early(run: RunSpec, run_dir: Path) -> bool:
     progress = read_json(run_dir / "progress.json").get("progress")
     if not isinstance(progress, dict) or progress.get("state") != "done" or progress.get("stall"):
         return False
-    return bool(progress.get("time", math.inf) + run.horizon.evaluate_every <= run.horizon.time)
+    end = progress.get("time", math.inf)
+    interval = run.horizon.get_interval(end)
+    if interval == run.horizon.max_interval:  # it would have grown further
+        return False
+    return bool(end + interval <= run.horizon.time)
 
 
 def _depends_on_horizon(stored: RunSpec, longer: RunSpec) -> bool:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.hidden_values import mask_differences
-from testbed.spec.horizon import GROWING, NO_TARGET, OPEN_TIME
+from testbed.spec.horizon import GROWING, NO_TARGET, OPEN_TIME, Horizon
 from testbed.spec.metric import METRICS, PERSONAL
 from testbed.spec.parsing.key_aliases import PREFERRED_KEYS
 from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
@@ -41,6 +41,7 @@ _SECTIONS = {
     "traffic": "network.traffic",
     "container": "workers",
     "failure_model": "failures",
+    "same_start": "fair (the same start)",
 }
 """Mapping from `RunSpec` field names to experiment file keys, where the two differ."""
 _OVERRIDES = {"workload.lr": "lr", "workload.momentum": "sgd_momentum", "workload.lr_cosine": "lr_cosine"}
@@ -85,9 +86,13 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     before, after = (serialise_settings(_normalise(run)) for run in (old, new))
     for spec, run in ((before, old), (after, new)):
         spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
-    for horizon in (before["horizon"], after["horizon"]):
-        horizon.setdefault("target", NO_TARGET)
-        _hide_derived_keys(horizon)
+    for spec, run in ((before, old), (after, new)):
+        spec["same_start"] = run.same_start
+        spec["horizon"].setdefault("target", NO_TARGET)
+        _hide_derived_keys(spec["horizon"])
+    if old.horizon.is_growing != new.horizon.is_growing:
+        for spec, run in ((before, old), (after, new)):
+            spec["horizon"]["evaluate_every"] = _format_interval(run.horizon)
     if old.horizon.epochs and new.horizon.epochs and old.max_samples != new.max_samples:
         _restore_epochs(before, after, old.horizon.epochs, new.horizon.epochs)
     shapes = (old.workload.payload_shapes, new.workload.payload_shapes)
@@ -98,7 +103,19 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     elif old.network.hosts != new.network.hosts:
         before["network"], after["network"] = ({"hosts": list(run.network.hosts)} for run in (old, new))
     changes = [_attribute_to_entry(old, new, change) for change in dict.fromkeys(_compare(before, after, ()))]
+    intervals = (_format_interval(old.horizon), _format_interval(new.horizon))
+    if not changes and intervals[0] != intervals[1]:  # no other setting explains it
+        changes.append(Change("horizon.evaluate_every", *intervals))
     return _attribute_to_personal_target(old, new, changes)
+
+
+def _format_interval(horizon: Horizon) -> str:
+    first = _format_quantity(horizon.evaluate_every, "DURATION")
+    if not horizon.is_growing:
+        return first
+    if not horizon.max_interval:
+        return f"growing from {first}"
+    return f"growing from {first} to {_format_quantity(horizon.max_interval, 'DURATION')}"
 
 
 def _attribute_to_entry(old: RunSpec, new: RunSpec, change: Change) -> Change:
@@ -140,7 +157,7 @@ def _hide_derived_keys(horizon: dict[str, Any]) -> None:
     open_end = horizon.pop("open_end", "")
     if open_end and horizon["time"] == OPEN_TIME:
         del horizon["time"]
-    if open_end == GROWING:
+    if horizon.pop("max_interval", 0.0) or open_end == GROWING:
         del horizon["evaluate_every"]
 
 

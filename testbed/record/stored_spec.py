@@ -12,6 +12,7 @@ from pathlib import Path
 from testbed.atomic_write import write_atomically
 from testbed.record.longer_horizon import extend_horizon
 from testbed.record.provenance.environment import get_parser_revision
+from testbed.record.provenance.inert_settings import adopt_inert_settings
 from testbed.record.spec_diff import diff_site_names, find_changes, is_data_change
 from testbed.spec.hidden_values import hash_hidden_values
 from testbed.spec.horizon import ADAPTIVE, Horizon
@@ -56,7 +57,7 @@ class StoredSpec:
         """
         try:
             stored = extend_horizon(self._load(run), self.path.parent, run.horizon.time)
-            changes = find_changes(stored, run)
+            changes = find_changes(adopt_inert_settings(stored, run, self.path.parent), run)
         except (SpecError, UnicodeDecodeError, KeyError):  # KeyError: unknown engine or metric
             return ["spec.yaml is corrupt or incompatible"]
         same_parser = self.parser_revision == get_parser_revision()
@@ -95,6 +96,13 @@ class StoredSpec:
         if stored.network.script not in (None, run.network.script) and stored.network.sites == run.network.sites:
             network = replace(stored.network, script=run.network.script)
             write_atomically(self.path, write_spec_yaml(replace(stored, network=network)))
+
+    def update_inert_settings(self, run: RunSpec) -> None:
+        """Store the settings of `run` that would not have changed this one, so that it can join new runs."""
+        stored = self._load(run)
+        adopted = adopt_inert_settings(stored, run, self.path.parent)
+        if adopted != stored:
+            write_atomically(self.path, write_spec_yaml(adopted))
 
     def _retarget(self, horizon: Horizon) -> str | None:
         """Return the file's text with the new target, or None if it is unchanged."""

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from testbed.errors import skip_if_read_only
 from testbed.listing import join_names
 from testbed.record.run_dir import RunDir
 from testbed.runner.tuner.tuning import restore_tuned
 from testbed.spec.loader.expand import expand
+from testbed.spec.parsing.diagnostics import SpecError
 
 if TYPE_CHECKING:
     from testbed.spec.loader.experiment import Experiment
@@ -37,6 +41,20 @@ def list_unmasked_runs(sweep: Sweep, results: Path) -> list[Path]:
 
 def compare_runs(experiment: Experiment, results: Path) -> Changes:
     """Compare each finished run of a configuration, including seeds and algorithms that the file no longer lists."""
+    stored = _iter_stored_runs(experiment, results)
+    return {run_dir.path: find_changed_settings(run, run_dir, experiment) for run, run_dir in stored}
+
+
+def update_inert_settings(sweep: Sweep, results: Path) -> None:
+    """Give the finished runs those settings of the experiment that would not have changed them."""
+    for config in sweep.configs:
+        for run, run_dir in _iter_stored_runs(config.experiment, results):
+            with skip_if_read_only(), suppress(SpecError, UnicodeDecodeError):  # damage is reported when runs are read
+                run_dir.spec.update_inert_settings(run)
+
+
+def _iter_stored_runs(experiment: Experiment, results: Path) -> Iterator[tuple[RunSpec, RunDir]]:
+    """Yield the directory of each finished run, after the spec that the experiment gives it."""
     from testbed.record.results import find_run_keys
 
     root = results / experiment.name
@@ -45,14 +63,11 @@ def compare_runs(experiment: Experiment, results: Path) -> Changes:
         if RunDir(root / label / f"seed={seed}").done:
             seeds.setdefault(label, []).append(seed)
     configs = {config.label: config for config in experiment.algorithms}
-    changes: Changes = {}
     for label, own_seeds in seeds.items():
         config = configs.get(label) or _read_algorithm(RunDir(root / label / f"seed={own_seeds[0]}"))
         config = replace(config or experiment.algorithms[0], label=label, max_seeds=None)
         for run in expand(experiment.model_copy(update={"algorithms": (config,), "seeds": tuple(own_seeds)})):
-            run_dir = RunDir.for_run(results, run)
-            changes[run_dir.path] = find_changed_settings(run, run_dir, experiment)
-    return changes
+            yield run, RunDir.for_run(results, run)
 
 
 def find_changed_settings(run: RunSpec, run_dir: RunDir, experiment: Experiment) -> list[str]:
@@ -86,7 +101,7 @@ def explain_graph_change(sweep: Sweep, results: Path) -> str:
             remedy = f'to keep the earlier one, set "graph" for {entry.label}'
             if entry.label in experiment.aligned:
                 others = join_names([format_algorithm([other]) for other in gossiping if other is not entry])
-                return f'"fair: true" gives {name} the same graph as {others}; {remedy}'
+                return f'"fair" gives {name} the same graph as {others}; {remedy}'
             if "graph" not in entry.hyper:
-                return f'"fair: true" leaves {name} its default graph, as no other algorithm needs another; {remedy}'
+                return f'"fair" leaves {name} its default graph, as no other algorithm needs another; {remedy}'
     return ""

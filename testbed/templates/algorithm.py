@@ -16,7 +16,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge, Gt, Le
 
-from testbed.api import Algorithm, Node, weighted_mean
+from testbed.api import Algorithm, Node, send_model, weighted_mean
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class StartingPoint(Algorithm[Hyper]):
     async def server(self, node: Node) -> None:
         model = node.initial_model()
         for version in count():
-            await node.broadcast(node.workers, "model", model, version=version)
+            await send_model(node, node.workers, "model", model, version=version)  # every worker already has W_0
             updates = await node.gather("delta", node.workers, version=version)
             delta = weighted_mean([message.vector for message in updates])  # (1/N) sum_i (w_i - W_v)
             model += np.float32(self.hyper.server_lr) * delta  # W_{v+1} = W_v + eta * delta

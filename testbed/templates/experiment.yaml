@@ -40,7 +40,6 @@ algorithms:           # see `testbed algorithms`, or a custom algorithm: ./my_id
   # - {use: fedavg, label: fedavg-50, local_steps: 50}    # a second configuration needs a label
   - local: {max_seeds: 1}    # no-communication baseline; if no algorithm beats it, the target is too easy
 
-fair: true            # the same score, weighting of workers and gossip graph for all algorithms
 seeds: 1..3
 # tune: {lr: [0.02, 0.05, 0.1, 0.2]}    # choose each algorithm's learning rate on validation data
 

@@ -22,6 +22,7 @@ Case = dict[str, Any]
 LINK = {"bandwidth": "10 Mbit/s", "delay": "7 ms"}
 BASE: Case = {
     "engine": "sim",
+    "fair": False,
     "network": {
         "preset": "star",
         "workers": 4,
@@ -151,6 +152,8 @@ CASES: dict[str, Case] = {
     },
     **{f"horizon.average.{name}": AVERAGE | use_algorithm(name) for name in ("nbsync", "fedasync", "fedbuff", "asgd")},
     **{f"workload.weighting.{name}": WEIGHTED | use_algorithm(name) for name in ("nbsync", "ssgd", "adpsgd")},
+    **{f"same_start.{name}": {"fair": True} | use_algorithm(name) for name in ("fedavg", "fedasync", "rmfl", "ssp")},
+    "horizon.growing": {"horizon": {"time": "12 s", "evaluate_every": None, "samples": 2000}},
     "optimiser.momentum": {"workload": {"momentum": 0.9}},
     "optimiser.nesterov": {"workload": {"optimiser": "nesterov", "momentum": 0.9}},
     "optimiser.adaptive_momentum": {"workload": {"optimiser": "adaptive_momentum"}},

@@ -134,9 +134,9 @@ def test_says_why_it_never_trains(directory):
 
 
 def test_warns_if_its_loss_is_not_that_of_its_rivals(directory):
-    (warning,) = list_warnings(run_sites(directory, algorithms=["allreduce", "centralised"]))
+    (warning,) = list_warnings(run_sites(directory, algorithms=["allreduce", "centralised"], fair=False))
     assert "equally in AllReduce, but by their samples in Centralised (reference)" in warning.text
-    assert not list_warnings(run_sites(directory, name="fair", algorithms=["allreduce", "centralised"], fair=True))
+    assert not list_warnings(run_sites(directory, name="fair", algorithms=["allreduce", "centralised"]))
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Tests of `fair: true`, of schedules with units, and that no setting causes a verdict unnoticed."""
+"""Tests of `fair`, of schedules with units, and that no setting causes a verdict unnoticed."""
 
 import json
 import math
@@ -12,7 +12,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.text.headline import format_headline, format_title
 from testbed.errors import UserError
 from testbed.runner.loading import read_document
-from testbed.runner.validation.settings_checks import log_caveats, preview_caveats
+from testbed.runner.validation.settings_checks import preview_caveats
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.workload.datasets.registry import DATASETS
 from tests.support.cli import call_without_report, run_without_report
@@ -30,6 +30,7 @@ BASE = {
     "algorithms": list(ALGORITHMS),
     "horizon": HORIZON,
 }
+BIPARTITE = {"graph": "bipartite"}
 DEFAULTS = {"weighting", "score", "graph"}
 CUSTOM = """
 from dataclasses import dataclass
@@ -65,29 +66,29 @@ def compare(directory, experiment):
 def test_fair_equals_the_three_settings_also_in_trials():
     tune = {"trials": 2}
     explicit = read(
-        algorithms=["nbsync", "netmax", "fedavg", {"adpsgd": {"graph": "complete"}}, "ssgd"],
+        algorithms=["nbsync", {"netmax": BIPARTITE}, "fedavg", {"adpsgd": BIPARTITE}, "ssgd"],
         workload=TASK | {"weighting": "equal"},
         horizon=HORIZON | {"score": "average"},
         tune=tune,
     )
-    fair = read(fair=True, tune=tune)
+    fair = read(tune=tune)
     assert fair.runs == explicit.runs
     assert len(fair.first.searches) == 5 and fair.first.searches == explicit.first.searches
     assert not list_kinds(fair)
 
 
 @pytest.mark.exhaustive
-def test_one_warning_names_the_key(caplog):
-    sweep = read(tune={"trials": 2})
+def test_papers_conventions_keep_their_warnings():
+    sweep = read(fair=False, tune={"trials": 2})
     assert list_kinds(sweep) == DEFAULTS
-    log_caveats(sweep, preview_caveats(sweep))
-    (message,) = caplog.messages
-    assert all(word in message for word in (*DEFAULTS, '"fair: true"'))
+    assert {(run.workload.weighting, run.horizon.score, run.same_start) for run in sweep.runs} == {
+        ("", "consensus", False)
+    }
 
 
 @pytest.mark.exhaustive
 def test_explicit_settings_win():
-    sweep = read(fair=True, workload=TASK | {"weighting": "samples"}, horizon=HORIZON | {"score": "consensus"})
+    sweep = read(workload=TASK | {"weighting": "samples"}, horizon=HORIZON | {"score": "consensus"})
     assert {(run.workload.weighting, run.horizon.score) for run in sweep.runs} == {("samples", "consensus")}
     assert list_kinds(sweep) == {"score"}
 
@@ -97,16 +98,18 @@ def test_explicit_settings_win():
     [
         (["adpsgd", "fedavg"], ["ring", ""]),
         (["adpsgd", "dpsgd"], ["ring", "ring"]),
-        (["adpsgd", "prague"], ["complete", "complete"]),
+        (["adpsgd", "prague"], ["bipartite", "complete"]),
+        (["dpsgd", "netmax"], ["complete", "complete"]),
+        (["adpsgd", {"netmax": {"graph": "complete"}}], ["complete", "complete"]),
         (["netmax", {"adpsgd": {"graph": "bipartite"}}], ["bipartite", "bipartite"]),
         ([{"netmax": {"graph": "complete"}}, {"adpsgd": {"graph": "ring"}}], ["complete", "ring"]),
-        (["netmax", "adpsgd", {"adpsgd": {"graph": "ring", "label": "b"}}], ["complete", "complete", "ring"]),
+        (["netmax", "adpsgd", {"adpsgd": {"graph": "ring", "label": "b"}}], ["bipartite", "bipartite", "ring"]),
         (["netmax", "planned_gossip"], ["complete", "planned"]),
     ],
 )
 @pytest.mark.exhaustive
 def test_common_graph(algorithms, graphs):
-    assert [run.algorithm.traits.graph for run in read(fair=True, algorithms=algorithms).runs] == graphs
+    assert [run.algorithm.traits.graph for run in read(algorithms=algorithms).runs] == graphs
 
 
 @pytest.mark.parametrize(
@@ -121,14 +124,14 @@ def test_common_graph(algorithms, graphs):
 @pytest.mark.exhaustive
 def test_custom_algorithm_is_aligned_or_keeps_its_caveat(graphs, traits, kinds, tmp_path):
     (tmp_path / "mine.py").write_text(CUSTOM.format(graphs=graphs, traits=traits))
-    assert list_kinds(read(fair=True, algorithms=[*ALGORITHMS, str(tmp_path / "mine.py")])) == kinds
+    assert list_kinds(read(algorithms=[*ALGORITHMS, str(tmp_path / "mine.py")])) == kinds
 
 
 @pytest.mark.exhaustive
 def test_schedules_in_steps_and_epochs():
     epoch = DATASETS["digits"].num_samples
     schedule = {"lr_warm_up": "20 steps", "lr_cosine": "9 epochs", "lr_drops": {"2.25 epochs": 0.5, "1k": 0.1}}
-    sweep = read(fair=True, workload=TASK | schedule)
+    sweep = read(workload=TASK | schedule)
     workload = sweep.runs[0].workload
     assert (workload.lr_warm_up, workload.lr_cosine) == (20 * 4 * 16, 9 * epoch)
     assert workload.lr_drops == ((1000, 0.1), (round(2.25 * epoch), 0.5))
@@ -156,7 +159,6 @@ def generate(number):
         "workload": TASK | optimiser | schedule,
         "horizon": HORIZON | limit | {"sustain": rng.choice([1, 1, 2])},
         "seeds": [number + 1],
-        "fair": True,
     }
 
 
@@ -194,9 +196,15 @@ def test_the_limit_that_stopped_a_rival_is_named(samples, key, tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_note_if_the_common_graph_is_beyond_a_paper(tmp_path):
+def test_note_only_if_the_user_chooses_a_graph_beyond_a_paper(tmp_path):
     horizon = HORIZON | {"time": "0.5 s"}
     (tmp_path / "x.yaml").write_text(json.dumps(BASE | {"algorithms": ["netmax", "adpsgd"], "horizon": horizon}))
     note = "Note: AD-PSGD: its paper covers only bipartite graphs"
-    assert note in run_without_report(tmp_path, "x.yaml", "--set", "fair=true").stdout
-    assert note not in run_without_report(tmp_path, "x.yaml", "--name", "own-graphs").stdout
+    assert note in run_without_report(tmp_path, "x.yaml", "--set", "algorithms.netmax.graph=complete").stdout
+    assert note not in run_without_report(tmp_path, "x.yaml", "--name", "default").stdout
+
+
+def test_subclass_of_adpsgd_gets_the_bipartite_graph(tmp_path):
+    (tmp_path / "mine.py").write_text("from algorithms.adpsgd import ADPSGD\n\nclass Mine(ADPSGD): ...\n")
+    sweep = read(algorithms=["netmax", str(tmp_path / "mine.py")])
+    assert {run.algorithm.traits.graph for run in sweep.runs} == {"bipartite"}

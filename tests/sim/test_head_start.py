@@ -69,11 +69,19 @@ def measure_delays(comparison: Comparison) -> dict:
 
 @pytest.mark.slow
 def test_warning_gives_the_time_that_an_equal_start_saves(tmp_path: Path) -> None:
-    comparison = train(tmp_path, ["fedavg", "./no_download.py", "local"])
+    comparison = train(tmp_path, ["fedavg", "./no_download.py", "local"], fair=False)
     (warning,) = list_warnings(comparison)
+    assert "fair" in warning.action and "send_model" not in warning.action
     saved = comparison.ranking["fedavg"].time.value - comparison.ranking["no_download"].time.value
     assert warning.subject == ("fedavg",) and warning.text.startswith("no_download has")
     assert float(re.search(r"([\d.]+) s ", warning.text)[1]) == pytest.approx(saved, rel=0.05)
+
+
+@pytest.mark.slow
+def test_only_a_custom_download_is_named_by_default(tmp_path: Path) -> None:
+    (warning,) = list_warnings(train(tmp_path, ["fedavg", "nbsync", "./from_rank0.py"], "50%"))
+    assert warning.subject == ("from_rank0",)
+    assert "send_model" in warning.action and "fair" not in warning.action
 
 
 @pytest.mark.slow
@@ -92,7 +100,7 @@ def test_equal_starts_are_not_mentioned(tmp_path: Path, algorithms: list) -> Non
 
 def test_only_the_first_download_counts(tmp_path: Path) -> None:
     """Workers also wait to be sampled, or for their turn. A model of two windows takes 1.5 round trips."""
-    delays = measure_delays(train(tmp_path, [{"fedavg": {"fraction": 0.75}}, "groups_in_turn"], "70%"))
+    delays = measure_delays(train(tmp_path, [{"fedavg": {"fraction": 0.75}}, "groups_in_turn"], "70%", fair=False))
     assert list(delays.values()) == pytest.approx([1.5 * 0.21] * 2, rel=0.05)
 
 
@@ -106,7 +114,7 @@ def test_all_reduce_waits_for_the_last_download(tmp_path: Path) -> None:
 @pytest.mark.exhaustive
 def test_straggler_beside_the_server_hides_the_download(tmp_path: Path) -> None:
     comparison = train(
-        tmp_path, ["fedavg", "./no_download.py"], "40%", compute={"step": "20 ms", "slowdown": {"w1": 5}}
+        tmp_path, ["fedavg", "./no_download.py"], "40%", compute={"step": "20 ms", "slowdown": {"w1": 5}}, fair=False
     )
     assert comparison.ranking["fedavg"].time.value == pytest.approx(comparison.ranking["no_download"].time.value)
     assert list_warnings(comparison) == []

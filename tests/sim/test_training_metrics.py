@@ -88,7 +88,9 @@ engine: sim
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("weighting", "evaluation"), [("", ""), ("weighting: equal", "evaluation: adaptive")])
+@pytest.mark.parametrize(
+    ("weighting", "evaluation"), [("weighting: samples", ""), ("weighting: equal", "evaluation: adaptive")]
+)
 def test_equals_plain_pytorch_and_changes_no_weights(tmp_path, weighting, evaluation):
     horizon, algorithms = f"target: 99%, {evaluation}", "algorithms: [fedavg, adpsgd, centralised]"
     results = run(tmp_path, f"{CUSTOM}, {BOTH}, {weighting}", horizon, algorithms)
@@ -97,7 +99,7 @@ def test_equals_plain_pytorch_and_changes_no_weights(tmp_path, weighting, evalua
 
     code = runpy.run_path(str(tmp_path / "own.py"))
     data = code["load"]()["train"].dataset
-    parts = Objective.from_run(results.records.specs["fedavg", 1]).parts if weighting else [np.arange(240)]
+    parts = Objective.from_run(results.records.specs["fedavg", 1]).parts if "equal" in weighting else [np.arange(240)]
     rows = results.models.merge(results.metrics, on=["algorithm", "seed", "node", "time", "version"])
     assert len(rows) == 3
     for row in rows.itertuples():

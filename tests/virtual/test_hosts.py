@@ -27,7 +27,6 @@ WAN = "network: {preset: star, workers: 4, links: {bandwidth: 10 Mbit/s, rtt: 10
 FIVE = """\
 compute: {step: 100 ms, slowdown: [1, 2, 1, 3]}
 algorithms: [nbsync, netmax, {fedavg: {local_steps: 4}}, adpsgd, ssgd]
-fair: true
 """
 NON_IID = "data: digits, model: mlp, batch_size: 32, lr: 0.1, partition: {dirichlet: 0.5}"
 SMALL = "workload: {data: digits, model: mlp, batch_size: 32, lr: 0.1}\ncompute: {step: 50 ms}\n"

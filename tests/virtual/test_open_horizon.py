@@ -41,7 +41,7 @@ def test_interval_stays_a_small_fraction_of_the_elapsed_time(first):
 @pytest.mark.parametrize(("epochs", "samples"), [(2.5, 2500), (0.1, 100), (3, 3000)])
 def test_fraction_of_an_epoch_counts(epochs, samples):
     section = HorizonSection.model_validate({"epochs": epochs, "target": "80%"})
-    assert section.resolve(epoch_size=1000, step_size=10, step_time=0.1).samples == samples
+    assert section.resolve(epoch_size=1000, step_time=0.1).samples == samples
 
 
 @pytest.mark.parametrize(("times", "interval"), [((10, 30, 500), 1), ((30, 50, 500), 2), ((90, 100, 500), 4)])
@@ -100,15 +100,14 @@ def test_tuning_needs_no_time(tmp_path, tune):
 
 
 @pytest.mark.slow
-def test_generous_time_gives_a_fix_instead_of_speedups(tmp_path):
+def test_long_interval_gives_a_fix_instead_of_speedups(tmp_path):
     project = make_project(tmp_path, {"time": "24 h", "rounds": 100})
-    comparison = project.run()
+    comparison = project.run("horizon.evaluate_every=400 s")
     (caveat,) = (item for item in comparison.summary.caveats if item.kind == "few evaluations")
     assert "evaluate_every to 0.1 s" in caveat.action  # a hundredth of SSGD's 100 rounds
     assert not re.search(r"\dx", render_blocks(format_result(comparison)))
     assert all(row.speedup for row in comparison.summary.ranked)
-    fixed = project.run("horizon.evaluate_every=0.1 s", results="fixed")
-    assert re.search(r"\dx", render_blocks(format_result(fixed)))
+    assert re.search(r"\dx", render_blocks(format_result(project.run(results="default"))))
 
 
 def test_run_that_the_implicit_time_limit_stops_is_named(tmp_path):

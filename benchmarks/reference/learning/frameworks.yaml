@@ -9,6 +9,7 @@ network:
 workload: {data: ./ddp.py:load, model: ./ddp.py:build, batch_size: 200, lr: 0.02}
 compute: {step: 200 ms}
 algorithms: [{fedavg: {local_steps: 10}}, allreduce]
+fair: false    # Flower's clients download the initial model too
 programs:
   ddp: torchrun ddp.py
   flower:

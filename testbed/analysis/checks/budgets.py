@@ -13,6 +13,7 @@ from testbed.listing import join_names, list_names
 from testbed.record.caveat import Caveat
 
 TIME, ROUNDS = "horizon.time", "horizon.rounds"
+REPLACE_ROUNDS = f"replace {ROUNDS} with horizon.epochs or {TIME}"
 
 
 def check_budgets(comparison: Checked) -> Iterator[Caveat]:
@@ -22,17 +23,32 @@ def check_budgets(comparison: Checked) -> Iterator[Caveat]:
         return
     by_limit = group_by_limit(results, comparison.incidents)
     labels = tuple(dict.fromkeys(label for own in by_limit.values() for label in own))
-    if len(by_limit) > 1:
+    if ROUNDS in by_limit and (caveat := _find_unlike_rounds(comparison, labels)):
+        yield caveat
+    elif len(by_limit) > 1:
         yield Caveat("limit", "warning", _describe_limits(comparison, by_limit), labels, _advise_one_limit(by_limit))
     elif ROUNDS in by_limit:
         if excess := _describe_excess(comparison, count_round_samples(results), labels):
-            action = f"replace {ROUNDS} with horizon.epochs or {TIME}"
-            yield Caveat("limit", "warning", f"The algorithms' rounds differ in length: {excess}", labels, action)
+            text = f"The algorithms' rounds differ in length: {excess}"
+            yield Caveat("limit", "warning", text, labels, REPLACE_ROUNDS)
     elif results.horizon.samples_key in by_limit:
         key = results.horizon.samples_key
         samples = results.metrics.groupby(RUN_KEY)["samples"].max().groupby("algorithm").mean()
         if excess := _describe_excess(comparison, {str(label): mean for label, mean in samples.items()}, labels):
             yield Caveat("limit", "warning", f"{key} is too short for the rounds: {excess}", labels, "raise it")
+
+
+def _find_unlike_rounds(comparison: Checked, labels: tuple[str, ...]) -> Caveat | None:
+    """Return a caveat, which leaves the verdict undecided, if only some ranked algorithms have common rounds."""
+    entries = {label: comparison.results.specs_by_label[label].algorithm for label in labels}
+    ranked = tuple(label for label, entry in entries.items() if not entry.is_control)
+    names = comparison.display_names
+    common = [names[label] for label in ranked if entries[label].traits.has_common_rounds]
+    others = [names[label] for label in ranked if not entries[label].traits.has_common_rounds]
+    if not common or not others:
+        return None
+    text = f"The workers have common rounds in {list_names(common)}, but not in {list_names(others)}"
+    return Caveat("unlike rounds", "warning", text, ranked, REPLACE_ROUNDS)
 
 
 def _describe_limits(comparison: Checked, by_limit: Mapping[str, list[str]]) -> str:

@@ -12,7 +12,7 @@ from testbed.analysis.checks.checked import Checked, name_algorithms
 from testbed.analysis.quantities import format_time
 from testbed.record.caveat import Caveat
 from testbed.record.results import Results
-from testbed.spec.horizon import GROWING, MAX_EVALUATIONS
+from testbed.spec.horizon import MAX_EVALUATIONS
 
 MIN_INTERVALS = 5
 ADVISED_INTERVALS = 100
@@ -119,7 +119,7 @@ def _has_few_evaluations(comparison: Checked, key: tuple[str, int], end: float) 
     horizon = run.horizon
     label, seed = key
     row = comparison.ranking.get(label)
-    if row is None or row.is_control or run.algorithm.programs or run.is_timed or horizon.open_end == GROWING:
+    if row is None or row.is_control or run.algorithm.programs or run.is_timed or horizon.is_growing:
         return False
     if not (run.max_rounds or run.max_samples) or end >= min(horizon.time, MIN_INTERVALS * horizon.evaluate_every):
         return False

@@ -283,8 +283,10 @@ def describe_tuning(results: Results) -> str:
             fraction, num_trials = settings.get("validation", 0.0), settings.get("trials")
             if not fraction:
                 return "learning rates tuned on the test set (version 0.1.0)"
-            if num_trials and min(count_configurations(results).values(), default=num_trials) < num_trials:
-                num_trials = f"up to {num_trials}"
+            if num_trials and (counts := count_configurations(results).values()):
+                num_trials = max(num_trials, *counts)  # a widened search has further trials
+                if min(counts) < num_trials:
+                    num_trials = f"up to {num_trials}"
             subject = f"hyperparameters tuned in {num_trials} trials each" if num_trials else "learning rates tuned"
             if (metric := read_trial_metric(results)).scores_training_data:
                 return f"{subject} on the {metric.label}{_describe_repeats(results)}"

@@ -19,9 +19,8 @@ from testbed.engines.hosts.results import find_upload_share
 from testbed.engines.hosts.uploads import format_size
 from testbed.listing import format_count, join_truncated
 from testbed.node.algorithm_loader import find_algorithm
-from testbed.spec.horizon import TIME_RTOL
+from testbed.spec.horizon import DEFAULT_EVALUATIONS, TIME_RTOL
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.horizon import DEFAULT_EVALUATIONS
 from testbed.workload.layout import get_model_bytes
 
 if TYPE_CHECKING:
@@ -66,7 +65,7 @@ class UploadPlan:
     run: RunSpec
     model_bytes: int
     interval: float
-    """Seconds between two models."""
+    """Seconds between two models, or between the first two if the interval grows."""
     workers: Sequence[str]
     """The workers that may keep models."""
 
@@ -74,10 +73,10 @@ class UploadPlan:
     def from_run(cls, run: RunSpec, default_grids: Collection[EvaluationGrid]) -> UploadPlan:
         horizon = run.horizon
         model_bytes = get_model_bytes(run.workload.model, run.workload.data)
-        interval = horizon.evaluate_every
-        if (horizon.time, interval) in default_grids:
-            interval = horizon.time / choose_num_models(model_bytes, horizon.sustain)
-        return cls(run, model_bytes, interval, run.network.workers[: _count_uploaders(run)])
+        plan = cls(run, model_bytes, horizon.evaluate_every, run.network.workers[: _count_uploaders(run)])
+        if (horizon.time, horizon.evaluate_every) in default_grids and plan.size > LARGE_UPLOAD:
+            return replace(plan, interval=horizon.time / choose_num_models(model_bytes, horizon.sustain))
+        return plan
 
     @property
     def is_reduced(self) -> bool:
@@ -85,7 +84,8 @@ class UploadPlan:
 
     @property
     def num_models(self) -> int:
-        return math.ceil(self.run.horizon.time / self.interval * (1 - TIME_RTOL))
+        horizon = replace(self.run.horizon, evaluate_every=self.interval)
+        return math.ceil(horizon.count_intervals(horizon.time) * (1 - TIME_RTOL))
 
     @property
     def size(self) -> int:
@@ -109,7 +109,8 @@ class UploadPlan:
             text += f", which takes about {duration} on the file's links"
         if self.is_reduced:
             text += f". They are evaluated every {self.interval:g} s"
-            text += f", as the default of {DEFAULT_EVALUATIONS} models exceeds {format_size(LARGE_UPLOAD)}"
+            default = replace(self, interval=horizon.evaluate_every)
+            text += f", as the default of {default.num_models} models exceeds {format_size(LARGE_UPLOAD)}"
         count = min(choose_num_models(self.model_bytes, horizon.sustain), self.num_models // 2)
         if count > horizon.sustain:
             smaller = replace(self, interval=horizon.time / count)

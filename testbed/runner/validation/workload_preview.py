@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 import time
 from collections.abc import Sequence
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout, suppress
 
+from testbed.analysis.measures.validity.weighting import compute_imbalance
 from testbed.analysis.preview import WorkloadPreview
 from testbed.engines.inputs import describe_data
 from testbed.errors import UserError
@@ -63,6 +64,20 @@ def _inspect(runs: Sequence[RunSpec], *, may_use_torch: bool) -> WorkloadPreview
     except (UserError, ValueError):  # a missing device or an empty shard, which is reported where it is needed
         return WorkloadPreview(describe_data(first))
     return WorkloadPreview(describe_data(first), scores, samples)
+
+
+def measure_imbalance(runs: Sequence[RunSpec]) -> float:
+    """Return the largest imbalance of the workers' samples among the seeds of a configuration; 0 if it is unknown."""
+    by_seed = {run.seed: run for run in runs if not run.algorithm.programs}
+    if get_dataset_info(runs[0].workload.data).check():  # there is no dataset to read
+        return 0.0
+    imbalance = 0.0
+    for run in list(by_seed.values())[:MAX_SEEDS]:
+        with suppress(UserError, ValueError):  # an empty shard is reported where it is needed
+            counts = {worker: count for _, _, worker, count in _count_samples([run])}
+            total = sum(counts.values())
+            imbalance = max(imbalance, compute_imbalance({worker: count / total for worker, count in counts.items()}))
+    return imbalance
 
 
 def _count_samples(runs: Sequence[RunSpec]) -> list[tuple[str, int, str, int]]:

@@ -8,6 +8,7 @@ from functools import cached_property
 from pathlib import Path
 
 from testbed.spec.catalogue import Catalogue
+from testbed.spec.loader.batch_axis import scale_steps
 from testbed.spec.loader.document import parse_experiment
 from testbed.spec.loader.expand import expand, with_engine
 from testbed.spec.loader.experiment import Experiment
@@ -76,6 +77,12 @@ class Sweep:
         return self.source is not None and not self.only and "--set" not in self.arguments
 
     @property
+    def omits_algorithms(self) -> bool:
+        """Whether `--only` leaves out some algorithms of a configuration that it selects."""
+        counts = [(config.values, len(config.experiment.algorithms)) for config in (self.whole or self).configs]
+        return any((config.values, len(config.experiment.algorithms)) not in counts for config in self.configs)
+
+    @property
     def has_auto_seeds(self) -> bool:
         """Whether any configuration has `seeds: auto`."""
         return any(config.experiment.stopping_rule for config in self.configs)
@@ -105,7 +112,8 @@ def parse_sweep(
         SpecError: With all errors of the first invalid matrix cell.
     """
     configs, tuning_dir = [], ""
-    cells, num_runs = expand_matrix(document), 0
+    cells = scale_steps(document, expand_matrix(document))
+    num_runs = 0
     num_trials = 0
     is_uniform = all(
         cell.document.value.get(key) == cells[0].document.value.get(key)

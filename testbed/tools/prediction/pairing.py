@@ -124,7 +124,8 @@ def _compare(predicted: Results, keys: list[RunKey], real: Results) -> Compariso
     specs = {}
     for key, run in selected.specs.items():
         horizon = replace(run.horizon.retarget(goal.metric, goal.target), sustain=goal.sustain)
-        specs[key] = replace(run, horizon=replace(horizon, evaluate_every=goal.evaluate_every))
+        horizon = replace(horizon, evaluate_every=goal.evaluate_every, max_interval=goal.max_interval)
+        specs[key] = replace(run, horizon=horizon)
     return Comparison(replace(selected, specs=specs, metrics=_match_evaluations(selected.metrics, real)))
 
 

@@ -233,6 +233,8 @@ def _describe_experiment(experiment: Experiment) -> dict[str, Any]:
     if tune := experiment.tune:
         description["tune"] = (tune.seeds, tune.engine, tune.validation, tune.finalists, tune.keep, tune.target)
         description["trials"] = [search.points for search in experiment.searches.values()] or tune.lr
+        if widening := [label for label, search in experiment.searches.items() if search.may_widen]:
+            description["widening"] = widening
     return description
 
 

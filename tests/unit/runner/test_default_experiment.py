@@ -139,6 +139,7 @@ def test_four_regions_uses_best_trial_with_equal_tuning_budget():
     assert trials["algorithm"].value_counts().to_dict() == dict.fromkeys(names, 12)
     best = trials.sort_values(["time", "final"], ascending=[True, False]).drop_duplicates("algorithm")
     expected = {row.algorithm: (row.lr, json.loads(row.hyperparameters)) for row in best.itertuples()}
+    expected["netmax"][1]["graph"] = "complete"  # the default, which its trials had
     assert {choice.name: (choice.lr, choice.hyper) for choice in experiment.algorithms} == expected
 
 

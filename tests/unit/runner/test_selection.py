@@ -140,14 +140,11 @@ def test_only_keeps_the_tuning_of_the_others_for_the_paper(tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_fair_is_one_warning_and_names_itself_when_it_changes_a_graph(tmp_path):
-    project = Project(tmp_path, algorithms=["nbsync", "adpsgd", "netmax"])
-    project.edit(network=project.content["network"] | {"workers": 4})
-    text = render_blocks(format_result(project.run(results="unfair")))
-    assert text.count("fair: true") == 1 and "the model that is scored and the gossip graph" in text
-    project.edit(algorithms=["adpsgd"], fair=True)
+def test_fair_names_itself_when_it_changes_a_graph(tmp_path):
+    project = Project(tmp_path, algorithms=["adpsgd"])
+    project.edit(network=project.content["network"] | {"workers": 6})
     project.run()
-    with pytest.raises(ConflictError, match='"fair: true" gives AD-PSGD the same graph as NetMax'):
+    with pytest.raises(ConflictError, match='"fair" gives AD-PSGD the same graph as NetMax'):
         project.run("algorithms=[adpsgd, netmax]")
 
 

@@ -46,10 +46,10 @@ def test_number_of_models(size, sustain, count):
 
 def test_only_an_interval_that_the_file_omits_is_lengthened(plan):
     reduced, server, ring = plan()
-    assert (reduced.interval, reduced.size, reduced.run.horizon.evaluate_every) == (10, 450e6, 0.5)
+    assert (reduced.interval, reduced.size, reduced.run.horizon.get_interval(100)) == (10, 450e6, 0.5)
     assert [len(item.workers) for item in (reduced, server, ring)] == [2, 0, 1]
     explicit, *_ = plan("horizon.evaluate_every=0.5 s")
-    assert explicit.run == reduced.run
+    assert not explicit.is_reduced
     minutes = 8 * 9e9 * (1514 / 1448) / 10e6 / 60
     for part in ("9.0 GB", f"about {minutes:.0f} min", "evaluate_every: 10 s would reduce it to 450 MB"):
         assert part in explicit.describe()

@@ -164,9 +164,10 @@ def test_advice_names_the_key_that_set_the_rate(tune: str, key: str, tmp_path: P
 )
 def test_finished_search_stays_if_the_parent_is_added_or_removed(before: str, after: str, tmp_path: Path) -> None:
     write_subclass(tmp_path)
-    first = read(tmp_path, before, trials=6)
+    rates = "lr: {min: 0.0003, max: 0.03}"  # a default range would be widened for all entries
+    first = read(tmp_path, before, rates, trials=6)
     assert "mine" in finish_search(first, tmp_path)
-    second = read(tmp_path, after, trials=6)
+    second = read(tmp_path, after, rates, trials=6)
     assert second.first.searches["mine"].points != first.first.searches["mine"].points
     assert "mine" not in finish_search(second, tmp_path)
 

@@ -48,7 +48,11 @@ def predict(file):
     ("sections", "kinds"),
     [
         (
-            {"algorithms": ["nbsync", "netmax", "fedavg", "adpsgd"], "workload": {"partition": {"quantity": 1}}},
+            {
+                "algorithms": ["nbsync", "netmax", "fedavg", "adpsgd"],
+                "workload": {"partition": {"quantity": 1}},
+                "fair": False,
+            },
             {"weighting", "score", "graph", "untuned"},
         ),
         (

@@ -96,7 +96,8 @@ def test_event_that_raises_the_slow_direction(rate: int, warns: bool) -> None:
 
 
 def test_batch_size_that_costs_no_time() -> None:
-    matrix = {"workload.batch_size": [8, 128]}
+    assert not list_warnings(DIRECT, matrix={"workload.batch_size": [8, 128]})
+    matrix = {"size": {"small": {"workload.batch_size": 8}, "large": {"workload.batch_size": 128}}}
     (warning,) = list_warnings(DIRECT, matrix=matrix)
     assert '"step: {base: 0 ms, sample: 5 ms}"' in warning
     assert not list_warnings(DIRECT, matrix=matrix, compute={"step": {"base": "0 ms", "sample": "5 ms"}})

@@ -182,4 +182,4 @@ def test_named_network_can_be_swept() -> None:
 
 def test_evaluation_interval_follows_from_the_horizon(tmp_path: Path) -> None:
     horizon = load(tmp_path, FILE.replace("evaluate_every: 2 s, ", "")).horizon.to_horizon()
-    assert horizon.evaluate_every == pytest.approx(60 / 200)
+    assert (horizon.get_interval(0), horizon.get_interval(60)) == pytest.approx((0.04, 60 / 200))
