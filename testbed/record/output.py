@@ -23,6 +23,8 @@ from testbed.usercode.credentials import mask_text
 from testbed.usercode.hidden_globals import list_private_values
 from testbed.usercode.tracebacks import format_user_traceback
 
+FILES_DIR = "files"
+"""Directory of a run with what its programs wrote."""
 FILE = "output.log"
 MAX_BYTES = 1_000_000
 """Size of a run's output that is kept: half from the start, and half from the end."""

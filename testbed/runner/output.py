@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -9,8 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from testbed.breakpoints import DebuggerQuit
+from testbed.listing import format_count
 from testbed.paths import format_command
-from testbed.record.output import FILE, RAISED, SETUP, Line, format_last_output, read_output
+from testbed.record.output import FILE, FILES_DIR, RAISED, SETUP, Line, format_last_output, read_output
 from testbed.record.superseded import get_rerun_path
 
 if TYPE_CHECKING:
@@ -41,6 +43,7 @@ def show_output(work: WorkItems, listener: Listener, hint: str, only_on_error: b
     try:
         yield
         is_wanted = not only_on_error
+        _log_written_files(work)
     except DebuggerQuit:  # the prompt has shown the output
         is_wanted = False
         raise
@@ -102,3 +105,16 @@ def describe_output(work: WorkItems, hint: str = "") -> str:
     if has_traceback and hint:
         paragraphs.append(hint)
     return "\n\n".join(paragraphs)
+
+
+def _log_written_files(work: WorkItems) -> None:
+    """Say where the files that programs wrote have gone."""
+    directories = [path for _, run_dir in work if (path := _find_latest(run_dir) / FILES_DIR).is_dir()]
+    if not directories:
+        return
+    text = f"the programs' files are in {directories[0]}"
+    if directories[1:]:
+        text += f", and likewise for {format_count(len(directories) - 1, 'other run')}"
+    if any(run.algorithm.is_timing_only for run, _ in work):
+        text += "; timing-only weights are placeholders"
+    logging.getLogger(__name__).info("%s", text)

@@ -14,6 +14,7 @@ from testbed.engines.live.engine import lock_host
 from testbed.engines.programs.prepare import prepare_programs
 from testbed.engines.programs.records import ProgramRecords
 from testbed.engines.programs.supervisor import ProgramSupervisor, choose_date
+from testbed.engines.programs.written_files import check_shared_files
 from testbed.engines.scheduler import ProgressCallback, RunHandle, WorkItem, schedule_runs
 from testbed.engines.virtual.capacity import get_max_jobs
 from testbed.engines.virtual.guest import compile_project
@@ -89,10 +90,21 @@ class _ProgramRun(RunHandle):
     def close(self) -> None:
         self.programs.close()
 
+    def _check_shared_files(self) -> str:
+        """On the host's kernel, runs share their files. Return an error if this one read what another wrote."""
+        recorder = self.programs.guest.recorder
+        if self.programs.guest.kernel or recorder is None:
+            return ""
+        return check_shared_files(self.run, self.run_dir.path.resolve(), recorder.read_events())
+
     def _finish(self) -> None:
         for notice in self.programs.outcome.file_notices:
             log.warning("%s seed %d: %s.", self.run.title, self.run.seed, notice)
-        if error := self._records.error or self._records.describe_failure(self.programs.outcome):
+        if (
+            error := self._check_shared_files()
+            or self._records.error
+            or self._records.describe_failure(self.programs.outcome)
+        ):
             self.fail(error)
             return
         self.close()

@@ -17,11 +17,12 @@ from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 
 
-def report_timing(run: RunSpec, counters: ByteCounters, ports: PortRecorder, diverted_dir: Path) -> None:
-    """Export the files that the programs wrote, and report their step time and any warnings to the host."""
+def report_timing(run: RunSpec, counters: ByteCounters, ports: PortRecorder, diverted_dir: Path | None) -> None:
+    """Report the programs' step time and any warnings to the host. With `diverted_dir`, export their files too."""
     logs = read_logs(CHARGING_DIR / TIMING_DIR)
-    has_arrays = any(event[0] == "array" for _, events in logs for event in events)
-    report_status("files", notices=export_files(diverted_dir, has_arrays))
+    if diverted_dir is not None:
+        has_arrays = any(event[0] == "array" for _, events in logs for event in events)
+        report_status("files", notices=export_files(diverted_dir, has_arrays))
     job = find_timed_job(logs, counters)
     timing = serialise(summarise_job(job, run.network)) if job else None
     caveats = find_timing_warnings(logs, job, run)

@@ -52,14 +52,14 @@ def describe_discovery(run: RunSpec, manifest: Manifest, run_dir: Path) -> dict[
     data_sources = [file.path for file in manifest.select(DATA).sources]  # a dataset is compared by its content
     return {
         "directories": {role: str(path) for role, path in directories.items()},
-        "excluded": [str(path) for path in (_find_experiment_dir(run, run_dir.absolute()), *data_sources)],
+        "excluded": [str(path) for path in (find_experiment_dir(run, run_dir.absolute()), *data_sources)],
         "required": [str(file.path) for file in manifest.files if _is_required(file, manifest, run)],
         "stamps": {str(file.path): get_content_stamp(str(file.path)) for file in manifest.files},
         "copies": {name: str(path) for name, path in list_source_copies(manifest).items()},
     }
 
 
-def _find_experiment_dir(run: RunSpec, run_dir: Path) -> Path:
+def find_experiment_dir(run: RunSpec, run_dir: Path) -> Path:
     """Return the directory with all configurations and trials of a run's experiment, or the run's if it has none."""
     names = Path(run.experiment).parts
     if run_dir.parent.parent.parts[-len(names) :] != names:

@@ -1,0 +1,55 @@
+"""Host-side handling of the files that the programs of a recorded run wrote."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+from testbed.atomic_write import write_atomically
+from testbed.record.json_file import read_json
+from testbed.record.provenance.opened_files import find_experiment_dir
+from testbed.spec.run import RunSpec
+from testbed.usercode.credentials import mask_text
+from testbed.usercode.file_kinds import MAX_SOURCE_BYTES, UserFileFilter
+from testbed.usercode.manifest import list_files
+from testbed.usercode.open_log import OpenedFiles, OpenEvent
+from testbed.usercode.open_monitor import READ, UPDATE, get_content_stamp
+
+_WRITERS_FILE = ".writers.json"
+"""File of an experiment with the stamp and the writer of each output. It outlasts the runs that failed."""
+
+
+def mask_files(directory: Path, values: Collection[str]) -> None:
+    """Mask hidden values in the small text files below a directory, such as a program's copy of its options."""
+    for file in directory.rglob("*") if values else ():
+        with suppress(OSError, UnicodeDecodeError):
+            if file.is_symlink() or file.stat().st_size > MAX_SOURCE_BYTES:
+                continue
+            text = file.read_bytes().decode()
+            if "\0" not in text and (masked := mask_text(text, values)) != text:
+                file.write_bytes(masked.encode())
+
+
+def check_shared_files(run: RunSpec, run_dir: Path, events: list[OpenEvent]) -> str:
+    """Note what a run without an overlay wrote. Return an error if it read a file as another run left it."""
+    experiment_dir = find_experiment_dir(run, run_dir)
+    writers = read_json(experiment_dir / _WRITERS_FILE)
+    error = ""
+    for event in events:
+        stamp, writer = writers.get(os.path.realpath(event.path), (None, ""))
+        if event.kind in (READ, UPDATE) and event.stamp == stamp:
+            problem = f"read {os.path.relpath(event.path, run.algorithm.folder)}, which {writer} wrote"
+            error = f"{problem}; runs on live share files, so delete it as the program starts, or use --engine virtual"
+            break
+
+    user_files = UserFileFilter([Path(run.algorithm.folder)], [experiment_dir])
+    for output in filter(user_files.accepts, map(Path, OpenedFiles.from_events(events).outputs)):
+        for file in list_files(output):
+            if file.is_file() and file.stat().st_size:  # an empty file is a lock
+                writers[str(file)] = get_content_stamp(str(file)), f"a run of {run.title} seed {run.seed}"
+    if writers:
+        write_atomically(experiment_dir / _WRITERS_FILE, json.dumps(writers))
+    return error

@@ -1,0 +1,66 @@
+"""Each run of a program starts from the files as the user left them, and its writes go to its own results."""
+
+import json
+
+import pytest
+
+from tests.support.cli import run_without_report
+from tests.support.opened_files import NETWORK, plan, write_files
+from tests.support.resuming_program import read_steps, write_project
+
+pytestmark = pytest.mark.usefixtures("kernel")
+
+
+def run(root, *options, code=0):
+    result = run_without_report(root, "x.yaml", *options)
+    assert result.returncode == code, result.stderr
+    return result.stdout + result.stderr
+
+
+@pytest.mark.parametrize("jobs", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_runs_resume_only_from_the_users_checkpoint(tmp_path, jobs):
+    write_project(tmp_path, f"seeds: 1..{jobs}\n")
+    (tmp_path / "checkpoint.json").write_text('{"step": 10}')
+    assert "files are in results/x/first/seed=1/files" in run(tmp_path, "--jobs", str(jobs))
+    run_dirs = list(tmp_path.glob("results/x/*/seed=*"))
+    assert len(run_dirs) == 2 * jobs
+    for run_dir in run_dirs:
+        assert read_steps(run_dir) == [11, 12, 13]
+        assert json.loads((run_dir / "files/checkpoint.json").read_text())["step"] == 13
+    assert (tmp_path / "checkpoint.json").read_text() == '{"step": 10}'
+    assert not [file for file in tmp_path.glob("results/**/*") if file.is_file() and b"made-up" in file.read_bytes()]
+
+    assert not plan(tmp_path, "virtual")
+    (tmp_path / "checkpoint.json").write_text('{"step": 20}')
+    assert len(plan(tmp_path, "virtual")) == 2 * jobs
+    (tmp_path / "checkpoint.json").write_text('{"step": 10}')
+    (tmp_path / "images/b.png").touch()
+    assert len(plan(tmp_path, "virtual")) == 2 * jobs
+
+
+@pytest.mark.slow
+def test_program_that_restarts_keeps_its_own_writes(tmp_path):
+    write_project(tmp_path, "failures: {w1: {at: 0.25 s, duration: 1 s}}\n")
+    run(tmp_path, "--only", "second")
+    assert read_steps(tmp_path / "results/x/second/seed=1") == [1, 2, 3, 4, 5]
+
+
+@pytest.mark.slow
+def test_links_stay_inside_the_results_and_nothing_of_the_users_is_deleted(tmp_path):
+    script = """rm -r old; mkdir old; echo 1 > old/step; ln -s "$PWD/old" latest; ln -s /etc/hosts hosts
+echo 'metric: {"accuracy": 0.5}'"""
+    experiment = f"{NETWORK}programs: {{job: {{run: sh job.sh, on: [w1]}}}}\nhorizon: {{time: 5 s, target: 90%}}\n"
+    write_files(tmp_path, {"job.sh": script, "old/kept": "", "x.yaml": experiment})
+    run(tmp_path)
+    files = tmp_path / "results/x/job/seed=1/files"
+    assert sorted(path.name for path in files.iterdir()) == ["latest", "old"]
+    assert (files / "latest").resolve() == files / "old"
+    assert [path.name for path in (tmp_path / "old").iterdir()] == ["kept"]
+
+
+@pytest.mark.slow
+def test_failure_names_the_limit_on_written_files(tmp_path):
+    programs = "programs: {job: {run: sh job.sh, on: [w1]}}\nfidelity: {memory: 400 MB}\n"
+    script = "head -c 300000000 /dev/zero > big || { rm big; exit 1; }"
+    write_files(tmp_path, {"job.sh": script, "x.yaml": f"{NETWORK}{programs}horizon: {{time: 5 s, target: 90%}}\n"})
+    assert "raise fidelity.memory" in " ".join(run(tmp_path, code=1).split())
