@@ -52,6 +52,9 @@ def run_page(page: Path, tmp_path: Path) -> None:
                 result = run(argv, tmp_path, report=reads_report(page))
                 assert result.returncode == expected, f"{block}: {' '.join(argv)}\n{result.stdout}\n{result.stderr}"
                 output += result.stdout
+                if argv[:2] == ["testbed", "run"] and not expected and "--dry-run" not in argv:
+                    again = run(argv, tmp_path, report=False)
+                    assert "already done" in again.stdout + again.stderr, f"{block} is repeated:\n{again.stderr}"
         elif block.runnable and block.language == "python":
             (tmp_path / "script.py").write_text(block.text, encoding="utf-8")
             result = run(["python", "script.py"], tmp_path)

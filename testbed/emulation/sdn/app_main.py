@@ -27,6 +27,7 @@ from testbed.atomic_write import write_atomically
 from testbed.emulation.sdn.ryu_compat import aliases, tasks
 from testbed.network.controller import ERRORS_FILE, Controller
 from testbed.spec.serialisation import deserialise
+from testbed.usercode.inputs.variables import start_variable_log
 
 READY = "ready"
 MAX_ERRORS = 5
@@ -232,6 +233,7 @@ def main() -> None:
     package = _set_up_framework(controller)
     _observe_queue_actions(package, reporter)
     random.seed(config["seed"])
+    start_variable_log(Path(config["directory"]), writer="controller")
     manager = _load_applications(controller, package)
     if any(cls.__name__ == "WSGIApplication" for cls in manager.contexts_cls.values()):
         reporter.warn(*REST_WARNING)

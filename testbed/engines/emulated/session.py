@@ -21,7 +21,7 @@ from testbed.emulation.cross_traffic import BackgroundTraffic
 from testbed.emulation.fidelity import describe_failure, measure_fidelity
 from testbed.emulation.probe import GoodputResult
 from testbed.emulation.shaping import apply_shaping
-from testbed.engines.emulated.context import build_run_context, warm_up
+from testbed.engines.emulated.context import adopt_variables, build_run_context, warm_up
 from testbed.engines.emulated.participants import STAGE_TIMEOUT, Child, Participants, RunError, fork
 from testbed.engines.emulated.platform import Platform
 from testbed.engines.emulated.port_monitor import get_sample_times
@@ -67,6 +67,7 @@ def execute_run(config: dict[str, Any], run_dir: Path, platform: Platform) -> No
         raise RunError(describe_failure(errors))
     if plan.controller is not None:
         platform.begin_phase()
+        adopt_variables(config, run_dir)
         start_user_controller(net, run, run_dir)
     fidelity_path, in_guest = run_dir / "fidelity.json", not ENGINES[run.engine].real_time
     with guard_resources(net, fidelity_path, in_guest=in_guest, keep_going=config["keep_going"]) as sample:

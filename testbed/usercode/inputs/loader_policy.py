@@ -41,7 +41,7 @@ def use_cached_data(*, forbid_calls: bool) -> Iterator[None]:
     """Call a loader in the block only if its data is not cached, or with `forbid_calls`, not at all."""
     previous = POLICY.prefers_cache, POLICY.forbids_calls
     POLICY.prefers_cache = True
-    POLICY.forbids_calls = forbid_calls
+    POLICY.forbids_calls |= forbid_calls
     try:
         yield
     finally:
