@@ -8,6 +8,7 @@ import pandas as pd
 import pytest
 import yaml
 
+from testbed.record.provenance.equivalent_sources import EQUIVALENT_SOURCES
 from testbed.record.provenance.experiment_file import write_source
 from testbed.runner.conflicts import ConflictError
 from testbed.runner.loading import read_experiment
@@ -66,6 +67,18 @@ def test_default_that_changes_no_run_moves_nothing(tmp_path):
     project.run()
     assert not list_repeated(project)
     assert [path.name for path in (tmp_path / "results").iterdir()] == ["x"]
+
+
+def test_edit_of_a_built_in_algorithm_repeats_its_runs_unless_it_is_known_to_be_harmless(tmp_path):
+    project = Project(tmp_path, algorithms=["adpsgd"])
+    store_former(project)
+    path = project.root / "adpsgd/seed=1/env.json"
+    environment = json.loads(path.read_text())
+    (digest,) = environment["built_in_sources"].values()
+    for former, repeated in ((EQUIVALENT_SOURCES.get(digest, digest), set()), ("other", {"adpsgd"})):
+        path.write_text(json.dumps(environment).replace(digest, former))
+        project.run()
+        assert list_repeated(project) == repeated
 
 
 @pytest.mark.slow

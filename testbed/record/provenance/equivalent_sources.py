@@ -1,0 +1,28 @@
+"""Edits of built-in algorithms that change no run, such as a new trait, and therefore repeat none."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+EQUIVALENT_SOURCES = {
+    "12837177df5d4636": "bda9c1767d70269c",  # _netmax_grid.py
+    "fb9a2ef37e3c2a4e": "23e1af2737523023",  # adpsgd.py
+    "3e3295f7c8c8a22a": "0db1a0cf8d669c6d",  # adpsgd_pull.py
+    "6375a11e3896b6c7": "d70fcaf0f806036e",  # async_diloco.py
+    "c730723cc9c5d4ee": "85217095ac460717",  # divshare.py
+    "aad31ce15d8933c9": "3eeb0251ff70a7dc",  # fair_asgd.py
+    "9028867855554f21": "9a0118860f2b4a4a",  # groups_in_turn.py
+    "1dce3e8488ab9377": "235b519533c662b3",  # gssp.py
+    "92e658480ed2bcd0": "b9b8c302736f0752",  # halos.py
+    "5ba54054cdf03c22": "06b3d5a7d6bf3890",  # hips.py
+    "155f6bfc148c202f": "b62561fd15de9da9",  # lb_bsp.py
+    "816935ea7f21ee69": "9d51b836894fefda",  # netmax.py
+    "7bd792459cb00ba8": "efa4ffa8f9dabeb9",  # prague.py
+    "920b66be360359ec": "ae8f6b3277a252e5",  # ssp.py
+}
+"""The digest that a file had before the first of such edits, by its digest after each."""
+
+
+def undo_harmless_edits(digests: Mapping[str, str]) -> dict[str, str]:
+    """Return the digests that some built-in files had before such edits."""
+    return {name: EQUIVALENT_SOURCES.get(digest, digest) for name, digest in digests.items()}
