@@ -93,7 +93,10 @@ class StoredSpec:
         if run.network.script is None or self.find_conflicts(run):
             return
         stored = self._load(run)
-        if stored.network.script not in (None, run.network.script) and stored.network.sites == run.network.sites:
+        script = stored.network.script
+        if script is None or script.version != run.network.script.version:  # the run keeps the record of its importer
+            return
+        if script != run.network.script and stored.network.sites == run.network.sites:
             network = replace(stored.network, script=run.network.script)
             write_atomically(self.path, write_spec_yaml(replace(stored, network=network)))
 

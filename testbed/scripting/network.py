@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -29,4 +30,5 @@ def load_network(name: str, keys: Mapping[str, Any] | None = None, directory: st
     try:
         return parse_topology({"use": name, **(keys or {})}, [Path(directory)])
     except ValidationError as error:
-        raise SpecError(to_diagnostics(error, name, lambda loc: 0)) from None
+        diagnostics = to_diagnostics(error, name, lambda loc: 0)  # only errors in the network's file have a line
+        raise SpecError(replace(item, line=item.line or None) for item in diagnostics) from None

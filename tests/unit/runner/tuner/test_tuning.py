@@ -95,6 +95,7 @@ def test_trials_of_another_rule_conflict_and_replace_keeps_them(finished: Path, 
     assert run_without_report(tmp_path, "x.yaml", "--engine", "sim", "--replace").returncode == 0
     for file, content in stored.items():
         assert (tmp_path / "results/x-replaced-1" / file.relative_to(tmp_path / "results/x")).read_bytes() == content
+    assert len(load_results(tmp_path / "results", "x-sim-replaced-1").done) == 2  # the old winners' runs
     assert "already done" in run_without_report(tmp_path, "x.yaml", "--engine", "sim").stdout
 
 
