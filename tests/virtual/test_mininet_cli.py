@@ -6,6 +6,7 @@ import os
 import pty
 import re
 import select
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cli import run_cli
+from tests.support.iperf3 import skip_if_iperf3_spins
 from tests.support.timeout import TIMEOUT
 
 pytestmark = pytest.mark.exhaustive
@@ -40,6 +42,16 @@ def run_commands(directory: Path, commands: dict[str, str], *arguments: str) -> 
     assert result.returncode == 0, result.stdout + result.stderr
     replies = [reply.partition("\n")[2] for reply in result.stdout.split("mininet> ")[1:]]
     return dict(zip(commands, replies, strict=True))
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("iperf3"), reason="needs iperf3: testbed/setup/packages.sh measure")
+def test_iperf3_finishes_although_it_polls(kernel: Path, tmp_path: Path) -> None:
+    skip_if_iperf3_spins()
+    commands = {"server": "h3 iperf3 -s &", "client": "h1 iperf3 -c h3 -t 5"}
+    reply = run_commands(tmp_path, commands, "./topo.py")["client"]
+    (rate,) = re.findall(r"([\d.]+) Mbits/sec +receiver", reply)
+    assert float(rate) == pytest.approx(10 * 1448 / 1514, rel=0.06)  # less slow start
 
 
 def read_rtt(text: str) -> float:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 import shutil
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -17,6 +15,7 @@ from testbed.spec.network.topology import load_topology
 from testbed.tools.measure.records import load_measurements
 from tests.support import measured_networks
 from tests.support.guest import SCRIPTS, boot
+from tests.support.iperf3 import skip_if_iperf3_spins
 from tests.support.timeout import TIMEOUT
 
 pytestmark = [
@@ -61,9 +60,7 @@ PAIR_TRAFFIC = 65e6
 
 @pytest.fixture(autouse=True)
 def require_single_threaded_iperf3() -> None:
-    banner = subprocess.check_output(["iperf3", "--version"], text=True, timeout=TIMEOUT)
-    if int(re.findall(r"\d+", banner)[1]) >= 16:
-        pytest.skip("from 3.16, iperf3 spins and stops virtual time; see distributions/test_iperf3_versions.py")
+    skip_if_iperf3_spins()
 
 
 def test_pair_is_measured_and_checked_within_the_limit(kernel: Path, tmp_path: Path) -> None:

@@ -25,6 +25,12 @@ if TYPE_CHECKING:
 _POLL_INTERVAL = 0.1
 
 
+class _CliGuest(Guest):
+    """A guest for the user's programs. Some, such as iperf3, poll without blocking, which would stop virtual time."""
+
+    clock_options = (*Guest.clock_options, "patience=10")  # milliseconds; see guest.patch
+
+
 def open_mininet_cli(
     kernel: Path, run: RunSpec | Topology, commands: Sequence[str] | None = None, timeout: float = 600
 ) -> int:
@@ -41,7 +47,7 @@ def open_mininet_cli(
     aliases = {old.name: new.name for old, new in zip(original.hosts, plan.hosts, strict=True)}
     aliases |= {old.name: new.name for old, new in zip(original.routers, plan.routers, strict=True)}
     seed = run.seed if isinstance(run, RunSpec) else 1
-    with closing(Guest("prompt", kernel)) as guest:
+    with closing(_CliGuest("prompt", kernel)) as guest:
         config = {
             "plan": serialise(plan),
             "results": str(guest.workdir),

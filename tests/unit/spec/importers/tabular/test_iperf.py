@@ -153,3 +153,50 @@ def test_bidirectional_test_has_one_sender(tmp_path: Path, streams: tuple[str, s
 def test_udp_sender_gets_the_received_rate(tmp_path: Path, summary: str) -> None:
     trace = load(tmp_path, CLIENT2.replace("TCP", "UDP") + format_text([10] * 4) + summary)
     assert sample(trace, overhead=(1448 + 42) / 1448) == pytest.approx([3] * 4)
+
+
+UDP_HEADING = "[ ID] Interval  Transfer  Bandwidth  Total Datagrams\n"
+OFFERED = UDP_HEADING + format_text([10] * 4, "863")
+
+
+@pytest.mark.parametrize("banner", [CLIENT3, ""])
+@pytest.mark.parametrize(("statistics", "rate"), [("0.700 ms  2416/3452 (70%)", 3), ("0.021 ms  0/3452 (0%)", 10)])
+def test_single_udp_summary_gives_the_offered_rate_less_its_loss(
+    tmp_path: Path, banner: str, statistics: str, rate: float
+) -> None:
+    trace = load(tmp_path, banner + OFFERED + format_line(0, 4, 10, statistics))
+    assert sample(trace, overhead=(1448 + 42) / 1448) == pytest.approx([rate] * 4, rel=1e-3)
+
+
+def test_parallel_udp_streams_lose_their_own_fractions(tmp_path: Path) -> None:
+    streams = {"[  4]": (10, "50/100"), "[  6]": (10, "90/100"), "[SUM]": (20, "140/200")}
+    intervals = [format_line(t, t + 1, rate, "25", name) for t in range(4) for name, (rate, _) in streams.items()]
+    summaries = [format_line(0, 4, rate, f"0.1 ms  {lost}", name) for name, (rate, lost) in streams.items()]
+    trace = load(tmp_path, "".join([CLIENT3, UDP_HEADING, *intervals, *summaries]))
+    assert sample(trace, overhead=(1448 + 42) / 1448) == pytest.approx([5 + 1] * 4)
+
+
+def test_udp_receiver_keeps_its_rates(tmp_path: Path) -> None:
+    intervals = format_text([3, 0, 2, 3], "0.1 ms  70/100 (70%)")
+    trace = load(tmp_path, SERVER3 + UDP_HEADING + intervals + format_line(0, 4, 2, "0.1 ms  280/400 (70%)"))
+    assert sample(trace, overhead=(1448 + 42) / 1448) == pytest.approx([3, 0, 2, 3])
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        CLIENT3 + OFFERED,
+        OFFERED,
+        CLIENT3 + OFFERED + format_line(0, 4, 10, "0.000 ms  0/3452 (0%)"),  # interrupted
+        CLIENT3 + OFFERED + format_line(0, 4, 10, "0.000 ms  3452/3452 (100%)"),
+        CLIENT3 + OFFERED + format_line(0, 4, 10, "0.000 ms  0/3452 (0%)  sender") + format_line(0, 4, 0, "receiver"),
+        CLIENT2.replace("TCP", "UDP") + format_text([10] * 4) + format_line(0, 5, 10),  # no report from the server
+        make_result(
+            [10] * 4, True, start={"test_start": {"protocol": "UDP"}},
+            end={"sum": {"start": 0, "end": 4, "bits_per_second": 1e7, "lost_percent": 0, "jitter_ms": 0}},
+        ),
+    ],
+)  # fmt: skip
+def test_udp_sender_without_a_word_from_the_receiver_is_refused(tmp_path: Path, log: str | dict) -> None:
+    with pytest.raises(SpecError, match="not the rate that arrived; import the receiver's log"):
+        load(tmp_path, log)
