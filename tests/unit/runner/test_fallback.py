@@ -116,6 +116,17 @@ def test_invalid_kernel_override_is_an_error(tmp_path):
     )
 
 
+@pytest.mark.parametrize(
+    ("keys", "name"), [("jitter: 5 ms", "jitter"), ("qdisc: fq_codel", "fq_codel"), ("ecn: 30 kB", "ecn")]
+)
+def test_fallback_that_would_drop_a_setting_is_refused(tmp_path, without_compiler, keys, name):
+    (tmp_path / "x.yaml").write_text(EXPERIMENT.replace("rtt: 40 ms", f"rtt: 40 ms, {keys}"))
+    result = run_cli(tmp_path, "run", "x.yaml", **without_compiler)
+    assert result.returncode == 2
+    assert f"The sim engine ignores {name}," in result.stderr and "add --engine sim" in result.stderr
+    assert not (tmp_path / "results").exists()
+
+
 def test_programs_cannot_fall_back(tmp_path, without_compiler):
     (tmp_path / "x.yaml").write_text(EXPERIMENT + "programs: {idle: {run: /bin/true}}\n")
     result = run_cli(tmp_path, "run", "x.yaml", **without_compiler)
