@@ -49,6 +49,8 @@ class ImportCaveat:
     """Whether it can change the results."""
     effects: tuple[tuple[str, str], ...] = field(default=(), metadata=_OPTIONAL)
     """Expected differences from stock Mininet: `goodput` or `rtt`, each with `lower` or `higher`."""
+    loses_shaping: bool = field(default=False, metadata=_OPTIONAL)
+    """Whether the import lacks shaping that works in Mininet. Such a network can be shown, but not used."""
 
     def __str__(self) -> str:
         return f"{self.text}; {self.action}" if self.action else self.text

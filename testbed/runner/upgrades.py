@@ -35,6 +35,7 @@ CHANGED_DEFAULTS = (
     "fair (the same start)",
     "horizon.evaluate_every",
     "horizon.score",
+    "network.routes",
     "tune.lr",
     "workload.weighting",
 )

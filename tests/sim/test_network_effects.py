@@ -72,8 +72,7 @@ def generate_experiment(seed: int) -> dict:
         "events": [generate_event(rng, pairs) for _ in range(rng.randint(1, 3))],
         "traffic": [{"between": rng.sample(workers, 2), "bandwidth": "20 kbit/s"} for _ in range(rng.randint(0, 2))],
     }
-    if routes := rng.choice([None, None, "fewest-links", "least-delay"]):
-        network["routes"] = routes
+    network["routes"] = rng.choice(["least-delay", "least-delay", "fewest-links", "least-delay"])
     return {
         "network": network,
         "workload": {"data": "digits", "model": "softmax", "batch_size": 8, "lr": 0.2, "payload": f"{PAYLOAD} B"},

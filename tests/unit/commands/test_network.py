@@ -189,6 +189,7 @@ network:
   links: [{between: [a, b], rtt: 10 ms}, {between: [b, c], rtt: 20 ms}, {between: [a, c], rtt: 40 ms}]
   bandwidth: 5 Mbit/s
   server: a
+  routes: least-delay
 workload: {data: digits, model: softmax, batch_size: 8, lr: 0.1}
 compute: {step: 40 ms, slowdown: {c: 2}}
 algorithms: [ssgd]
@@ -196,5 +197,5 @@ horizon: {time: 10 s, target: 80%}
 engine: sim
 """)
     result = run_cli(tmp_path, *command, "x.yaml")
-    assert result.returncode == 0 and "routes: fewest-links" in result.stderr
+    assert result.returncode == 0 and "No route uses" in result.stdout + result.stderr
     assert "c w2 80 ms 30 ms 5 Mbit/s 0% via b" in " ".join(result.stdout.split())

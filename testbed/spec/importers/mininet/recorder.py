@@ -125,6 +125,10 @@ class Recorder:
         """Where each link was created."""
         self.steps: dict[Any, list[dict[str, Any]]] = defaultdict(list)
         """Calls of `config` and tc commands, by interface."""
+        self.ingress_steps: dict[Any, list[dict[str, Any]]] = defaultdict(list)
+        """The tc commands for arriving traffic, by interface."""
+        self.device_steps: dict[str, list[dict[str, Any]]] = defaultdict(list)
+        """The tc commands for other devices, such as an ifb, by names such as "ifb0 on h1"."""
         self.skipped: dict[str, dict[str, None]] = defaultdict(dict)
         """What was neither run nor applied, by category."""
         self.routers: set[str] = set()
@@ -346,12 +350,14 @@ class Recorder:
         for command in split_commands(text):
             is_compound = is_compound or command.is_compound
             is_harmless = command.is_harmless
-            if command.program == "tc" and not is_harmless:
+            if command.program == "tc" and command.device and not is_harmless:
                 self._record_tc(node, command, previous, is_compound)
                 previous = command
                 continue
             previous = None
-            if command.wraps_tc:
+            if command.shapes:
+                self.skipped["shaping"][f"{command.program} on line {self.locate()[1]}"] = None
+            elif command.wraps_tc:
                 self.skipped["wrapped"][f"line {self.locate()[1]}"] = None
             elif not is_harmless:
                 self.skipped["command"][command.label] = None
@@ -379,25 +385,27 @@ class Recorder:
             owners = [node]
         else:
             owners = [other for other in self.nodes.values() if not other.inNamespace]
+        step = {
+            "tc": command.arguments,
+            "is_fallback": command.is_fallback,
+            "is_conditional": is_conditional or is_compound,
+            "follows_tc": follows_tc and not is_compound,
+        }
         for owner in owners:
             interface = owner.nameToIntf.get(command.device)
             if interface and interface.link:
-                self._add_step(
-                    interface,
-                    tc=command.arguments,
-                    is_fallback=command.is_fallback,
-                    is_conditional=is_conditional or is_compound,
-                    follows_tc=follows_tc and not is_compound,
-                )
+                steps = self.ingress_steps if command.is_ingress else self.steps
+                steps[interface].append(self._stamp(step))
                 if isinstance(owner, OVSSwitch) and not self.is_started and owner.name not in self.started_switches:
                     self.skipped["early"][interface.name] = None
                 return
-        kind = "ifb" if command.device.startswith("ifb") else "device"
-        self.skipped[kind][f"{command.device or command} on {node or 'the machine itself'}"] = None
+        self.device_steps[f"{command.device} on {_name_namespace(node)}"].append(self._stamp(step))
 
     def _add_step(self, interface: Any, **step: Any) -> None:
-        step.update(line=self.locate()[1], time=self.clock.slept, num_workloads=self.num_workloads)
-        self.steps[interface].append(step)
+        self.steps[interface].append(self._stamp(step))
+
+    def _stamp(self, step: dict[str, Any]) -> dict[str, Any]:
+        return {**step, "line": self.locate()[1], "time": self.clock.slept, "num_workloads": self.num_workloads}
 
     def describe(self) -> dict[str, Any]:
         """Return the nodes and links, in the format of `script.py`'s reply, and what was skipped."""
@@ -411,6 +419,7 @@ class Recorder:
         return {
             "nodes": nodes,
             "links": links,
+            "devices": self.device_steps,
             "skipped": self.skipped,
             "order": list(self.nodes),
             "added": list(dict.fromkeys([*self.added, *self.nodes])),
@@ -459,7 +468,13 @@ class Recorder:
             "is_shaped": isinstance(interface, TCIntf),
             "options": custom,
             "steps": self.steps[interface],
+            "ingress": self.ingress_steps[interface],
+            "namespace": _name_namespace(interface.node),
         }
+
+
+def _name_namespace(node: Any) -> str:
+    return str(node.name) if node and node.inNamespace else "the machine itself"
 
 
 def _is_stock(node: Any) -> bool:

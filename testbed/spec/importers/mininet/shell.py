@@ -32,6 +32,10 @@ _CHANGES_NETWORK = re.compile(
 )
 _SENDS_TRAFFIC = re.compile(r"\biperf3? (.* )?(-c|--client)\b|\b(netperf|hping3|ITGSend|tcpreplay)\b")
 _CALLS_TC = re.compile(r"\btc (-\S+ )*(qdisc|class|filter) (?!show|list|ls)")
+_SHAPES = re.compile(
+    r"\btc (-\S+ )*((qdisc|class|filter) (add|replace|change)|-b(atch)? )"
+    r"|^ovs-vsctl .*(\bqos=@|ingress_policing_rate=[1-9])|^tcset |^wondershaper (?!.*(clear|remove|-c))"
+)
 _KEYWORDS = ("if", "for", "while", "until", "case")
 _ENABLES_FORWARDING = re.compile(r"(ip_forward|\.forwarding) ?= ?1|echo 1 > \S*ip_forward")
 
@@ -78,6 +82,16 @@ class Command:
     def wraps_tc(self) -> bool:
         """Whether another program, or a construct of the shell, calls tc."""
         return self.program not in ("tc", "echo") and bool(_CALLS_TC.search(str(self)))
+
+    @property
+    def shapes(self) -> bool:
+        """Whether the command adds shaping to a link."""
+        return self.program != "echo" and bool(_SHAPES.search(str(self)))
+
+    @property
+    def is_ingress(self) -> bool:
+        """Whether this tc command concerns the traffic that arrives at its device."""
+        return not {"ingress", "clsact", "ffff:", "ffff:0"}.isdisjoint(map(str.lower, self.arguments))
 
     @property
     def is_compound(self) -> bool:

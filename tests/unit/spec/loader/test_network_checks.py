@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from testbed.analysis.text.environment import describe_network
+from testbed.network.routes import compute_rtt
 from testbed.paths import NETWORKS
 from testbed.runner.loading import read_document
 from testbed.spec.loader.ineffective_settings import check_keys
@@ -23,6 +24,7 @@ TRIANGLE = {
     ],
     "server": "server",
 }
+DETOUR = TRIANGLE | {"routes": "least-delay"}
 DIRECT = TRIANGLE | {"routes": "fewest-links"}
 
 
@@ -39,10 +41,15 @@ def list_warnings(network: dict, **sections) -> list[str]:
 
 
 @pytest.mark.parametrize("keys", [{}, {"forwarding": "sdn"}])
-def test_bypassed_link_is_named_with_its_detour(keys: dict) -> None:
-    (warning,) = list_warnings(TRIANGLE | keys)
-    assert "a\N{EN DASH}c link: traffic takes the shorter way a > b > c (RTT 230 ms instead of 240 ms)" in warning
-    assert '"routes: fewest-links"' in warning
+def test_direct_link_is_used_although_a_detour_is_shorter(keys: dict) -> None:
+    assert list_warnings(TRIANGLE | keys) == []
+    assert compute_rtt(parse_topology(TRIANGLE | keys, []).network, "server", "w3") == pytest.approx(0.240)
+    assert compute_rtt(parse_topology(DETOUR | keys, []).network, "server", "w3") == pytest.approx(0.230)
+
+
+def test_routes_stay_if_no_link_is_bypassed() -> None:
+    links = [*TRIANGLE["links"][:2], TRIANGLE["links"][2] | {"rtt": "200 ms"}]
+    assert parse_topology(TRIANGLE | {"links": links}, []).network.routes == "least-delay"
 
 
 @pytest.mark.parametrize(("routes", "severities"), [("least-delay", ["note"]), ("fewest-links", [])])
@@ -63,7 +70,7 @@ def test_links_of_sites_without_workers_get_a_note(name: str) -> None:
 
 
 def test_captions_leave_out_idle_links() -> None:
-    assert describe_network(parse_topology(TRIANGLE, []).network).endswith(
+    assert describe_network(parse_topology(DETOUR, []).network).endswith(
         "custom, with a bandwidth of 100 Mbit/s and a round-trip time to the server of 130\N{EN DASH}230 ms"
     )
     assert "loss of 0\N{EN DASH}0.5%" in describe_network(parse_topology(DIRECT, []).network)

@@ -127,12 +127,11 @@ def make_triangle(prefix, delay):
     return [*hosts, (a, b, {"bw": 10, "delay": delay}), (a, c, WAN), (b, c, WAN)]
 
 
-def test_bypassed_link_is_named():
+def test_direct_link_is_used():
     write(make_triangle("r", "25ms"))
-    (warning,) = list_warnings()
-    assert "r1\N{EN DASH}r2" in warning and "routes: fewest-links" in warning
-    assert list_warnings("network.routes=fewest-links") == []
-    assert get_bottleneck_rate(read("network.routes=fewest-links").runs[0].network, "server", "h1") == 10e6
+    assert list_warnings() == []
+    assert get_bottleneck_rate(read().runs[0].network, "server", "h1") == 10e6
+    assert get_bottleneck_rate(read("network.routes=least-delay").runs[0].network, "server", "h1") == WAN["bw"] * 1e6
 
 
 def test_loop_that_no_policy_uses_is_named():

@@ -151,13 +151,12 @@ def test_commands_and_changes_to_files_have_no_effect() -> None:
         ("CLI(net); h1.cmd('tc qdisc del dev h1-eth0 root')", "change later"),
         ("h1.cmd('tc qdisc add dev h1-eth0 root handle 1: netem rate 1mbit')", '"add" fails'),
         ("CLI(net); h1.cmd('tc qdisc add dev h1-eth0 root netem rate 1mbit')", "change later"),
-        ("h1.cmd('for d in h1-eth0; do tc qdisc add dev $d root netem; done')", "shell constructs: line 10"),
+        ("h1.cmd('for d in h1-eth0; do tc qdisc del dev $d root; done')", "shell constructs: line 10"),
+        ("h1.cmd('tc qdisc add dev ifb0 root netem rate 1mbit')", "get no link's traffic: ifb0 on h1"),
         ("h1.cmd('sysctl -w net.ipv4.tcp_congestion_control=bbr')", "tcp_congestion_control"),
-        ("os.system('ovs-vsctl set port s1-eth1 qos=@q')", "not run: ovs-vsctl"),
+        ("os.system('ovs-vsctl del-port s1-eth1')", "not run: ovs-vsctl"),
         ("h1.popen('iperf -u -c 10.0.0.2')", "not run: iperf"),
         ("h1.cmd('tc qdisc add dev eth0 root netem rate 1mbit')", "eth0 on h1"),
-        ("h1.cmd('tc qdisc add dev h1-eth0 ingress')", "shape the switch's end of the link, or use TCLink"),
-        ("h1.cmd('tc qdisc add dev ifb0 root netem rate 1mbit')", "shape the switch's end of the link, or use TCLink"),
         ("net.configLinkStatus('h1', 's1', 'down'); h1.cmd('./shape.sh')", "not run: ifconfig down, shape.sh"),
         ("net['s1'].dpctl('add-flow', 'actions=drop')", "not run: ovs-ofctl"),
         ("threading.Thread(target=h1.intf().config, args=[1]).start()", "not started"),
@@ -375,6 +374,15 @@ def test_runs_of_an_earlier_importer_open_and_conflict(tmp_path: Path) -> None:
     tb.run("e.yaml", progress=False, replace=True)
     assert read_spec_yaml(spec.read_text()).network.server == "fl-server"
     assert Path("results/e-replaced-1/ssgd/seed=1/spec.yaml").read_text() == stored
+
+
+def test_stored_run_keeps_the_version_of_its_importer(tmp_path: Path) -> None:
+    tb.run("e.yaml", progress=False)
+    spec = Path("results/e/ssgd/seed=1/spec.yaml")
+    spec.write_text(stored := spec.read_text().replace("    version: 4\n", "    version: 3\n"))
+    assert "version: 3" in stored
+    assert run_cli(tmp_path, "report", "e.yaml").returncode == 0
+    assert spec.read_text() == stored
 
 
 def test_importer_key_is_refused() -> None:

@@ -223,9 +223,9 @@ def test_loops_parallel_links_and_isolated_nodes() -> None:
     """
     topology = load(define(links))
     assert (topology.network.server, topology.network.workers) == ("h1", ("h1", "h2"))
-    assert compute_rtt(topology.network, "h1", "h2") == pytest.approx(0.004)
+    assert compute_rtt(topology.network, "h1", "h2") == pytest.approx(0.018)
     assert all(text in get_notes(topology) for text in ("workers: h0, s9", "parallel links", "loops", "itself: s1"))
-    assert get_bottleneck_rate(load(define(links), routes="fewest-links").network, "h1", "h2") == 1e6
+    assert compute_rtt(load(define(links), routes="least-delay").network, "h1", "h2") == pytest.approx(0.004)
 
 
 def test_disconnected_hosts() -> None:

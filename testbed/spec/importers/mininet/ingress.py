@@ -1,0 +1,94 @@
+"""Shaping of the traffic that arrives at an interface, which Linux redirects to an ifb device; see tc-mirred(8)."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, TypeAlias
+
+from testbed.spec.importers.mininet.links import read_egress
+from testbed.spec.importers.mininet.notes import DEPENDENT_SHAPING, SHAPE_PEER, Notes
+from testbed.spec.importers.mininet.queues import Egress
+
+_Step: TypeAlias = Mapping[str, Any]
+_REDIRECTS_ALL = re.compile(
+    r".* (u32 match (ip (src|dst) 0\.0\.0\.0/0|u32 0 0( at 0)?)|matchall)( (flowid|classid) \S+)?( action connmark)?"
+    r" action mirred egress redirect( index \d+)? dev (?P<device>\S+)"
+)
+
+
+class IngressReader:
+    """Reader of the ifb devices of one script.
+
+    Args:
+        devices: The tc commands for each device that is not the end of a link, by names such as "ifb0 on h1".
+        notes: Receiver of the notes.
+    """
+
+    def __init__(self, devices: Mapping[str, Sequence[_Step]], notes: Notes) -> None:
+        self._devices = devices
+        self._notes = notes
+        self._used: set[str] = set()
+
+    def list_unused(self) -> list[str]:
+        """Return the devices that get no traffic from the interfaces that have been read."""
+        return [device for device in self._devices if device not in self._used]
+
+    def apply(self, sent: Egress, receiver: Mapping[str, Any], link: str) -> Egress:
+        """Return a direction of a link, given the shaping at its sender and the interface that receives it."""
+        redirect = self._find_redirect(receiver, link)
+        if redirect is None:
+            return sent
+        device = f"{redirect['device']} on {receiver['namespace']}"
+        if device in self._used and device in self._devices:
+            text = f"cannot import the limit that several interfaces share (line {redirect['line']})"
+            self._notes.lose_shaping(text, device, "give each interface its own ifb device")
+        self._used.add(device)
+        creation = {"options": {}, "line": redirect["line"]}
+        ifb = {"name": device, "is_shaped": False, "options": {}, "steps": [creation, *self._devices.get(device, ())]}
+        return _join(sent, read_egress(ifb, self._notes, link))
+
+    def _find_redirect(self, interface: Mapping[str, Any], link: str) -> _Step | None:
+        """Return the command that sends all arriving traffic to another device, with that `device`."""
+        has_qdisc = False
+        redirect: _Step | None = None
+        for step in interface.get("ingress", ()):
+            words = [word for word in step["tc"] if not word.startswith("-")]
+            target, verb = words[:2]
+            line = f"line {step['line']}"
+            if "delete".startswith(verb):
+                if redirect and any(step[key] > redirect[key] for key in ("time", "num_workloads")):
+                    text = f"kept the initial state of links that change later ({line})"
+                    self._notes.add(text, link, 'describe changes over time in "events"')
+                    break
+                redirect = None
+                has_qdisc = has_qdisc and "filter".startswith(target)
+            elif not "filter".startswith(target):
+                has_qdisc = True
+            elif not has_qdisc:
+                text = f"ignored the tc command on {line} (it fails without an ingress qdisc, as in Mininet)"
+                self._notes.add(text, interface["name"], "correct or remove it")
+            elif match := _REDIRECTS_ALL.fullmatch(" ".join(words)):
+                if step["is_conditional"]:
+                    self._notes.add(DEPENDENT_SHAPING, line)
+                redirect = redirect or {**step, "device": match["device"]}
+            else:
+                text = f"cannot import the tc command on {line} (it does not redirect all traffic to an ifb device)"
+                self._notes.lose_shaping(text, interface["name"], SHAPE_PEER)
+        return redirect
+
+
+def _join(first: Egress, second: Egress) -> Egress:
+    """Return the equivalent of two shapers in series. The queue builds up at the slower one."""
+    if second == Egress():
+        return first
+    slower = min(first, second, key=lambda egress: egress.channel.rate or math.inf)
+    channel = replace(
+        slower.channel,
+        delay=first.channel.delay + second.channel.delay,
+        loss=round(1 - (1 - first.channel.loss) * (1 - second.channel.loss), 12),
+        jitter=math.hypot(first.channel.jitter, second.channel.jitter),
+    )
+    return replace(slower, channel=channel, has_delay=first.has_delay or second.has_delay)
