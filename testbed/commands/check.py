@@ -46,6 +46,7 @@ def check(
     from testbed.runner.seeds import restore_seeds
     from testbed.runner.staleness import find_pending_runs
     from testbed.runner.tuner.tuning import apply_stored_rates
+    from testbed.runner.validation.ignored_settings import require_simulated_axes
     from testbed.runner.validation.scale_check import preview_scale_warning
     from testbed.runner.validation.settings_checks import find_settings_caveats, log_caveats, preview_caveats
     from testbed.runner.validation.smoke_test import run_smoke_tests
@@ -53,6 +54,7 @@ def check(
     sweep = read_experiment(file, engine, settings=settings or (), name=name, results=results)
     sweep = restore_seeds(sweep, results)
     require_programs(sweep.runs)
+    require_simulated_axes(sweep)
     run_smoke_tests(sweep.runs, format_debug_hint(sweep.arguments))
     log_caveats(sweep, find_settings_caveats(sweep), preview_caveats(sweep, may_use_torch=True))
     _show_runs(sweep, file)
