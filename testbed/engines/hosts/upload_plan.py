@@ -38,9 +38,12 @@ EvaluationGrid = tuple[float, float]
 
 
 def list_default_grids(sweep: Sweep) -> set[EvaluationGrid]:
-    """Return the grids for which the file omits `evaluate_every`. A run's specification does not record that."""
+    """Return the grids for which the file omits `evaluate_every`. A run's spec shows that only if they grow."""
     horizons = [config.experiment.horizon for config in sweep.configs]
-    return {(item.time, item.evaluate_every) for item in horizons if "evaluate_every" not in item.model_fields_set}
+    omitted = (
+        item for item in horizons if item.to_horizon().is_growing or "evaluate_every" not in item.model_fields_set
+    )
+    return {(item.time, item.evaluate_every) for item in omitted}
 
 
 def choose_num_models(model_bytes: int, sustain: int) -> int:
