@@ -57,6 +57,7 @@ class OpenRecorder:
         """Return the events so far, and empty the log."""
         events = self.read_events()
         os.ftruncate(self._log.fileno(), 0)
+        os.lseek(self._log.fileno(), 0, os.SEEK_SET)  # the monitor shares the position
         return events
 
     def add_events(self, events: Iterable[OpenEvent]) -> None:
