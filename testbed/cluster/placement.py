@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from testbed.engines.host.resources import estimate_free_memory, list_free_memory
 from testbed.engines.memory import estimate_activations, estimate_sim_process, estimate_sim_run
 from testbed.engines.scheduler import PROCESS_BYTES
 from testbed.engines.virtual.capacity import estimate_served_memory
 from testbed.engines.virtual.sizing import estimate_memory
+from testbed.resources import estimate_free_memory, list_free_memory
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import needs_torch, resolve_torch

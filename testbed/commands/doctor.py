@@ -64,7 +64,7 @@ def doctor(
 
 def _measure(by_engine: dict[str, list[Check]]) -> HostCapacity:
     """Measure the machine's capacity, benchmarking a guest if possible. A boot failure is added to `by_engine`."""
-    from testbed.engines.host.resources import count_cpus, get_free_memory
+    from testbed.resources import count_cpus, get_free_memory
 
     host = HostCapacity(count_cpus(), get_free_memory())
     checks = by_engine.get("virtual")

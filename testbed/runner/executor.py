@@ -13,7 +13,6 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from testbed.engines.host.resources import count_cpus
 from testbed.engines.host.signals import defer_signals
 from testbed.engines.registry import create_engine
 from testbed.errors import DISK_FULL, DiskFullError, UserError, convert_write_errors
@@ -23,6 +22,7 @@ from testbed.record.progress_file import Reporter
 from testbed.record.provenance.cpu_types import accept_worker_cpus
 from testbed.record.run_dir import RunDir, find_run_dirs, lock_experiment
 from testbed.record.superseded import SUPERSEDED, get_current_path, get_rerun_path, is_rerun, swap_in
+from testbed.resources import count_cpus
 from testbed.runner.events import Batch, Listener, ProgressCallback
 from testbed.runner.forecast import EtaEstimator
 from testbed.spec.engines import ENGINES

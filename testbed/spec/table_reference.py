@@ -1,4 +1,4 @@
-"""Dataset names that refer to CSV or Parquet files: `PATH:LABEL`, optionally followed by `?OPTIONS`.
+"""Dataset names that refer to tables: `PATH:LABEL`, optionally followed by `?OPTIONS`.
 
 Caches, stored specs and remote workers identify a dataset by its name, so the name includes all reading options.
 """
@@ -8,9 +8,12 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass, field
 from pathlib import PurePosixPath
+from typing import Literal
 from urllib.parse import parse_qsl, quote, unquote, urlencode
 
-TABLE_SUFFIXES = (".csv", ".csv.gz", ".tsv", ".tsv.gz", ".parquet", ".pq")
+SECONDARY_SUFFIXES = (".txt", ".xlsx")
+"""Suffixes that count in a directory only if it has no other tables, since notes and codebooks have them too."""
+TABLE_SUFFIXES = (".csv", ".csv.gz", ".tsv", ".tsv.gz", ".parquet", ".pq", *SECONDARY_SUFFIXES)
 
 
 @dataclass(frozen=True)
@@ -20,6 +23,7 @@ class TableReference:
     path: str
     """File or glob pattern."""
     labels: list[str]
+    """Names of the label columns, or one pattern of the files that hold the labels."""
     sites: dict[str, str] = field(default_factory=dict)
     """File for each site or worker, which replaces the files that match `path`."""
     test: float | str = 0.2
@@ -30,10 +34,19 @@ class TableReference:
     group: str = ""
     missing: str = ""
     task: str = ""
-    split_by: str = ""
-    """Column, such as the patient, whose rows are all in the training set or all in the test set."""
+    split_by: str | Literal[False] = ""
+    """Column, such as the patient, whose rows are all in the training set or all in the test set.
+
+    If it is empty, the data decides what is held out together. False holds out single rows.
+    """
     missing_values: list[str] = field(default_factory=list)
     """Cells that stand for a missing value, besides the usual ones."""
+
+    @property
+    def label_files(self) -> str:
+        """Pattern of the files that hold the labels, or an empty string if they are columns."""
+        is_pattern = len(self.labels) == 1 and self.labels[0].lower().endswith(TABLE_SUFFIXES)
+        return self.labels[0] if is_pattern else ""
 
     def _format_options(self) -> dict[str, str]:
         defaults = asdict(TableReference(self.path, self.labels))
@@ -47,7 +60,8 @@ class TableReference:
     def __str__(self) -> str:
         options = self._format_options()
         labels = ",".join(quote(label, safe="") for label in self.labels)
-        return f"{self.path}:{labels}" + (f"?{urlencode(options)}" if options else "")
+        name = f"{self.path}:{labels}"
+        return name if is_table(name) and not options else f"{name}?{urlencode(options)}"
 
     def list_files(self) -> list[str]:
         """Name the files or patterns that hold the data, such as "data/*.csv", without the directories above them."""
@@ -60,6 +74,8 @@ class TableReference:
         files = list(self.sites.values()) or [str(PurePosixPath(*parts[start:]))]
         if isinstance(self.test, str):
             files.append(self.test)
+        if self.label_files:
+            files.append(self.label_files)
         return files
 
     @classmethod
@@ -72,8 +88,8 @@ class TableReference:
 
 
 def is_table(name: str) -> bool:
-    """Return whether a dataset name refers to CSV or Parquet files."""
-    return name.rpartition(":")[0].lower().endswith(TABLE_SUFFIXES)
+    """Return whether a dataset name refers to tables. `FILE.txt:characters` is a text."""
+    return name.rpartition(":")[0].lower().endswith(TABLE_SUFFIXES) and not name.endswith(".txt:characters")
 
 
 def strip_options(name: str) -> str:

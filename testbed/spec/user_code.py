@@ -9,9 +9,13 @@ import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from testbed.spec.table_reference import TABLE_SUFFIXES, is_table
 from testbed.usercode.reference import USER_FILE_SUFFIXES
+
+if TYPE_CHECKING:
+    from testbed.spec.run import Workload
 
 LORA_HINT = 'start from "testbed new experiment tune.yaml --template lora"'
 _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*|[\w.-]*(bert|gpt|t5|bart|llama|minilm|mpnet|qwen|electra)[\w.-]*", re.I)
@@ -21,6 +25,12 @@ _HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*|[\w.-]*(bert|gpt|t5|bart|llama|mini
 def is_user_code(name: str) -> bool:
     """Return whether a dataset or model name refers to custom code rather than a built-in."""
     return ":" in name
+
+
+def may_normalise(workload: Workload) -> bool:
+    """Return whether the data decides on normalisation. The user's own model or weights may expect raw units."""
+    is_own_model = is_user_code(workload.model) or bool(workload.checkpoint)
+    return workload.normalise is None and is_user_code(workload.data) and not is_own_model
 
 
 def is_pretrained_name(name: str, base_dir: Path) -> bool:
@@ -37,7 +47,8 @@ def format_unknown_name(name: str, kind: str, choices: Iterable[str]) -> str:
     if name.endswith(".py"):
         return f"{quote(name)} is not {kind}; add the function name, e.g. {name}:function."
     if name.endswith(".txt"):
-        return f"{quote(name)} is not {kind}; to load a text file as a dataset, use {name}:characters."
+        table = f"For a table, name its label column: {{files: {name}, label: COLUMN}}"
+        return f"{quote(name)} is not {kind}; to load a text file as a dataset, use {name}:characters. {table}."
     if name.lower().endswith(TABLE_SUFFIXES):
         return f"{quote(name)} is not {kind}; to load a table, name its label column: {{files: {name}, label: COLUMN}}."
     if "/" in name or name.startswith("."):

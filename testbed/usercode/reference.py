@@ -26,7 +26,7 @@ class Reference:
         if text.endswith(".py"):
             return cls(file=Path(text))
         source, _, name = text.rpartition(":")
-        if source.endswith(USER_FILE_SUFFIXES):
+        if source.endswith(".py") or text.endswith(".txt:characters"):
             return cls(file=Path(source), name=name)
         if "/" in source:
             return cls(name=name)

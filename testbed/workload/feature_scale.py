@@ -1,12 +1,12 @@
-"""Detection of features in raw units, and the scores of a regression model that ignores its features."""
+"""Features in raw units, and the scores of a regression model that ignores its features."""
 
 from __future__ import annotations
 
 import numpy as np
 
 from testbed.spec.run import Workload
-from testbed.spec.user_code import is_user_code
-from testbed.workload.datasets.base import DataCaveat, Dataset, Modality
+from testbed.spec.user_code import is_user_code, may_normalise
+from testbed.workload.datasets.base import Array, DataCaveat, Dataset, DatasetInfo, Modality
 from testbed.workload.datasets.labels import measure_constant_errors
 from testbed.workload.datasets.registry import load_dataset
 from testbed.workload.task import format_list, resolve_task
@@ -19,17 +19,46 @@ MAX_VALUES = 1_000_000
 """Approximate number of values from which the scales are estimated."""
 
 
-def find_unscaled_features(workload: Workload) -> DataCaveat | None:
-    """Return a caveat if the model receives features that are far from unit scale."""
-    if workload.normalise or (data := _load_arrays(workload)) is None:
-        return None
-    rows = data.train_inputs[:: 1 + data.train_inputs.size // MAX_VALUES]
+def _sample_magnitudes(inputs: Array) -> tuple[Array, Array] | None:
+    """Return the absolute values of some rows and the scale of each feature, if those are far from unit scale."""
+    rows = inputs[:: 1 + inputs.size // MAX_VALUES]
     if rows.dtype.kind != "f":  # integer images have their own warning
         return None
     values = np.abs(rows.reshape(len(rows), -1), dtype=np.float64)
     scales = np.sqrt(np.square(values).mean(axis=0))
-    if MIN_SCALE <= scales.max() <= MAX_SCALE or not scales.any():
+    return None if MIN_SCALE <= scales.max() <= MAX_SCALE or not scales.any() else (values, scales)
+
+
+def is_normalised_by_default(workload: Workload, info: DatasetInfo, data: Dataset | None = None) -> bool:
+    """Return whether the numeric columns of the user's features are normalised although `normalise` is unset."""
+    if not may_normalise(workload) or info.lazy or info.kind is not Modality.TABLE or (data is None and info.check()):
+        return False
+    return _sample_magnitudes((data or info.load()).train_inputs) is not None
+
+
+def measure_numeric_columns(inputs: Array) -> tuple[Array, Array]:
+    """Return the mean and the standard deviation of each feature, but 0 and 1 for one-hot and 0/1 columns.
+
+    Scaling those would give rare categories large values.
+    """
+    mean = inputs.mean(axis=0, dtype=np.float64)
+    variance = np.zeros_like(mean)
+    is_binary = (mean >= 0) & (mean <= 1)
+    for rows in np.array_split(inputs, 1 + inputs.size // MAX_VALUES):
+        variance += np.square(rows - mean).sum(axis=0) / len(inputs)
+        is_imputed = np.abs(rows - mean) < 1e-6
+        is_binary &= ((rows == 0) | (rows == 1) | is_imputed).all(axis=0)
+    return np.where(is_binary, 0, mean).astype(np.float32), np.where(is_binary, 1, np.sqrt(variance)).astype(np.float32)
+
+
+def find_unscaled_features(workload: Workload) -> DataCaveat | None:
+    """Return a caveat if the model receives features that are far from unit scale."""
+    if workload.normalise or (data := _load_arrays(workload)) is None:
         return None
+    found = _sample_magnitudes(data.train_inputs)
+    if found is None or is_normalised_by_default(workload, resolve_task(workload), data):
+        return None
+    values, scales = found
     detail = f"values up to {_format_value(values.max())}"
     names = resolve_task(workload).feature_names
     if names and scales.max() > MAX_SCALE:

@@ -209,6 +209,7 @@ CASES: dict[str, Case] = {
     "model.cuts.tied": {"workload": {"model": "./custom.py:tied"}} | use_algorithm("splitfed", shared_server=True),
     "model.custom.frozen": use_model("./custom.py:frozen_norm", "./custom.py:images"),
     "dataset.custom.one_hot": {"workload": {"data": "./custom.py:one_hot", "model": "softmax"}},
+    "dataset.custom.table": {"workload": {"data": {"files": "./table.csv", "label": "ill"}, "model": "softmax"}},
     "workload.loss.binary": {
         "workload": {"data": "./custom.py:soft", "model": "softmax", "loss": "binary_cross_entropy"}
     },

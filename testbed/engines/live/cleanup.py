@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from testbed.engines.host.cleanup import Orphan
-from testbed.engines.host.resources import is_container
 from testbed.engines.host.workdirs import is_locked
 from testbed.engines.live.docker_checks import TIMEOUT, check_docker
+from testbed.resources import is_container
 
 SOCKET = Path("/var/run/docker.sock")
 """Default address of the Docker daemon."""

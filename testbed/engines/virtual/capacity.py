@@ -7,7 +7,6 @@ import shutil
 from collections.abc import Sequence
 
 from testbed.compute.shared_memory import SlotLayout
-from testbed.engines.host.resources import count_cpus, get_free_memory
 from testbed.engines.host.workdirs import find_temp_root
 from testbed.engines.memory import estimate_activations, get_footprint, select_sizes
 from testbed.engines.scheduler import PROCESS_BYTES, get_num_compute_processes
@@ -21,6 +20,7 @@ from testbed.engines.virtual.sizing import (
 )
 from testbed.errors import UserError
 from testbed.network.plan import MAX_SITES
+from testbed.resources import count_cpus, get_free_memory
 from testbed.spec.engines import ENGINES
 from testbed.spec.run import RunSpec
 from testbed.workload.backends.base import needs_torch, resolve_torch

@@ -1,4 +1,4 @@
-"""Labelled text in CSV or Parquet files, for loaders that tokenise it themselves, such as the `lora` template's."""
+"""Labelled text in tables, for loaders that tokenise it themselves, such as the `lora` template's."""
 
 from __future__ import annotations
 
@@ -11,12 +11,15 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from testbed.spec.table_reference import TABLE_SUFFIXES, TableReference
 from testbed.workload.datasets.base import TEST_FRACTION, DatasetError
 from testbed.workload.datasets.labels import fold_name
-from testbed.workload.datasets.user.cells import fold_category
-from testbed.workload.datasets.user.lazy_inspection import select_test_rows
-from testbed.workload.datasets.user.table import list_table_files
+from testbed.workload.datasets.user.likeness import find_copies
+from testbed.workload.datasets.user.sheet import fold_category
+from testbed.workload.datasets.user.split import Splitter
+from testbed.workload.datasets.user.table_files import list_table_files
 from testbed.workload.datasets.user.text_columns import read_text_columns
 
 log = logging.getLogger(__name__)
@@ -50,9 +53,10 @@ class LabelledText:
 
 
 def read_labelled_text(files: str | Path, text: str, label: str) -> LabelledText:
-    """Read one CSV, TSV or Parquet file of texts and labels per site, and hold out 20% of each for testing.
+    """Read one table of texts and labels per site, and hold out 20% of each for testing.
 
-    Texts and labels are returned exactly as they are written, so `1.1` and `1.10` are two classes.
+    Texts and labels are returned exactly as they are written, so `1.1` and `1.10` are two classes. Copies of a text
+    are held out together.
 
     Args:
         files: Pattern of the files, each of which is named after its site.
@@ -79,13 +83,15 @@ def read_labelled_text(files: str | Path, text: str, label: str) -> LabelledText
 
     class_to_idx = {name: index for index, name in enumerate(names)}
     data = LabelledText({}, {}, names)
-    for site, rows in tables.items():
-        held_out = set(select_test_rows(len(rows), TEST_FRACTION).tolist())
-        for index, row in enumerate(rows):
-            split = data.test if index in held_out else data.train
-            dataset = split.setdefault(site, TextDataset([], [], class_to_idx))
-            dataset.texts.append(row.text)
-            dataset.targets.append(class_to_idx[row.label])
+    site_names = list(tables)
+    sites = np.repeat(np.arange(len(tables)), list(map(len, tables.values())))
+    splitter = Splitter(sites, np.array([class_to_idx[row.label] for row in all_rows]), TEST_FRACTION)
+    copies = find_copies(np.array([hash(row.text) for row in all_rows]))
+    split = splitter.choose({}, copies) or splitter.split_rows()
+    for row, site, is_test in zip(all_rows, sites, split.is_test, strict=True):
+        dataset = (data.test if is_test else data.train).setdefault(site_names[site], TextDataset([], [], class_to_idx))
+        dataset.texts.append(row.text)
+        dataset.targets.append(class_to_idx[row.label])
     return data
 
 
@@ -115,7 +121,7 @@ def _find_similar_labels(names: Collection[str]) -> tuple[str, str] | None:
 def _list_files(pattern: str) -> dict[str, str]:
     if not pattern.lower().endswith(TABLE_SUFFIXES):
         raise DatasetError(f"{pattern} is not a table; use a pattern such as sites/*.csv")
-    files, _ = list_table_files(TableReference(pattern, labels=[]))
+    files, _ = list_table_files(TableReference(pattern, labels=[], test=""))
     if not files:
         raise DatasetError(f"no such file: {pattern}; check the path")
     return files

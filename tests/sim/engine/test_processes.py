@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from testbed.engines.host import resources
+from testbed import resources
 from testbed.engines.inputs import describe_inputs
 from testbed.engines.scheduler import get_num_compute_processes
 from testbed.engines.sim import process

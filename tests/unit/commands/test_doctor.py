@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from testbed.engines.host import dependencies, resources
+from testbed import resources
+from testbed.engines.host import dependencies
 from testbed.engines.virtual.capacity import get_max_workers
 from tests.support.timeout import TIMEOUT
 

@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 import torch
 
+from testbed import resources
 from testbed.engines import scheduler
-from testbed.engines.host import resources
 from testbed.engines.memory import estimate_activations, estimate_sim_run
 from testbed.engines.sim import engine
 from testbed.engines.virtual import capacity

@@ -378,26 +378,34 @@ def test_commands_describe_the_task_and_keep_its_caveats(tmp_path):
     )
     frame.to_csv(tmp_path / "data.csv", index=False)
     test = frame.iloc[np.sort(np.random.default_rng(0).permutation(100)[:20])]
-    data = {"files": "data.csv", "label": "kind"}
+    data = {"files": "data.csv", "label": "kind", "features": ["id", "x"]}
     sections = make_sections(
-        "1%", data=data, model="softmax", lr=1e-3, positive_class="Fraud", metrics=["auc"], save_model=True
+        "1%",
+        data=data,
+        model="softmax",
+        normalise=False,
+        lr=1e-3,
+        positive_class="Fraud",
+        metrics=["auc"],
+        save_model=True,
     )
     (tmp_path / "custom.yaml").write_text(json.dumps(sections))
     check = run_cli(tmp_path, "check", "custom.yaml")
-    assert check.stdout.splitlines()[1:5] == [
+    assert check.stdout.splitlines()[1:6] == [
         "data: 80 training and 20 test samples; features: id, x",
+        "test set: 20% of the samples, drawn at random",
         "training samples per worker: w1 80",
         "task: classification into 2 classes (in index order: fraud, ok); labels: 0 or 1; loss: cross-entropy; "
         'metric: accuracy, auc of class "fraud"',
         f'baseline: always predicting the majority class "ok" scores {(test["kind"] == "ok").mean():.1%} accuracy',
     ]
-    for text in ("looks like a row number", "majority class meets the target", "untrained model meets the target"):
+    for text in ("majority class meets the target", "untrained model meets the target"):
         assert text in check.stderr
     assert run_without_report(tmp_path, "custom.yaml").returncode == 0
     (tmp_path / "data.csv").unlink()
     comparison = compare_directory(tmp_path / "results" / "custom")
     texts = " ".join(caveat.text for caveat in comparison.analysis.caveats)
-    assert 'The feature "id" looks like a row number' in texts and "The untrained model meets the target" in texts
+    assert "The untrained model meets the target" in texts
     weight, bias = torch.load(next(tmp_path.rglob("final_model.pt"))).values()
     logits = functional.linear(torch.tensor(test[["id", "x"]].to_numpy(np.float32)), weight, bias)
     expected = metrics.roc_auc_score(test["kind"] == "fraud", logits[:, 0] - logits[:, 1])

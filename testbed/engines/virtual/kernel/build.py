@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import IO, TypeAlias
 
 from testbed.atomic_write import write_atomically
-from testbed.engines.host.resources import count_cpus
 from testbed.engines.virtual.kernel.commands import CommandError, CommandRunner, CommandTimeoutError
 from testbed.engines.virtual.kernel.configuration import find_missing_options
 from testbed.engines.virtual.kernel.lookup import METADATA_FILE, find_large_kernel, read_metadata
@@ -40,6 +39,7 @@ from testbed.engines.virtual.kernel.recipe import (
 from testbed.kernel_trailer import append_base_digest
 from testbed.locks import acquire_lock
 from testbed.paths import SETUP_COMMAND, get_cache_dir
+from testbed.resources import count_cpus
 
 # Arguments: stage, objects compiled, objects expected (the number varies slightly between releases).
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]

@@ -54,9 +54,9 @@ CACHE_KEYS = {
     "std": "deviation",
 }  # fmt: skip
 """On-disk keys that differ from the names of their `Metadata` fields."""
-_FORMAT = 7
+_FORMAT = 8
 """Version of the cache format. Entries in other formats are rebuilt."""
-_TABLE_FORMAT = 7
+_TABLE_FORMAT = 8
 """The same for tables, whose entries also depend on how the header is found and how the files are paired."""
 _IMPORTS_TORCH = re.compile(rb"^(from |import ([\w. ]+, *)*)torch", re.MULTILINE)
 _called_loaders: dict[str, object] = {}
@@ -172,12 +172,12 @@ def _load_source(
     name: str, changes: dict[str, bool] | None = None, hashes: SampleHashes | None = None
 ) -> tuple[dict[str, Array], Metadata, str]:
     """Return a dataset's arrays and metadata, and a digest of the content that is not in the arrays."""
-    path, _, function = name.rpartition(":")
+    path = name.rpartition(":")[0]
     if is_table(name):
         from testbed.workload.datasets.user.table import read_table  # imports pandas
 
         return *read_table(TableReference.parse(name)), ""
-    result = _read_text(path, function) if path.endswith(".txt") else _call_loader(name, changes)
+    result = _read_text(path) if path.endswith(".txt") else _call_loader(name, changes)
     global_rngs = list_changed_rngs(0) if is_code(name) else ()
     try:
         if is_lazy(result):
@@ -193,9 +193,7 @@ def _load_source(
         raise UserCodeError(f"{name}: {error}") from None
 
 
-def _read_text(path: str, tokeniser: str) -> dict[str, Array]:
-    if tokeniser != "characters":
-        raise UserCodeError(f"{path}:{tokeniser}: unsupported tokenisation; use {path}:characters")
+def _read_text(path: str) -> dict[str, Array]:
     try:
         return read_characters(Path(path))
     except ValueError as error:

@@ -58,25 +58,13 @@ def describe_overlap(num_copies: int, num_tested: int, *, partial: bool = False)
     return [(f"{extent} also occur in the training data, which inflates the scores", "remove them from one set")]
 
 
-def has_similar_rows(units: Array, inputs: Array, is_test: Array) -> bool:
-    """Return whether many test rows share a unit with training rows, and the units explain most features' variance."""
-    sizes = np.bincount(units)
-    if (sizes > 1).sum() < MIN_VALUES or np.isin(units[is_test], units[~is_test]).mean() < 0.1:
-        return False
-    ratios = []
-    for column in inputs.T[inputs.std(0) > 0][:PROFILE_SIZE].astype(np.float64):
-        residuals = column - (np.bincount(units, column) / sizes)[units]
-        ratios.append(np.square(residuals).sum() / (len(units) - len(sizes)) / column.var())
-    return bool(ratios) and bool(np.median(ratios) < 0.5)
-
-
-def is_row_number(column: Array) -> bool:
+def is_row_number(column: Array, *, allow_gaps: bool = False) -> bool:
     """Return whether a feature consists of distinct integers that are nearly consecutive, or ascend with small gaps."""
     column = column[~np.isnan(column)]
     if len(column) < MIN_VALUES or (column != column.round()).any():
         return False
     max_span = len(column) * (10 if (np.diff(column) > 0).all() else 1.5)
-    return bool(np.ptp(column) < max_span) and len(np.unique(column)) == len(column)
+    return bool(allow_gaps or np.ptp(column) < max_span) and len(np.unique(column)) == len(column)
 
 
 def find_row_numbers(train: Array, test: Array) -> list[DataCaveat]:
@@ -86,9 +74,6 @@ def find_row_numbers(train: Array, test: Array) -> list[DataCaveat]:
     head = train[:MIN_VALUES]
     for index in np.flatnonzero((head == head.round()).all(0) & np.diff(np.sort(head, 0), axis=0).all(0)):
         if is_row_number(train[:, index]) or is_row_number(np.concatenate([train[:, index], test[:, index]])):
-            return [describe_row_number(f"inputs[:, {index}]", "remove it from the inputs")]
+            text = f"the feature inputs[:, {index}] looks like a row number, which may reveal the label"
+            return [(text, "remove it from the inputs")]
     return []
-
-
-def describe_row_number(name: str, action: str) -> DataCaveat:
-    return f"the feature {name} looks like a row number, which may reveal the label", action

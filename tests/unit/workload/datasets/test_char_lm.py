@@ -79,7 +79,7 @@ def test_custom_text_is_reloaded_on_change(tmp_path: Path, monkeypatch: pytest.M
 @pytest.mark.parametrize(
     ("file", "tokeniser", "message"),
     [
-        ("corpus.txt", "words", "unsupported tokenisation; use"),
+        ("corpus.txt", "words", "if the file is a text rather than a table, use"),
         ("none.txt", "characters", "cannot be read (No such file or directory); use another text file"),
         ("short.txt", "characters", "expected at least 641 characters, got 5; use another text file"),
         ("bytes.txt", "characters", "not valid UTF-8; use another text file"),

@@ -22,6 +22,7 @@ def place(names):
         (["NEWYorkTrain", "site01_train", "YORKTrain"], [[1], [2], [0, 3]]),
         (["a_w4", "b_w3", "c_w2", "d_w1"], [[3], [2], [1], [0]]),
         (["a_site1", "new-york_a", "york_w4", "york_w1"], [[2], [1], [3], [0]]),
+        (["new_york_train", "site1_train", "york_a", "york_b"], [[1], [2], [0, 3], [0, 3]]),
     ],
 )
 def test_names_that_mention_one_place_each_go_there(names, ranks):
@@ -30,20 +31,22 @@ def test_names_that_mention_one_place_each_go_there(names, ranks):
 
 
 @pytest.mark.parametrize(
-    "names",
+    ("names", "message"),
     [
-        ["new_york_train", "site1_train", "yorkshire_train"],
-        ["new_york_train", "site10_train", "york_train"],
-        ["new_york_train", "york_a", "york_b"],
-        ["new_york_train", "site1_train", "york_and_site1"],
-        ["new_york_train", "site1_train", "york_a", "york_b"],
-        ["new_york_train", "site1_train", "york_train", "rome_train"],
+        (["new_york_train", "site1_train", "yorkshire_train"], '"yorkshire_train" matches no worker'),
+        (["new_york_train", "site10_train", "york_train"], '"site10_train" matches no worker'),
+        (["new_york_train", "york_a", "york_b"], "site1 has no data"),
+        (["new_york_train", "site1_train", "york_and_site1"], '"york_and_site1" names several'),
     ],
 )
-def test_other_names_are_placed_in_order(names):
-    placement = place(names)
-    assert placement.ranks == ([[0, 3], [1], [2]] if len(names) == 3 else [[0], [1], [2], [3]])
-    assert placement.unmatched == list(range(len(names)))
+def test_names_of_which_only_some_fit_are_refused(names, message):
+    with pytest.raises(ValueError, match=message):
+        place(names)
+
+
+def test_other_names_are_placed_in_order():
+    placement = place(["rome_train", "site10_train", "yorkshire_train"])
+    assert (placement.ranks, placement.unmatched) == ([[0, 3], [1], [2]], [0, 1, 2])
 
 
 def test_groups_that_are_not_sites_need_exact_names():

@@ -16,7 +16,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from testbed.engines.host import resources
+from testbed import resources
 from testbed.engines.preflight import require_kernel
 from testbed.engines.virtual.kernel import build, lookup, sources
 from testbed.engines.virtual.kernel.commands import CommandRunner, CommandTimeoutError
