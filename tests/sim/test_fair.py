@@ -124,7 +124,8 @@ def test_common_graph(algorithms, graphs):
 @pytest.mark.exhaustive
 def test_custom_algorithm_is_aligned_or_keeps_its_caveat(graphs, traits, kinds, tmp_path):
     (tmp_path / "mine.py").write_text(CUSTOM.format(graphs=graphs, traits=traits))
-    assert list_kinds(read(algorithms=[*ALGORITHMS, str(tmp_path / "mine.py")])) == kinds
+    network = STAR | {"workers": 6}  # a ring of four is bipartite too
+    assert list_kinds(read(network=network, algorithms=[*ALGORITHMS, str(tmp_path / "mine.py")])) == kinds
 
 
 @pytest.mark.exhaustive

@@ -41,6 +41,7 @@ def load():
 def compare(directory: Path, algorithms, workload=None, **horizon) -> Comparison:
     experiment = {
         "engine": "sim",
+        "fair": False,  # these checks concern the papers' own conventions
         "network": {"preset": "star", "workers": 3, "links": {"bandwidth": "10 Mbit/s", "rtt": "20 ms"}},
         "workload": WORKLOAD | (workload or {}), "compute": {"step": "20 ms", "slowdown": [1, 2, 3]},
         "algorithms": algorithms, "horizon": HORIZON | horizon,
