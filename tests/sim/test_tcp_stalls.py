@@ -12,6 +12,7 @@ from testbed.analysis.text.explanation import describe_bottleneck
 from tests.sim.test_network_effects import run
 
 STALLING = """
+fair: false
 network:
   sites:
     a: {hosts: [server, w1], lan: {bandwidth: 10 Gbit/s, delay: 50 us}}

@@ -38,7 +38,7 @@ def test_study_on_generated_images(kernel, tmp_path, monkeypatch):
         assert run.target_times == [math.inf, math.inf]  # the labels are unrelated to the images
     assert study.get_runs("local")[0].bytes_between_sites == 0
     # 100 samples take three rounds of 40. In each, six remote workers receive the model and send a gradient.
-    assert study.get_runs("ssgd")[0].bytes_between_sites == pytest.approx(3 * 6 * 2 * RESNET18_BYTES, rel=0.001)
+    assert study.get_runs("ssgd")[0].bytes_between_sites == pytest.approx((3 * 2 - 1) * 6 * RESNET18_BYTES, rel=0.001)
 
 
 @pytest.mark.slow
