@@ -107,7 +107,7 @@ IDLE_LINKS = {
     "events": [{"every": "0.4 s", "slowdown": [2, 10]}],
 }  # fmt: skip
 UNUSED_LINK = {
-    "preset": None, "workers": None, "server": "ps",
+    "preset": None, "workers": None, "server": "ps", "routes": "least-delay",
     "sites": {"a": {"hosts": ["ps", "paris", "lyon"]}, "b": {"hosts": ["rome"]}, "c": {"hosts": ["berlin"]}},
     "links": [
         {"between": ["a", "b"], **LINK}, {"between": ["a", "c"], **LINK},

@@ -49,6 +49,12 @@ PATH = re.compile(r"\.(py|csv|parquet|txt|pt|yaml)\b|\w:[A-Za-z_]|\w\.[a-z]{2}|\
 MAX_WORDS = 90
 
 
+@pytest.fixture(autouse=True)
+def runs_are_current(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The generated runs get their custom workload after they were stored, so they record no revision for it."""
+    monkeypatch.setattr("testbed.analysis.checks.later_changes.list_corrections", lambda run, run_dir: [])
+
+
 def check_caption(caption: str) -> None:
     assert len(re.findall(r"\.(?: |$)", caption)) in (2, 3), caption
     assert len(caption.split()) <= MAX_WORDS, caption

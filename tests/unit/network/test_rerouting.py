@@ -24,6 +24,7 @@ def test_only_a_cut_with_a_detour_reroutes(event: dict, forwarding: str, expecte
     section = {
         "sites": {site: {"hosts": [f"h{site}"]} for site in "abcd"},
         "links": [{"between": list(ends), "bandwidth": "1 Mbit/s", "rtt": f"{rtt} ms"} for ends, rtt in rtts.items()],
+        "routes": "least-delay",
         "forwarding": forwarding,
         "events": [{"at": "5 s", **event}],
     }

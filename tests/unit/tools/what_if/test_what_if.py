@@ -55,7 +55,9 @@ def test_speedups_follow_from_the_step_times(project, output):
     (busiest,) = (relax for relax in table.index if "between" in relax)
     assert "site1" in busiest
     # Only the tuned learning rate reaches the target.
-    assert table["speedup"]["{compute: 2}"] == pytest.approx(2, rel=0.01)
+    confirmed = table["speedup"].dropna().to_dict()
+    assert confirmed.pop("{compute: 2}") == pytest.approx(2, rel=0.01)
+    assert confirmed == pytest.approx(dict.fromkeys(confirmed, 1), rel=0.01)
     assert "Doubling the speed of all workers makes SSGD 2.00x" in output
 
 
