@@ -83,7 +83,26 @@ def _read_algorithm(run_dir: RunDir) -> AlgorithmConfig | None:
     return None if stored is None else stored.algorithm
 
 
-def explain_graph_change(sweep: Sweep, results: Path) -> str:
+def explain_fair_change(sweep: Sweep, results: Path) -> str:
+    """Return a sentence on how `fair` changes a setting of stored runs that the file does not state, or ""."""
+    return _explain_graph_change(sweep, results) or _explain_weighting_change(sweep, results)
+
+
+def _explain_weighting_change(sweep: Sweep, results: Path) -> str:
+    for config in (sweep.whole or sweep).configs:
+        experiment = config.experiment
+        if not experiment.fair:
+            continue
+        for run in expand(experiment):
+            run_dir = RunDir.for_run(results, run)
+            stored = run_dir.spec.read() if run_dir.done else None
+            if stored and stored.workload.weighting not in ("", run.workload.weighting):
+                remedy = f'to keep the earlier one, set "weighting: {stored.workload.weighting}" in workload'
+                return f'Unless the file sets the weighting, "fair" chooses one that suits all algorithms; {remedy}'
+    return ""
+
+
+def _explain_graph_change(sweep: Sweep, results: Path) -> str:
     """Return a sentence on how `fair` changes the graph of stored runs without an edit of their entry, or ""."""
     from testbed.analysis.algorithm_names import format_algorithm
 

@@ -160,3 +160,10 @@ def test_plain_step_follows_the_axis_of_the_batch_size(sections, steps, tmp_path
     """A step takes 50 ms, and the file's batch has 16 samples."""
     sweep = read(tmp_path, **{"workload": TASK, "algorithms": ["ssgd"], "matrix": SIZES, **sections})
     assert [run.compute.step for run in sweep.runs] == pytest.approx(steps)
+
+
+def test_refusal_explains_a_weighting_that_follows_the_entries(tmp_path):
+    workload = {"data": "digits", "model": "softmax", "batch_size": 16, "lr": 0.1, "partition": {"quantity": 1.0}}
+    Project(tmp_path, workload=workload, algorithms=["fedavg", "adpsgd"]).run()
+    with pytest.raises(ConflictError, match=r'"fair" chooses one .* set "weighting: equal"'):
+        Project(tmp_path, workload=workload, algorithms=["fedavg"]).run()

@@ -72,6 +72,15 @@ def test_only_the_default_range_is_widened_and_at_most_twice(best, tune, count, 
     assert any(caveat.kind == "search edge" for caveat in summary.caveats) == warns
 
 
+def test_small_search_widens_beyond_its_highest_trial(tmp_path):
+    """Four trials end at 0.316, a quarter of the range below its bound."""
+    project = make_project(tmp_path, 4, trials=4)
+    project.run()
+    trials = read_trials(project)
+    assert trials["algorithm"].value_counts().nunique() == 1
+    assert 1 < trials["lr"][trials["selected"]].iloc[0] < 16
+
+
 def test_resumed_and_partial_searches_give_the_same_trials(tmp_path):
     project = make_project(tmp_path, 1e4)
     project.run()
