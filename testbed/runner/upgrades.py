@@ -37,6 +37,7 @@ CHANGED_DEFAULTS = (
     "horizon.score",
     "network.routes",
     "tune.lr",
+    "workload.data (training samples)",
     "workload.weighting",
 )
 """The settings to which some version has given another default, as `testbed.record.spec_diff` names them.

@@ -25,7 +25,7 @@ class Mine(fedavg.FedAvg):
         max_tokens: int = 1
 
     async def worker(self, node):
-        print("options:", self.hyper)
+        print("options:", self.hyper, WANDB_API_KEY)
         assert self.hyper.api_key.startswith("made" + "up")
         await super().worker(node)
 """

@@ -39,6 +39,18 @@ def test_runs_resume_only_from_the_users_checkpoint(tmp_path, jobs):
 
 
 @pytest.mark.slow
+def test_checkpoint_that_appears_or_disappears_repeats_the_run(tmp_path):
+    script = """test -e step && cat step; echo 1 > step; echo 'metric: {"accuracy": 0.5}'"""
+    experiment = f"{NETWORK}programs: {{job: {{run: sh job.sh, on: [w1]}}}}\nhorizon: {{time: 5 s, target: 90%}}\n"
+    write_files(tmp_path, {"job.sh": script, "x.yaml": experiment})
+    for change in ((tmp_path / "step").touch, (tmp_path / "step").unlink):
+        run(tmp_path)
+        assert not plan(tmp_path, "virtual")
+        change()
+        assert len(plan(tmp_path, "virtual")) == 1
+
+
+@pytest.mark.slow
 def test_program_that_restarts_keeps_its_own_writes(tmp_path):
     write_project(tmp_path, "failures: {w1: {at: 0.25 s, duration: 1 s}}\n")
     run(tmp_path, "--only", "second")

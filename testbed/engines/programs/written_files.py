@@ -4,33 +4,19 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Collection
-from contextlib import suppress
 from pathlib import Path
 
 from testbed.atomic_write import write_atomically
 from testbed.record.json_file import read_json
 from testbed.record.provenance.opened_files import find_experiment_dir
 from testbed.spec.run import RunSpec
-from testbed.usercode.credentials import mask_text
-from testbed.usercode.file_kinds import MAX_SOURCE_BYTES, UserFileFilter
+from testbed.usercode.file_kinds import UserFileFilter
 from testbed.usercode.manifest import list_files
 from testbed.usercode.open_log import OpenedFiles, OpenEvent
 from testbed.usercode.open_monitor import READ, UPDATE, get_content_stamp
 
 _WRITERS_FILE = ".writers.json"
 """File of an experiment with the stamp and the writer of each output. It outlasts the runs that failed."""
-
-
-def mask_files(directory: Path, values: Collection[str]) -> None:
-    """Mask hidden values in the small text files below a directory, such as a program's copy of its options."""
-    for file in directory.rglob("*") if values else ():
-        with suppress(OSError, UnicodeDecodeError):
-            if file.is_symlink() or file.stat().st_size > MAX_SOURCE_BYTES:
-                continue
-            text = file.read_bytes().decode()
-            if "\0" not in text and (masked := mask_text(text, values)) != text:
-                file.write_bytes(masked.encode())
 
 
 def check_shared_files(run: RunSpec, run_dir: Path, events: list[OpenEvent]) -> str:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Iterable
+from contextlib import suppress
 from pathlib import Path
 
-from testbed.usercode.credentials import KNOWN_TOKEN, MASK, is_secret_setting
+from testbed.usercode.credentials import KNOWN_TOKEN, MASK, is_secret_setting, mask_text
 
+MAX_MASKED_BYTES = 20_000_000
+"""Size up to which a file that a run wrote is searched for credentials."""
 _STRING = r"""[rRbBuUfF]{0,2}(?:"{3}.*?"{3}|'{3}.*?'{3}|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
 _NAME = r"(?<![\w-])(?P<name>[\w-]{1,64})"
 _VALUE = rf"(?P<value>{_STRING}(?:[ \t]*{_STRING})*|\(\s*(?:{_STRING}\s*)+\))"
@@ -37,6 +41,26 @@ def read_masked_source(file: Path) -> bytes:
     """Return a source file without its credentials. One that has none is unchanged."""
     text = file.read_bytes().decode("latin-1")  # it preserves any bytes
     return mask_literals(text, has_commands=file.suffix != ".py").encode("latin-1")
+
+
+def list_source_credentials(file: Path) -> set[str]:
+    """Return the string literals of a source file that hold a credential."""
+    text = file.read_bytes().decode(errors="replace")
+    masked = set(re.findall(_STRING, mask_literals(text), re.DOTALL))
+    literals = set(re.findall(_STRING, text, re.DOTALL)) - masked
+    values = {literal.lstrip("rRbBuUfF").strip("\"'") for literal in literals}
+    return {value for value in values if "\n" not in value} | {match[0] for match in KNOWN_TOKEN.finditer(text)}
+
+
+def mask_files(files: Iterable[Path], values: Collection[str]) -> None:
+    """Mask values in those of some files that are small texts, such as a program's copy of its options."""
+    for file in files if values else ():
+        with suppress(OSError, UnicodeDecodeError):
+            if file.is_symlink() or file.stat().st_size > MAX_MASKED_BYTES:
+                continue
+            text = file.read_bytes().decode()
+            if "\0" not in text and (masked := mask_text(text, values)) != text:
+                file.write_bytes(masked.encode())
 
 
 def mask_literals(text: str, *, has_commands: bool = False) -> str:

@@ -15,7 +15,7 @@ from pathlib import Path
 from types import FrameType
 
 from testbed.paths import ALGORITHMS
-from testbed.usercode.credentials import hash_value, is_credential
+from testbed.usercode.credentials import hash_value, is_credential, is_secret_setting
 from testbed.usercode.observation import note_variable
 from testbed.usercode.search import is_library_path
 
@@ -31,6 +31,8 @@ _OVERRIDDEN = re.compile(
 )
 """The variables that the testbed sets for its own processes."""
 _NAME_START = re.compile(r"[A-Z][A-Z0-9_]{2,}")
+_SHORT_NAME = re.compile(r"[A-Z][A-Z0-9]?")
+"""A name such as LR, with which too many others would start."""
 
 _reads: set[tuple[str, str, bool]] = set()
 """The source file and the name of each read, and whether a dataset's function made it."""
@@ -133,6 +135,7 @@ def name_variables(reads: Iterable[tuple[str, str]]) -> set[str]:
         with suppress(OSError):
             literals = scan_source(Path(source).read_bytes()).literals
             names.update(text + ALL for text in literals if _NAME_START.fullmatch(text))
+            names.update(filter(_SHORT_NAME.fullmatch, literals))
     return names
 
 
@@ -149,11 +152,16 @@ def hash_variables(names: Iterable[str]) -> dict[str, str]:
     digests = {}
     for name in sorted(names):
         values = select_variables([name])
-        if name in values and is_credential(name, values[name]):
+        if name in values and _is_secret(name, values[name]):
             continue
-        settings = [item for item in values.items() if not is_credential(*item)]
+        settings = [item for item in values.items() if not _is_secret(*item)]
         digests[KEY_PREFIX + name] = hash_value(repr(settings), name) if settings else UNSET
     return digests
+
+
+def _is_secret(name: str, value: str) -> bool:
+    """Return whether a variable holds a credential, unlike MODEL_KEY=resnet."""
+    return is_credential(name, value) and ("KEY" not in name.upper() or is_secret_setting(name, value))
 
 
 def rehash_variables(keys: Iterable[str]) -> dict[str, str]:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import chain, islice
 from pathlib import Path
 from typing import Any
@@ -53,6 +54,11 @@ class Header:
         """Number of cells, without empty ones at the end."""
         return next((index for index in range(len(self.cells), 0, -1) if self.cells[index - 1]), 0)
 
+    @cached_property
+    def may_repeat(self) -> bool:
+        """Whether an equal row further down is this header again. One value, or a row of numbers, can be data."""
+        return not self.is_data and self.width > 1 and not all(map(is_number, self.cells[: self.width]))
+
 
 def _iter_lines(data: bytes, first: int = 1) -> Iterator[str]:
     """Yield the lines of a file. Those before `first`, and Markdown's code fences, are empty."""
@@ -86,6 +92,9 @@ def find_header(path: Path, data: bytes, separator: str, labels: set[str]) -> He
         is_alike = (row.separator, len(row.cells)) == (first.separator, len(first.cells))
         if is_alike and row.line < first.line and 2 * sum(map(bool, row.cells)) >= first.width:
             first = row if any(map(is_number, row.cells)) else first
+    if labels and first.width > 1 and list(first.cells) == list(map(str, range(len(first.cells)))):
+        problem = "the first row may be data, or the column numbers that pandas writes"
+        raise file_error(path, first.line, f"{problem}; give the file a header with names.")
     return replace(first, is_data=True)
 
 
@@ -146,7 +155,7 @@ def _iter_rows(path: Path, data: bytes, header: Header) -> Iterator[Row]:
             problem = f"the row has more fields than the {'row' if header.is_data else 'header'} on line {header.line}"
             fix = f"name every column, and quote cells that contain {header.separator!r}"
             raise file_error(path, line, f"{problem}; {fix}.")
-        is_header = cells[:width] == header.cells[:width] and not header.is_data
+        is_header = cells[:width] == header.cells[:width] and header.may_repeat
         if any(cells) and not is_header and not (len(cells) < width and csv_table.is_comment(cells[0])):
             yield Row(line, (*cells, *[""] * (len(header.cells) - len(cells)))[: len(header.cells)])
 
@@ -199,7 +208,7 @@ def _split_regular(data: bytes, header: Header, first_line: int) -> tuple[list[A
     if any(cell.strip() for column in surplus for cell in column.unique().to_pylist()):
         return None
     is_kept = np.ones(len(table), bool)
-    repeated = b"" if header.is_data else re.escape(above[header.line - 1].strip(b"\n"))
+    repeated = re.escape(above[header.line - 1].strip(b"\n")) if header.may_repeat else b""
     row, position, end = 0, start, len(data) - data.endswith(b"\n")
     for match in re.compile(rb'\n(?:[ "%s]*|%s)(?=\n|\Z)' % (separator, repeated)).finditer(data, start, end):
         row += data.count(b"\n", position, match.start() + 1)

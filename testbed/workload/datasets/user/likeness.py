@@ -15,7 +15,7 @@ from testbed.workload.datasets.user.leakage import MIN_VALUES, PROFILE_SIZE
 MAX_COPY_FRACTION = 0.1
 """Fraction of the samples above which equal ones are a common value, such as all zeros, rather than copies."""
 MAX_EXPECTED = 0.5
-"""Number of equal rows that chance must be expected to produce for a row's equals not to count as copies."""
+"""Number of equal rows that chance must be expected to produce for a row's equals to be no evidence of copying."""
 DEPENDENCE = 4
 """Factor by which dependent features may make coincidences more frequent than estimated."""
 SIGNIFICANCE = 1e-3
@@ -29,6 +29,8 @@ MIN_SHARED = 0.2
 """Fraction of its features that a window must share with the previous one."""
 MIN_NEARER = 0.7
 """Fraction of the rows of a series that are nearer to the next one. It means steps of half the size, if normal."""
+MAX_LEVELS = 12
+"""Number of values up to which a sorted column is a factor of a design, rather than a date."""
 LAG = 20
 """Distance of the samples with which neighbours are compared. Sorted rows are about as alike at this distance."""
 
@@ -58,9 +60,9 @@ def find_copies(digests: Array, inputs: Array | None = None) -> Array | None:
     is_eligible = counts <= max(MIN_VALUES, MAX_COPY_FRACTION * len(digests))
     if inputs is not None:
         expected = _estimate_coincidences(inputs, first, counts)
-        is_eligible &= expected < MAX_EXPECTED
-        mean = DEPENDENCE * expected[is_eligible].sum() / 2  # a pair involves two rows
-        if _bound_poisson_tail(int((counts[is_eligible] > 1).sum()), mean) > SIGNIFICANCE:
+        is_rare = is_eligible & (expected < MAX_EXPECTED)  # if these were copied, so may any row have been
+        mean = DEPENDENCE * expected[is_rare].sum() / 2  # a pair involves two rows
+        if _bound_poisson_tail(int((counts[is_rare] > 1).sum()), mean) > SIGNIFICANCE:
             return None
     if not (is_copied := is_eligible & (counts > 1)).any():
         return None
@@ -150,13 +152,37 @@ def _pair_neighbours(order: Array, keys: Array) -> Array:
     return pairs[:, np.equal(*keys[pairs])]
 
 
-def is_series(read: Callable[[Array], tuple[Array, Array]], sites: Array, width: int) -> bool:
+def is_arranged(inputs: Array, targets: Array | None, sites: Array) -> bool:
+    """Return whether the largest site's rows are sorted by their regression target, or by a factor of a design."""
+    rows = np.flatnonzero(sites == np.bincount(sites).argmax())
+    if len(rows) < MIN_PAIRS:
+        return False
+    if targets is not None and _is_monotonic(targets[rows]):
+        return True
+    first, second, last = inputs[rows[[0, 1, -1]]]
+    for index in np.flatnonzero((first == second) & (first != last)):
+        if _is_monotonic(column := inputs[rows, index]):
+            sizes = np.unique(column, return_counts=True)[1]
+            if len(sizes) <= MAX_LEVELS and sizes.min() == sizes.max():
+                return True
+    return False
+
+
+def _is_monotonic(values: Array) -> bool:
+    steps = np.diff(values)
+    return bool((steps >= 0).all() or (steps <= 0).all())
+
+
+def is_series(
+    read: Callable[[Array], tuple[Array, Array]], sites: Array, width: int, *, is_sorted: bool = False
+) -> bool:
     """Return whether each site's consecutive samples are overlapping windows of a series, or summaries of those.
 
     Args:
         read: Function that returns some samples as rows of `width` features, and their classes.
         sites: The site of each sample.
         width: Number of features.
+        is_sorted: Whether the order of the samples would make neighbours alike even without a series.
     """
     order = np.argsort(sites, kind="stable")
     count = min(NUM_STARTS, max(2 * MIN_PAIRS, MAX_PROBED_VALUES // width))
@@ -169,7 +195,7 @@ def is_series(read: Callable[[Array], tuple[Array, Array]], sites: Array, width:
         return False
     if _are_shifted(read(order[starts])[0], read(order[starts + 1])[0]):
         return True
-    if len(starts := draw_starts(LAG)) < MIN_PAIRS:
+    if is_sorted or len(starts := draw_starts(LAG)) < MIN_PAIRS:
         return False
     (first, classes), (near, near_classes), (far, far_classes) = (read(order[starts + step]) for step in (0, 1, LAG))
     is_fair = (near_classes == classes) == (far_classes == classes)  # or sorting by class would count

@@ -72,8 +72,10 @@ def read_sheets(
 
 def _add_labels(sheet: Sheet, source: Sheet, names: list[str], dropped: list[str]) -> list[str]:
     """Add the columns of a file of labels to its file of features. Return their `names`, which the first file sets."""
-    if not source.has_header and len(source) == len(sheet) + 1 and str(source.columns["1"][0]) == "0":  # from pandas
-        source = replace(source, columns={"0": source.columns["1"][1:]}, lines=source.lines[1:])
+    if not source.has_header and len(source) == len(sheet) + 1:
+        numbered = {str(column[0]): column[1:] for column in source.columns.values()}
+        if list(numbered) == list(map(str, range(len(source.columns)))):  # the header that pandas writes
+            source = replace(source, columns=numbered, lines=source.lines[1:])
     if len(source) != len(sheet):
         problem = f"{source.file} has {len(source):,} rows of labels, but {sheet.file} has {len(sheet):,} rows"
         raise DatasetError(f"{problem}; give each row one label, in the same order")
@@ -86,6 +88,12 @@ def _add_labels(sheet: Sheet, source: Sheet, names: list[str], dropped: list[str
                 problem = f'{source.locate(row, key)}: "{key}" is {quote(first)}, but {quote(second)} in {sheet.file}'
                 raise DatasetError(f"{problem}; sort both files alike, or remove the column from the labels")
     own = [name for name in source.columns if name not in (*keys, *source.index, *dropped)]
+    for name in own if len(own) > 1 else ():
+        cells = source.read_names(name)
+        if all(map(str.isdecimal, cells)) and is_row_number(cells.astype(float), allow_gaps=fold_name(name) == "id"):
+            raise DatasetError(f'{source.file}: column "{name}" numbers the rows, so it is no label; add it to "drop"')
+    for name in set(dropped).intersection(source.columns):
+        sheet.columns.setdefault(name, source.columns[name])
     if not own or (names and len(own) != len(names)):
         raise DatasetError(f"{source.file} has {len(own)} columns of labels; expected {len(names) or 'at least one'}")
     if names and set(map(fold_name, own)) == set(map(fold_name, names)):

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 
 from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import Array, DataCaveat
-from testbed.workload.datasets.user.likeness import Likeness, find_copies, hash_rows, is_series
+from testbed.workload.datasets.user.likeness import Likeness, find_copies, hash_rows, is_arranged, is_series
 from testbed.workload.datasets.user.sheet import NO_NAME, Sheet, list_chunks
 from testbed.workload.datasets.user.split import Split, Splitter
 from testbed.workload.datasets.user.table_features import Features, number_cells
@@ -75,7 +75,9 @@ def split_table(
     def read(rows: Array) -> tuple[Array, Array]:
         return values[rows], splitter.classes[rows]
 
-    split = splitter.choose(columns, copies, is_series=is_series(read, splitter.sites, values.shape[1]))
+    is_sorted = is_arranged(values, targets if labels.dtype.kind == "f" else None, splitter.sites)
+    has_windows = is_series(read, splitter.sites, values.shape[1], is_sorted=is_sorted)
+    split = splitter.choose(columns, copies, is_series=has_windows)
     split = split or splitter.split_rows()
     for name, column in list(columns.items())[:1]:
         if np.isin(column[split.is_test], column[~split.is_test]).mean() > 0.1:

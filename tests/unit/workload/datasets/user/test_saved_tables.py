@@ -12,6 +12,7 @@ import pandas as pd
 import pytest
 import torch
 
+from testbed.errors import UserError
 from testbed.record.provenance.collect import NORMALISATION_PREFIX, NORMALISED_KEY
 from testbed.record.run_dir import RunDir
 from testbed.spec.importers.tabular.formats import read_measurement_table
@@ -360,3 +361,29 @@ def test_run_on_features_that_were_not_normalised_is_repeated(tmp_path, drop):
     end_time = RunDir(file.parent).end_time
     project.run()
     assert (RunDir(file.parent).end_time == end_time) == bool(drop)
+
+
+def read_with_labels(directory, labels, **options):
+    draw().drop(columns="y").to_csv(directory / "X.csv", index=False)
+    (directory / "y.csv").write_text(labels)
+    data = start(directory, files="./X.csv", label="./y.csv", **options).workload.data
+    return load_dataset(data)
+
+
+@pytest.mark.parametrize("labels", ["cat\ndog\n" * 20, "0,1\n" + "1,0\n0,1\n" * 20])
+def test_labels_that_equal_the_first_row_are_kept(tmp_path, labels):
+    data = read_with_labels(tmp_path, labels)
+    assert len(data.train_labels) + len(data.test_labels) == 40
+
+
+def test_identifier_in_a_file_of_labels_is_no_target(tmp_path):
+    labels = "id,label\n" + "".join(f"{row},{row % 2}\n" for row in range(40))
+    with pytest.raises(UserError, match='"id" numbers the rows'):
+        read_with_labels(tmp_path, labels)
+    assert set(read_with_labels(tmp_path, labels, drop=["id"]).train_labels) == {0, 1}
+
+
+def test_row_that_may_be_the_header_of_pandas_is_refused(tmp_path):
+    pd.DataFrame(np.random.default_rng(0).integers(3, size=(60, 3))).to_csv(tmp_path / "a.csv", index=False)
+    with pytest.raises(UserError, match="may be data, or the column numbers"):
+        read(tmp_path, label="2")

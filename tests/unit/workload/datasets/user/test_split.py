@@ -350,3 +350,28 @@ def test_copies_of_a_text_are_held_out_together(tmp_path):
     data = read_labelled_text(tmp_path / "*.csv", "text", "y")
     assert len(data.test["lima"]) == 20
     assert not set(data.test["lima"].texts) & {*data.train["lima"].texts, *data.train["oslo"].texts}
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_table_that_is_sorted_by_its_target_is_no_series(tmp_path, seed):
+    rng = np.random.default_rng(seed)
+    inputs = rng.normal(size=(60, 1)) + 0.4 * rng.normal(size=(60, 5))
+    frame = pd.DataFrame(inputs).add_prefix("x").assign(y=inputs.sum(axis=1)).sort_values("y")
+    expected = frame["y"].to_numpy(np.float32)[select_documented_rows(60)]
+    assert read(tmp_path, frame)[0]["test_labels"].ravel() == pytest.approx(expected)
+
+
+def test_factorial_design_is_no_series(tmp_path):
+    rng = np.random.default_rng(0)
+    design = pd.MultiIndex.from_product([range(20, 101, 20), range(1, 9), range(1, 9)], names=["t", "p", "f"])
+    frame = design.to_frame(index=False).astype(float)
+    for name in "abc":
+        frame[name] = frame["t"] + 3 * frame["p"] + rng.normal(size=len(frame))
+    frame["y"] = frame["t"] * frame["f"] + 0.5
+    assert set(read(tmp_path, frame)[0]["test_inputs"][:, 0]) == {20, 40, 60, 80, 100}
+
+
+def test_copies_of_discrete_rows_are_held_out_together(tmp_path):
+    rng = np.random.default_rng(0)
+    frame = label(rng, rng.integers(1, 6, size=(200, 5)))
+    assert count_shared(read(tmp_path, pd.concat([frame] * 5).sample(frac=1, random_state=0))[0]) == 0
