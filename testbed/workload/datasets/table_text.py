@@ -17,10 +17,10 @@ from testbed.spec.table_reference import TABLE_SUFFIXES, TableReference
 from testbed.workload.datasets.base import TEST_FRACTION, DatasetError
 from testbed.workload.datasets.labels import fold_name
 from testbed.workload.datasets.user.likeness import find_copies
-from testbed.workload.datasets.user.sheet import fold_category
 from testbed.workload.datasets.user.split import Splitter
-from testbed.workload.datasets.user.table_files import list_table_files
-from testbed.workload.datasets.user.text_columns import read_text_columns
+from testbed.workload.datasets.user.tables.sheet import fold_category
+from testbed.workload.datasets.user.tables.table_files import list_table_files
+from testbed.workload.datasets.user.tables.text_columns import read_text_columns
 
 log = logging.getLogger(__name__)
 

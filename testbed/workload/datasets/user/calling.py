@@ -174,7 +174,7 @@ def _load_source(
     """Return a dataset's arrays and metadata, and a digest of the content that is not in the arrays."""
     path = name.rpartition(":")[0]
     if is_table(name):
-        from testbed.workload.datasets.user.table import read_table  # imports pandas
+        from testbed.workload.datasets.user.tables.table import read_table  # imports pandas
 
         return *read_table(TableReference.parse(name)), ""
     result = _read_text(path) if path.endswith(".txt") else _call_loader(name, changes)

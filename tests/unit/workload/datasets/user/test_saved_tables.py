@@ -23,8 +23,8 @@ from testbed.spec.table_reference import TableReference, is_table
 from testbed.workload.datasets.base import DatasetError, Modality
 from testbed.workload.datasets.registry import get_dataset_digest, get_dataset_info, load_dataset
 from testbed.workload.datasets.table_text import read_labelled_text
-from testbed.workload.datasets.user import header
-from testbed.workload.datasets.user.table import read_table
+from testbed.workload.datasets.user.tables import header
+from testbed.workload.datasets.user.tables.table import read_table
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import SITES, make_run
 from tests.support.edited_project import Project

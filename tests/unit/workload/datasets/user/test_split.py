@@ -15,7 +15,7 @@ from testbed.spec.table_reference import TableReference
 from testbed.workload.checks import describe_workload
 from testbed.workload.datasets.registry import get_dataset_info, load_dataset
 from testbed.workload.datasets.table_text import read_labelled_text
-from testbed.workload.datasets.user.table import read_table
+from testbed.workload.datasets.user.tables.table import read_table
 from testbed.workload.objective import Objective
 from tests.support.custom_workload import make_run
 

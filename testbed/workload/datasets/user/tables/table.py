@@ -11,19 +11,19 @@ import pyarrow as pa
 
 from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import Array, DataCaveat, DatasetError
-from testbed.workload.datasets.user.sheet import Sheet, fold_category
 from testbed.workload.datasets.user.split import Split, Splitter
-from testbed.workload.datasets.user.table_columns import (
+from testbed.workload.datasets.user.tables.sheet import Sheet, fold_category
+from testbed.workload.datasets.user.tables.table_columns import (
     Columns,
     drop_incomplete,
     read_columns,
     read_sheets,
     select_features,
 )
-from testbed.workload.datasets.user.table_features import Features, encode_labels, number_cells
-from testbed.workload.datasets.user.table_files import list_table_files, pair_files
-from testbed.workload.datasets.user.table_problems import TableProblems
-from testbed.workload.datasets.user.table_split import UnusedColumns, split_table
+from testbed.workload.datasets.user.tables.table_features import Features, encode_labels, number_cells
+from testbed.workload.datasets.user.tables.table_files import list_table_files, pair_files
+from testbed.workload.datasets.user.tables.table_problems import TableProblems
+from testbed.workload.datasets.user.tables.table_split import UnusedColumns, split_table
 from testbed.workload.datasets.user.validation import PAIRED_GROUPS, Metadata, check_arrays
 
 

@@ -15,9 +15,9 @@ from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.labels import fold_name, split_words
 from testbed.workload.datasets.user.leakage import MIN_VALUES, is_row_number
-from testbed.workload.datasets.user.sheet import NO_NAME, Sheet, fold_category, read_sheet
-from testbed.workload.datasets.user.table_files import list_label_files
-from testbed.workload.datasets.user.table_problems import TableProblems, format_yaml_list
+from testbed.workload.datasets.user.tables.sheet import NO_NAME, Sheet, fold_category, read_sheet
+from testbed.workload.datasets.user.tables.table_files import list_label_files
+from testbed.workload.datasets.user.tables.table_problems import TableProblems, format_yaml_list
 
 MAX_CLASSES = 100
 """Maximum number of distinct integer labels, other than 0 to N - 1, that are read as classes."""

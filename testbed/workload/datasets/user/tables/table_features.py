@@ -11,9 +11,9 @@ from testbed.resources import estimate_free_memory
 from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.labels import merge_names
-from testbed.workload.datasets.user.sheet import fold_category
-from testbed.workload.datasets.user.table_columns import MAX_CLASSES, Columns
-from testbed.workload.datasets.user.table_problems import format_yaml_list
+from testbed.workload.datasets.user.tables.sheet import fold_category
+from testbed.workload.datasets.user.tables.table_columns import MAX_CLASSES, Columns
+from testbed.workload.datasets.user.tables.table_problems import format_yaml_list
 
 _BINARY_SPELLINGS = (("0", "1"), ("no", "yes"), ("false", "true"))
 

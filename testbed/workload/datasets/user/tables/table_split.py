@@ -11,9 +11,9 @@ import pyarrow.compute as pc
 from testbed.spec.table_reference import TableReference
 from testbed.workload.datasets.base import Array, DataCaveat
 from testbed.workload.datasets.user.likeness import Likeness, find_copies, hash_rows, is_arranged, is_series
-from testbed.workload.datasets.user.sheet import NO_NAME, Sheet, list_chunks
 from testbed.workload.datasets.user.split import Split, Splitter
-from testbed.workload.datasets.user.table_features import Features, number_cells
+from testbed.workload.datasets.user.tables.sheet import NO_NAME, Sheet, list_chunks
+from testbed.workload.datasets.user.tables.table_features import Features, number_cells
 
 MAX_CANDIDATES = 100
 """Number of unused columns, from both ends of a table, that may be chosen for `split_by`."""

@@ -13,7 +13,7 @@ import yaml
 from testbed.spec.table_reference import TableReference
 from testbed.spec.user_code import LORA_HINT
 from testbed.workload.datasets.base import Array, DatasetError
-from testbed.workload.datasets.user.sheet import Sheet
+from testbed.workload.datasets.user.tables.sheet import Sheet
 from testbed.workload.datasets.user.validation import MAX_MAGNITUDE
 
 MAX_SHOWN = 12

@@ -28,7 +28,7 @@ from testbed.spec.parsing.encoding import normalise_text
 from testbed.spec.parsing.locale_numbers import detect_separators, is_number, parse_number
 from testbed.workload.datasets.base import Array, DatasetError
 from testbed.workload.datasets.labels import fold_name
-from testbed.workload.datasets.user.header import NO_NUMBER, find_header, split_columns
+from testbed.workload.datasets.user.tables.header import NO_NUMBER, find_header, split_columns
 
 NO_NAME = frozenset(("", "?", "n/a", "<na>", "nan", "null"))
 """Folded cells that stand for a missing name. `None` and `NA` are often names."""

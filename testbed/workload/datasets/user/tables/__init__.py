@@ -1,0 +1,1 @@
+"""Tables of training data, from files to arrays. Start with `table.py`."""
