@@ -65,7 +65,10 @@ class _Samples:
         """Return `find_copies` for some samples."""
         digests, rows = [], []
         for index in indices:
-            row, digest, _ = self.read(index)
+            try:
+                row, digest, _ = self.read(index)
+            except UserCodeError:  # it fails the run that trains on it, but not the choice of a split
+                row, digest = np.empty(0), hash(("unreadable", index))
             digests.append(digest)
             if 0 < len(row) == self.width <= MAX_FEATURES:
                 rows.append(row)
@@ -92,7 +95,7 @@ def choose_split(name: str, source: LazySource, read_classes: Callable[[], Array
     copies = _find_copies(samples, source)
     try:
         has_windows = samples.width > 0 and is_series(samples.read_rows, sites, samples.width)
-    except _Irregular:
+    except (_Irregular, UserCodeError):
         has_windows = False
     if copies is None and not has_windows:
         return None
