@@ -99,7 +99,11 @@ def choose_split(name: str, source: LazySource, read_classes: Callable[[], Array
         has_windows = False
     if copies is None and not has_windows:
         return None
-    return Splitter(sites, number_values(read_classes()), TEST_FRACTION).choose({}, copies, is_series=has_windows)
+    try:
+        classes = number_values(read_classes())
+    except UserCodeError:  # an unreadable sample
+        classes = np.zeros(samples.size, dtype=np.int64)
+    return Splitter(sites, classes, TEST_FRACTION).choose({}, copies, is_series=has_windows)
 
 
 def _find_copies(samples: _Samples, source: LazySource) -> Array | None:
