@@ -31,7 +31,7 @@ def score(folder):
 
 def measure_largest_messages():
     """Return the size of each algorithm's largest message during its first steps."""
-    settings = ["horizon.time=3 s", "compute.step=500 ms", "workload.batch_size=1"]
+    settings = ["horizon.time=3 s", "compute.step=500 ms", "workload.batch_size=1", "algorithms.fedavg.local_steps=2"]
     runs = read_experiment(Path("tune.yaml"), "sim", settings=settings).runs
     objective = Objective.from_run(runs[0])
     sizes = {}

@@ -111,7 +111,7 @@ def test_supports_single_numeric_axis_without_tuning(suite: Path) -> None:
     lines = (suite / "plain.md").read_text().splitlines()
     assert "3 algorithms ran on a simulated network with 1 seed in each configuration. " in " ".join(lines)
     table = [[cell.strip() for cell in line.split("|")[1:3]] for line in lines if line.startswith("|")]
-    assert [row[0] for row in table if "--" not in row[0]] == ["Batch", "8", "32"]
+    assert [row[0] for row in table if "--" not in row[0]] == ["Batch_size", "8", "32"]
     shutil.copy(suite / "results/plain/sweep.csv", suite / "plain.csv")
     (suite / "ssgd.py").write_text("raise ValueError")  # the built-in name takes precedence
     result = run_cli(suite, "atlas", "plain.yaml", "--add", "ssgd")
@@ -148,7 +148,7 @@ def test_rank_follows_time_to_target(time: Estimate | None, expected: str) -> No
 def test_short_horizon_is_not_reported_as_slower() -> None:
     """The run ends at 15 s, 5 s before SSGD reaches the target."""
     swept = SweepSummary("x", (({"bandwidth": "5 Mbit/s"}, make_summary("mine", NOT_REACHED, limit=15.0)),))
-    (rank,) = compute_ranks(swept, {(("rate", "5 Mbit/s"),): {"ssgd": SSGD}})
+    (rank,) = compute_ranks(swept, {(("bandwidth", "5 Mbit/s"),): {"ssgd": SSGD}})
     assert describe_rank(rank) == "ends after 15 s; ssgd takes 20 s"
 
 
