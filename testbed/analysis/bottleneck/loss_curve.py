@@ -18,7 +18,8 @@ class LossCurve:
 
     def __init__(self, metrics: pd.DataFrame, end: float) -> None:
         is_mean = metrics["node"] == MEAN
-        rows = metrics[is_mean] if is_mean.any() else metrics
+        is_initial = metrics["time"] < metrics["time"][is_mean].min()  # a server's first model has no average
+        rows = metrics[is_mean | is_initial] if is_mean.any() else metrics
         rows = rows[(rows["time"] <= end) & (rows["loss"] > 0)].sort_values("time", kind="stable")
         rows = rows[rows["loss"] < rows["loss"].cummin().shift(fill_value=math.inf)]
         self._end = end
