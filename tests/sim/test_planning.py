@@ -119,7 +119,7 @@ def test_cost_to_target_needs_no_new_runs(tmp_path: Path) -> None:
     results = run(tmp_path, change)
     (row,) = results.summary.to_dict("records")
     rounds = results.metrics.loc[results.metrics["accuracy"] >= 0.7, "version"].min()
-    gigabytes = (4 * rounds + 2) * 0.01  # the server sends the next model at the instant of the evaluation
+    gigabytes = 4 * rounds * 0.01  # the first model is not sent, and the next leaves at the instant of the evaluation
     assert row["gb_between_sites"] == pytest.approx(gigabytes, rel=1e-3)
     assert row["cost"] == pytest.approx(32 * row["time"] / 3600 * 2 + gigabytes * 0.05, rel=1e-3)
     assert done.stat().st_mtime_ns == written

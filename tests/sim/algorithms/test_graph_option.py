@@ -95,7 +95,7 @@ def test_invalid_graph_gives_one_error(tmp_path, graph, message):
     ],
 )
 def test_comparison_says_when_graphs_differ(tmp_path, entries, expected):
-    (tmp_path / "x.yaml").write_text(f"{EXPERIMENT}algorithms: {entries}")
+    (tmp_path / "x.yaml").write_text(f"{EXPERIMENT}fair: false\nalgorithms: {entries}")
     specs = {(run.algorithm.label, 1): run for run in read_experiment(tmp_path / "x.yaml").runs}
     for label, seed in specs:
         FakeRun(label, seed, [(1.0, 0.9)]).write(tmp_path)

@@ -49,6 +49,7 @@ HORIZON = {"time": "1 s", "evaluate_every": "0.25 s", "target": "60%"}
 BASE = {
     "name": "x",
     "engine": "sim",
+    "fair": False,  # the caveats describe differences that `fair` removes
     "network": STAR | {"tcp": {"ring_pacing": True}},
     "workload": TASK | {"payload": "10 kB"},
     "compute": {"step": "20 ms", "slowdown": [1, 1, 1, 2], "compression": {"top_k": "1 Gbit/s"}},
@@ -202,7 +203,8 @@ def test_each_trait_decides_a_caveat(trait, tmp_path):
 
 def test_the_other_traits_refuse_or_change_a_run(tmp_path):
     estimated = {"updates_per_round", "updates_per_worker", "trains_while_waiting"}  # see test_work_estimate.py
-    others = {field.name for field in fields(Traits)} - EFFECTS.keys() - estimated
+    aligned = {"needs_bipartite_graph", "has_common_rounds"}  # see the tests of `fair` and of horizons in rounds
+    others = {field.name for field in fields(Traits)} - EFFECTS.keys() - estimated - aligned
     assert others == {"warm_up", "rounds", "needs_lr_agreement"}
     assert "burn_in would be timed" in find_refusal(declare(tmp_path / "aa.py", "warm_up='burn_in'"))
     assert "depend on the data" in find_refusal(declare(tmp_path / "bb.py", "rounds='data_dependent'"))
