@@ -168,6 +168,7 @@ class Strata:
         pairs = zip(losses.tolist(), accuracies.tolist(), strict=True)
         return tuple((loss, accuracy if has_accuracy else None) for loss, accuracy in pairs)
 
+    @np.errstate(over="ignore", invalid="ignore")  # divergence is detected from the loss
     def compute_scores(self, sums: ScoreSums, has_accuracy: bool | None = None) -> Scores:
         """Compute the scores from the sums over the test set or a subsample. By default, classes have an accuracy."""
         counts = np.bincount(self._select_ids(sums.rows), minlength=len(self._sizes))
