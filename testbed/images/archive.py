@@ -22,6 +22,12 @@ from testbed.images.errors import ImageError
 DOCKER_MANIFEST, OCI_INDEX = "manifest.json", "index.json"
 GUEST_OS, GUEST_ARCH = "linux", "amd64"
 """Platform of the guests."""
+_IMAGE_TYPES = (
+    "application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json",
+    "application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json",
+    "application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json", None,
+)  # fmt: skip
+"""Media types of an image's index, manifest and configuration. Others, such as those of signatures, are ignored."""
 SAVE_COMMAND = "docker save NAME -o image.tar"
 _SAVE_HINT = f"create one with: {SAVE_COMMAND}"
 
@@ -157,25 +163,32 @@ def _read_docker(files: ArchiveReader) -> ImageArchive:
 
 
 def _read_oci(files: ArchiveReader) -> ImageArchive:
-    manifests = {_locate_blob(entry): entry for entry in _find_manifests(files, files.read_json(OCI_INDEX))}
-    if len(manifests) != 1:
-        raise ImageError(f"{files.path} contains {len(manifests)} images for {GUEST_OS}/{GUEST_ARCH}; save only one")
-    manifest = files.read_json(next(iter(manifests)))
+    """Read the layout's only image. Of its copies and its variants for other processors, the first is used."""
+    by_variant: dict[str | None, list[Any]] = {}
+    for entry in files.read_json(OCI_INDEX)["manifests"]:
+        if manifest := _find_manifest(files, entry):
+            by_variant.setdefault((entry.get("platform") or {}).get("variant"), []).append(manifest)
+    manifests = next(iter(by_variant.values()), [])
+    count = len({manifest["config"]["digest"] for manifest in manifests})
+    if count != 1:
+        raise ImageError(f"{files.path} contains {count} images for {GUEST_OS}/{GUEST_ARCH}; save only one")
+    manifest = manifests[0]
     return _read_image(files, _locate_blob(manifest["config"]), [_locate_blob(layer) for layer in manifest["layers"]])
 
 
-def _find_manifests(files: ArchiveReader, index: Any) -> Iterator[Any]:
-    """Yield the manifest descriptors for the guest platform, recursing into nested indexes."""
-    for entry in index["manifests"]:
-        platform = entry.get("platform") or {"os": GUEST_OS, "architecture": GUEST_ARCH}
-        supported = (platform["os"], platform["architecture"]) == (GUEST_OS, GUEST_ARCH)
-        if not supported or not files.exists(_locate_blob(entry)):
-            continue  # a multi-platform index may reference blobs that were not saved
-        content = files.read_json(_locate_blob(entry))
-        if "manifests" in content:
-            yield from _find_manifests(files, content)
-        else:
-            yield entry
+def _find_manifest(files: ArchiveReader, entry: Any) -> Any:
+    """Return the first image manifest for the guest platform that an entry of an index leads to, or None."""
+    platform = entry.get("platform") or {"os": GUEST_OS, "architecture": GUEST_ARCH}
+    if (platform["os"], platform["architecture"]) != (GUEST_OS, GUEST_ARCH):
+        return None
+    if entry.get("mediaType") not in _IMAGE_TYPES:
+        return None
+    if not files.exists(_locate_blob(entry)):  # a multi-platform index may reference blobs that were not saved
+        return None
+    content = files.read_json(_locate_blob(entry))
+    if "manifests" in content:
+        return next(filter(None, (_find_manifest(files, nested) for nested in content["manifests"])), None)
+    return content if content["config"].get("mediaType") in _IMAGE_TYPES else None
 
 
 def _locate_blob(descriptor: Any) -> str:

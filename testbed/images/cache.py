@@ -8,6 +8,7 @@ from __future__ import annotations
 import gzip
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import tarfile
@@ -26,8 +27,9 @@ from testbed.paths import get_cache_dir
 
 ProgressCallback = Callable[[float], None]
 """Callback that receives the completed fraction, from 0 to 1."""
-GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
-"""Magic numbers of the supported compression formats."""
+GZIP_MAGIC = b"\x1f\x8b"
+ZSTD_MAGIC = re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")
+"""Start of a Zstandard frame or a skippable frame (RFC 8878). The Docker format has no media types to go by."""
 
 
 def get_images_dir() -> Path:
@@ -78,7 +80,7 @@ def _apply_layers(image: ImageArchive, root: Path, progress: ProgressCallback) -
     offset = 0
     for name, digest, size in zip(image.layers, image.config.diff_ids, sizes, strict=True):
         with image.files.open(name) as blob, _decompress(blob) as archive:
-            layer = _HashingReader(archive)
+            layer = _HashingReader(archive, "sha512" if digest.startswith("sha512:") else "sha256")
             for _ in apply_layer(root, layer):
                 progress((offset + blob.tell()) / sum(sizes))
             while layer.read(CHUNK_SIZE):  # the digest includes the trailing padding
@@ -96,8 +98,9 @@ def _get_size(image: ImageArchive, name: str) -> int:
 class _HashingReader:
     """A stream wrapper that hashes all bytes read."""
 
-    def __init__(self, archive: Readable) -> None:
-        self._archive, self._hash = archive, hashlib.sha256()
+    def __init__(self, archive: Readable, algorithm: str) -> None:
+        self._archive = archive
+        self._hash = hashlib.new(algorithm)
 
     def read(self, size: int) -> bytes:
         data = self._archive.read(size)
@@ -106,16 +109,19 @@ class _HashingReader:
 
     @property
     def digest(self) -> str:
-        return f"sha256:{self._hash.hexdigest()}"
+        return f"{self._hash.name}:{self._hash.hexdigest()}"
 
 
 @contextmanager
 def _decompress(file: IO[bytes]) -> Iterator[Readable]:
     magic = file.read(4)
     file.seek(0)
-    if magic.startswith((GZIP_MAGIC, ZSTD_MAGIC)):
-        with _decompress_zstd(file) if magic == ZSTD_MAGIC else gzip.open(file) as stream:
+    if magic.startswith(GZIP_MAGIC):
+        with gzip.open(file) as stream:
             yield stream
+    elif ZSTD_MAGIC.match(magic):
+        with _decompress_zstd(file) as content:
+            yield content
     else:
         yield file
 
