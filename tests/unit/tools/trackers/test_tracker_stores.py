@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pandas as pd
@@ -54,3 +55,17 @@ def test_rejects_corrupt_mlflow_store(tmp_path: Path, monkeypatch: pytest.Monkey
     (tmp_path / "mlflow.db").write_text("my notes")
     with pytest.raises(UserError, match=r"mlflow\.db cannot be written: file is not a database; .* --output"):
         TRACKERS["mlflow"].write([make_run("x", "a")], tmp_path)
+
+
+@pytest.mark.exhaustive
+def test_mlflow_gets_a_distinct_valid_key_for_any_name(tmp_path, monkeypatch):
+    monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
+    mlflow = pytest.importorskip("mlflow")
+    names = ["links[0].rtt", "links(0).rtt", "top/5", "../a//b/./", "größe", "x" * 300, "y" + "x" * 300]
+    run = replace(make_run("x", "a", **{"F1 (%)": 0.25}), parameters={name: i for i, name in enumerate(names)})
+    TRACKERS["mlflow"].write([replace(run, curve=run.curve.assign(**{"recall@5": 0.75}))], tmp_path)
+    client = mlflow.MlflowClient(f"sqlite:///{tmp_path}/mlflow.db")
+    (stored,) = client.search_runs([client.get_experiment_by_name("x").experiment_id])
+    assert sorted(stored.data.params.values()) == list("0123456")
+    assert stored.data.params.items() >= {"links_0_.rtt": "0", "top/5": "2", "größe": "4"}.items()
+    assert stored.data.metrics == {"accuracy": 0.5, "recall_5": 0.75, "F1 ___": 0.25}
