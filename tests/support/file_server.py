@@ -15,7 +15,8 @@ class FileServer(ThreadingHTTPServer):
 
     The behaviours are good, missing, modified, truncated, html, garbage, silent (no response) and stalled (half of the
     body, then a pause until `resume` is set). These ignore ranges. The behaviour scripted honours them unless
-    `honours_ranges` is false, and closes a connection after the number of bytes that it takes from `limits`.
+    `honours_ranges` is false, and closes a connection after the number of bytes that it takes from `limits`. Before
+    that, it answers with the statuses and `Retry-After` headers that it takes from `refusals`.
     """
 
     def __init__(self, files: dict[str, bytes]) -> None:
@@ -25,6 +26,7 @@ class FileServer(ThreadingHTTPServer):
         self.requests: list[str] = []
         self.offsets: list[int] = []
         self.limits: list[int] = []
+        self.refusals: list[tuple[int, str]] = []
         self.honours_ranges = True
         self.stalled = threading.Semaphore(0)
         self.resume = threading.Event()
@@ -48,6 +50,11 @@ class _Handler(BaseHTTPRequestHandler):
             self.server.resume.wait(TIMEOUT)
         elif behaviour == "modified":
             self._send_body(bytes([body[0] ^ 1]) + body[1:], behaviour)
+        elif behaviour == "scripted" and self.server.refusals:
+            status, delay = self.server.refusals.pop(0)
+            self.send_response(status)
+            self.send_header("Retry-After", delay)
+            self.end_headers()
         elif behaviour == "scripted":
             self._send_range(body)
         elif behaviour == "html":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import lzma
 import os
 import tarfile
@@ -41,6 +42,16 @@ def read_named_files(root: Path, names: Collection[str]) -> dict[str, bytes]:
             raise ValueError(f"contains more than one {path.name}")
         files[path.name] = content
     return files
+
+
+def verify_checksum(name: str, content: bytes, algorithm: str, checksum: str) -> None:
+    """Compare the checksum of `content` with the expected one. `algorithm` is its name in `hashlib`.
+
+    Raises:
+        ValueError: If they differ.
+    """
+    if hashlib.new(algorithm, content).hexdigest() != checksum:
+        raise ValueError(f"{name} is corrupt or modified (checksum mismatch)")
 
 
 def _iter_files(root: Path) -> Iterator[tuple[PurePosixPath, Callable[[], bytes]]]:

@@ -14,6 +14,7 @@ import numpy as np
 
 from testbed.downloads.files import DownloadError, download_file
 from testbed.downloads.progress import show_progress
+from testbed.workload.datasets.archive import verify_checksum
 from testbed.workload.datasets.base import Array, Dataset
 from testbed.workload.datasets.download import DatasetInstaller
 
@@ -27,6 +28,7 @@ TEST_DIVISOR = 10
 """Ratio of the text length to the length of its test split."""
 
 TINY_SHAKESPEARE_URL = "https://raw.githubusercontent.com/karpathy/char-rnn/master/data/tinyshakespeare/input.txt"
+SHA256 = "86c4e6aa9db7c042ec79f339dcb96d42b0075e16b8fc2e86bf0ca57e2dc565ed"
 DOWNLOAD_TIMEOUT = 60.0
 """Maximum seconds to wait for the server to respond."""
 
@@ -53,8 +55,12 @@ def read_characters(file: Path) -> dict[str, Array]:
     Raises:
         ValueError: If the file is unreadable, too short or not UTF-8.
     """
+    return encode_text(_read_text(file))
+
+
+def _read_text(file: Path) -> str:
     try:
-        return encode_text(file.read_text(encoding="utf-8"))
+        return file.read_text(encoding="utf-8")
     except OSError as error:
         raise ValueError(f"cannot be read ({error.strerror})") from None
     except UnicodeError:
@@ -67,12 +73,18 @@ def load_tiny_shakespeare() -> Dataset:
     return Dataset(**arrays)
 
 
+def _read_verified(file: Path) -> dict[str, Array]:
+    text = _read_text(file)  # with the original line endings, even if Git has converted them
+    verify_checksum("the text", text.encode(), "sha256", SHA256)
+    return encode_text(text)
+
+
 def _fetch(directory: Path) -> Path:
     target = directory / "input.txt"
     try:
-        return download_file(TINY_SHAKESPEARE_URL, target, response_timeout=DOWNLOAD_TIMEOUT, progress=show_progress)
+        return download_file(TINY_SHAKESPEARE_URL, target, SHA256, DOWNLOAD_TIMEOUT, show_progress)
     except DownloadError as error:
         raise DownloadError(f"download failed ({error}); check the network") from None
 
 
-TINY_SHAKESPEARE = DatasetInstaller("tiny-shakespeare", "input.txt", TINY_SHAKESPEARE_URL, _fetch, read_characters)
+TINY_SHAKESPEARE = DatasetInstaller("tiny-shakespeare", "input.txt", TINY_SHAKESPEARE_URL, _fetch, _read_verified)

@@ -37,23 +37,23 @@ def decode_idx(raw: bytes) -> npt.NDArray[np.uint8]:
     return np.frombuffer(raw, np.uint8, offset=offset).reshape(shape)
 
 
-def read_idx(path: Path, hint: str) -> npt.NDArray[np.uint8]:
-    """Read an optionally gzipped IDX file.
+def read_idx(path: Path, sha256: str, hint: str) -> npt.NDArray[np.uint8]:
+    """Read an optionally gzipped IDX file, given the checksum of its uncompressed content.
 
     Raises:
         DatasetError: If the file is corrupt. `hint` is the command to reinstall it.
     """
-    raw = path.read_bytes()
     try:
-        return decode_idx(gzip.decompress(raw) if path.suffix == ".gz" else raw)
-    except (ValueError, EOFError, gzip.BadGzipFile, zlib.error) as error:
-        raise DatasetError(f"{path} is corrupt: {error}; reinstall it with: {hint}") from None
+        return decode_idx(_verify({path.name: path.read_bytes()}, path.name.removesuffix(".gz"), "sha256", sha256))
+    except ValueError as error:
+        raise DatasetError(f"{path.parent}: {error}; reinstall it with: {hint}") from None
 
 
-def load_idx_dataset(files: Sequence[Path], hint: str, mean: float, std: float) -> Dataset:
-    """Load and cache four IDX files: training images, training labels, test images and test labels."""
+def load_idx_dataset(files: Sequence[Path], checksums: Sequence[str], hint: str, mean: float, std: float) -> Dataset:
+    """Verify, load and cache four IDX files: training images, training labels, test images and test labels."""
     train_images, train_labels, test_images, test_labels = (
-        load_or_build_array(f"{path.stem}-{get_file_version(path)}", partial(read_idx, path, hint)) for path in files
+        load_or_build_array(f"{path.stem}-{get_file_version(path)}", partial(read_idx, path, sha256, hint))
+        for path, sha256 in zip(files, checksums, strict=True)
     )
     return Dataset(train_images, train_labels, test_images, test_labels, scale=255, mean=(mean,), std=(std,))
 

@@ -56,7 +56,7 @@ def test_unresponsive_server_times_out(tmp_path, monkeypatch):
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     monkeypatch.setattr(files, "IDLE_TIMEOUT", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as listener, pytest.raises(DownloadError, match="timed out"):
-        download_file(f"http://127.0.0.1:{listener.getsockname()[1]}/", tmp_path / "file")
+        download_file(f"http://127.0.0.1:{listener.getsockname()[1]}/", tmp_path / "file", SHA256_OF_ABC)
 
 
 @pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="requires dpkg-deb to build a package")
@@ -85,7 +85,7 @@ def test_fashion_mnist_is_verified_and_installed_without_a_debian_mirror(server,
     contents = [b"\0\0\x08\x01\0\0\0\x01" + bytes([number]) for number in range(4)]
     for name, content in zip(IDX_NAMES, contents, strict=True):
         (root / f"{name}.gz").write_bytes(gzip.compress(content))
-    with pytest.raises(DatasetError, match="checksum mismatch"):
+    with pytest.raises(DatasetError, match="has SHA-256"):
         fashion_mnist.FASHION_MNIST.install(1)
     assert fashion_mnist.check_fashion_mnist().endswith("get it with: testbed data get fashion-mnist")
     monkeypatch.setattr(fashion_mnist, "SHA256", [hashlib.sha256(content).hexdigest() for content in contents])
@@ -128,3 +128,15 @@ def test_password_goes_only_into_basic_authentication_with_its_server(tmp_path, 
     header = "Basic " + base64.b64encode(f"me:{password}".encode()).decode()
     assert requests == [("/a@1/moved", header), ("/file", None), ("/none", header)]
     assert typed not in str(error.value)
+
+
+def test_installed_debian_package_is_verified(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(fashion_mnist, "FASHION_FILES", [tmp_path / f"{name}.gz" for name in IDX_NAMES])
+    content = b"\0\0\x08\x01\0\0\0\x01\x07"
+    for path in fashion_mnist.FASHION_FILES:
+        path.write_bytes(gzip.compress(content))
+    with pytest.raises(DatasetError, match=r"checksum mismatch.*apt-get install --reinstall"):
+        fashion_mnist.load_fashion_mnist()
+    monkeypatch.setattr(fashion_mnist, "SHA256", 4 * [hashlib.sha256(content).hexdigest()])
+    assert fashion_mnist.load_fashion_mnist().test_labels.tolist() == [7]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import email.utils
 import gzip
 import hashlib
 import io
@@ -14,6 +15,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stderr, suppress
 from itertools import accumulate
+from types import SimpleNamespace
 
 import pytest
 
@@ -29,7 +31,7 @@ from tests.support.file_server import serve_files
 from tests.support.orphans import ROOT
 from tests.support.timeout import TIMEOUT
 from tests.unit.downloads.test_downloads import SHA256_OF_ABC
-from tests.unit.workload.datasets.test_cifar import BATCH_NAMES, encode_binary, write_archive
+from tests.unit.workload.datasets.test_cifar import BATCH_NAMES, accept_batches, encode_binary, write_archive
 
 FAILURES = {
     "missing": "Not Found",
@@ -115,7 +117,7 @@ def test_any_sequence_of_broken_transfers_gives_the_file(server, tmp_path, seed)
     limits = [generator.choice([0, generator.randrange(100)]) for _ in range(10)]
     server.limits = limits.copy()
     server.honours_ranges = seed % 2 == 0
-    sha256 = hashlib.sha256(content).hexdigest() if seed % 4 < 2 else ""
+    sha256 = hashlib.sha256(content).hexdigest()
     for _ in range(len(limits) + 1):
         with suppress(DownloadError):
             download_file(f"{server.url}/scripted/file", tmp_path / "file", sha256)
@@ -132,7 +134,7 @@ def test_one_call_resumes_while_it_gets_further(server, tmp_path):
     assert server.offsets == [0, 1, 1, 2, 2]
 
 
-@pytest.mark.parametrize(("other", "offsets"), [(b"xy", [1, 0]), (b"a longer file", [6, 0])])
+@pytest.mark.parametrize(("other", "offsets"), [(b"xy", [1, 0]), (b"a longer file", [6, 0, 0])])
 def test_wrong_partial_file_does_not_fail_a_good_mirror(server, tmp_path, other, offsets):
     server.files["file"] = other
     with pytest.raises(DownloadError, match="closed after"):
@@ -140,6 +142,48 @@ def test_wrong_partial_file_does_not_fail_a_good_mirror(server, tmp_path, other,
     server.files["file"] = b"abc"
     assert download_file(f"{server.url}/scripted/file", tmp_path / "file", SHA256_OF_ABC).read_text() == "abc"
     assert server.offsets == offsets
+
+
+@pytest.mark.parametrize("size", [2, 2000], ids=["a longer page", "a shorter page"])
+def test_login_page_leaves_the_partial_file(server, tmp_path, size):
+    content = server.files["file"] = random.Random(1).randbytes(size)
+    arguments = tmp_path / "file", hashlib.sha256(content).hexdigest()
+    for behaviour, message in (("truncated", "closed after"), ("html", "has SHA-256")):
+        with pytest.raises(DownloadError, match=message):
+            download_file(f"{server.url}/{behaviour}/file", *arguments)
+    assert download_file(f"{server.url}/scripted/file", *arguments).read_bytes() == content
+    assert (server.offsets, os.listdir(tmp_path)) == ([size // 2], ["file"])
+
+
+@pytest.mark.parametrize(("rest", "offsets"), [(b"", [1]), (b"bc", [])])
+def test_partial_file_becomes_the_target_without_a_copy(server, tmp_path, rest, offsets):
+    with pytest.raises(DownloadError, match="closed after"):
+        download_file(f"{server.url}/truncated/file", tmp_path / "file", SHA256_OF_ABC)
+    (part,) = tmp_path.glob("*.part")
+    with part.open("ab") as file:
+        file.write(rest)
+        file.flush()
+        target = download_file(f"{server.url}/scripted/file", tmp_path / "file", SHA256_OF_ABC)
+        assert os.path.samestat(target.stat(), os.fstat(file.fileno()))
+    assert (target.read_text(), server.offsets) == ("abc", offsets)
+
+
+def test_busy_server_is_awaited_within_the_timeout(server, tmp_path, monkeypatch):
+    sleeps = []
+    clock = SimpleNamespace(sleep=sleeps.append, monotonic=lambda: sum(sleeps), time=lambda: 1e9)
+    monkeypatch.setattr(files, "time", clock)
+    server.refusals = [(429, "30"), (503, email.utils.formatdate(1e9 + 70, usegmt=True))]
+    assert download_file(f"{server.url}/scripted/file", tmp_path / "a", SHA256_OF_ABC).read_text() == "abc"
+    assert sleeps == [30, 70]
+    server.refusals = [(503, "100"), (503, "100")]  # the timeout is 180 s
+    with pytest.raises(DownloadError, match=r"Service Unavailable, try again in 100 s"):
+        download_file(f"{server.url}/scripted/file", tmp_path / "b", SHA256_OF_ABC)
+    server.refusals = [(503, "soon")]
+    with pytest.raises(DownloadError, match=r"\(Service Unavailable\)"):
+        download_file(f"{server.url}/scripted/file", tmp_path / "b", SHA256_OF_ABC)
+    server.refusals = [(429, "60")]  # too long if there is another mirror
+    download_from_mirrors([f"{server.url}/scripted", f"{server.url}/good"], {"file": SHA256_OF_ABC}, tmp_path)
+    assert sleeps == [30, 70, 100]
 
 
 def test_wrong_checksum_deletes_a_resumed_file(server, tmp_path):
@@ -169,9 +213,9 @@ def test_next_installation_resumes(server, tmp_path, monkeypatch, name):
 def test_invalid_dataset_is_downloaded_again(server, monkeypatch):
     monkeypatch.setenv("TESTBED_FASHION_MNIST_MIRROR", f"{server.url}/good")
     for _ in range(2):
-        with pytest.raises(DatasetError, match="checksum mismatch"):
+        with pytest.raises(DatasetError, match="has SHA-256"):
             fashion_mnist.FASHION_MNIST.install(1)
-    assert len(server.requests) == 2 * len(IDX_NAMES)
+    assert len(server.requests) == 2
 
 
 def test_progress_appears_only_on_a_terminal(server, monkeypatch, capsys):
@@ -255,6 +299,7 @@ def test_cifar_is_verified_and_installed(server, tmp_path, monkeypatch, installe
     with pytest.raises(DatasetError, match=f"has SHA-256.*run: testbed data get {installer.name} --from cifar-"):
         installer.install(len(labels))
     assert installer.check().endswith(f"get it with: testbed data get {installer.name}")
+    accept_batches(monkeypatch, encode_binary(batches))
     monkeypatch.setitem(cifar.SHA256, installer.archive, hashlib.sha256(archive).hexdigest())
     installer.install(len(labels))
     assert installer.load()["train_labels"].tolist() == labels

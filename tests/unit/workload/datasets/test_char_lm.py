@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from pathlib import Path
 
 import numpy as np
@@ -43,8 +44,8 @@ def test_rejects_short_text() -> None:
 
 def test_install_rejects_wrong_text(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    (tmp_path / "corpus.txt").write_text(TEXT)
-    with pytest.raises(DatasetError, match="expected 250,948 training samples, got 209; get input"):
+    (tmp_path / "corpus.txt").write_text("ab" * 557_697)  # same length as the original
+    with pytest.raises(DatasetError, match=r"checksum mismatch\); get input"):
         install_dataset("tiny-shakespeare", tmp_path / "corpus.txt")
     (tmp_path / "corpus.txt").write_bytes(b"\xff" * 1000)
     with pytest.raises(DatasetError, match="not valid UTF-8"):
@@ -116,6 +117,12 @@ def test_download(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("testbed.workload.datasets.char_lm.TINY_SHAKESPEARE_URL", (tmp_path / "remote.txt").as_uri())
     with pytest.raises(DatasetError, match=r"download failed .* check the network, or download input"):
         install_dataset("tiny-shakespeare")
-    (tmp_path / "remote.txt").write_text("ab" * 557_697)  # same length as the original
+    text = "a\n" * 557_697  # same length as the original
+    (tmp_path / "remote.txt").write_text(text)
+    with pytest.raises(DatasetError, match="has SHA-256"):
+        install_dataset("tiny-shakespeare")
+    monkeypatch.setattr("testbed.workload.datasets.char_lm.SHA256", hashlib.sha256(text.encode()).hexdigest())
     install_dataset("tiny-shakespeare")
     assert load_dataset("tiny-shakespeare").train_inputs.shape == (250_948, 64)
+    (tmp_path / "windows.txt").write_text(text, newline="\r\n")
+    install_dataset("tiny-shakespeare", tmp_path / "windows.txt")

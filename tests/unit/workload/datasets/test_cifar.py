@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 import os
 import pickle
@@ -15,7 +16,7 @@ import numpy as np
 import pytest
 
 from testbed.workload.datasets.base import DatasetError
-from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, load_cifar10, load_cifar100
+from testbed.workload.datasets.cifar import CIFAR10, CIFAR100, MD5, load_cifar10, load_cifar100
 
 BATCH_NAMES = [*(f"data_batch_{index}" for index in range(1, 6)), "test_batch"]
 
@@ -68,10 +69,18 @@ def encode_binary(files: dict[str, list[tuple[int, ...]]]) -> dict[str, bytes]:
     }
 
 
-def test_reads_binary_format(tmp_path: Path) -> None:
-    path = write_archive(
-        tmp_path / "x.tar.gz", encode_binary({name: [(index,), (9,)] for index, name in enumerate(BATCH_NAMES)})
-    )
+def accept_batches(monkeypatch, files):
+    """Make the checksums of `files` the expected ones."""
+    for name, content in files.items():
+        monkeypatch.setitem(MD5, Path(name).name, hashlib.md5(content).hexdigest())
+
+
+def test_reads_binary_format(tmp_path, monkeypatch):
+    files = encode_binary({name: [(index,), (9,)] for index, name in enumerate(BATCH_NAMES)})
+    accept_batches(monkeypatch, files)
+    path = write_archive(tmp_path / "x.tar.gz", files)
+    with pytest.raises(DatasetError, match="expected 6 training samples, got 10"):
+        CIFAR10.install(6, path)
     CIFAR10.install(10, path)
     data = load_cifar10()
     assert data.train_labels.tolist() == [0, 9, 1, 9, 2, 9, 3, 9, 4, 9]
@@ -81,7 +90,7 @@ def test_reads_binary_format(tmp_path: Path) -> None:
     assert (red[0, 0], red[1, 2], green[1, 2], blue[31, 31]) == (1, 7, 1, 9)
 
 
-def test_python_format_matches_binary(tmp_path: Path) -> None:
+def test_python_format_matches_binary(tmp_path, monkeypatch):
     root = tmp_path / "cifar-100-python"
     root.mkdir()
     for name, labels in (("train", [3, 99, 0]), ("test", [42])):
@@ -91,11 +100,12 @@ def test_python_format_matches_binary(tmp_path: Path) -> None:
             "coarse_labels": [1],
         }
         (root / name).write_bytes(encode_pickle(content))
+        accept_batches(monkeypatch, {name: (root / name).read_bytes()})
     CIFAR100.install(3, tmp_path)
     from_python = load_cifar100()
-    CIFAR100.install(
-        3, write_archive(tmp_path / "x.tgz", encode_binary({"train": [(1, 3), (1, 99), (1, 0)], "test": [(1, 42)]}))
-    )
+    files = encode_binary({"train": [(1, 3), (1, 99), (1, 0)], "test": [(1, 42)]})
+    accept_batches(monkeypatch, files)
+    CIFAR100.install(3, write_archive(tmp_path / "x.tgz", files))
     for actual, expected in zip(vars(from_python).values(), vars(load_cifar100()).values(), strict=True):
         assert np.array_equal(actual, expected)
 
@@ -109,7 +119,7 @@ def test_rejects_malicious_pickle(tmp_path: Path) -> None:
 
     (tmp_path / "train").write_bytes(pickle.dumps({"data": Exploit()}, 2))
     (tmp_path / "test").write_bytes(b"")
-    with pytest.raises(DatasetError, match=r"train is corrupt.*forbidden global posix\.mkdir"):
+    with pytest.raises(DatasetError, match="train is corrupt or modified"):
         CIFAR100.install(1, tmp_path)
     assert not marker.exists()
 
@@ -118,14 +128,9 @@ def test_rejects_malicious_pickle(tmp_path: Path) -> None:
     ("files", "message"),
     [
         (encode_binary({name: [(1,)] for name in BATCH_NAMES[1:]}), "data_batch_1.bin not found"),
-        (encode_binary({name: [(1,)] for name in BATCH_NAMES}), "expected 6 training samples, got 5"),
         (
-            encode_binary({name: [(10,)] for name in BATCH_NAMES}),
-            "data_batch_1.bin is corrupt (label 10 is out of range)",
-        ),
-        (
-            {f"{name}.bin": b"12" for name in BATCH_NAMES},
-            "data_batch_1.bin is corrupt (expected a positive multiple of 3073 bytes, got 2)",
+            encode_binary({name: [(1,)] for name in BATCH_NAMES}),
+            "data_batch_1.bin is corrupt or modified (checksum mismatch)",
         ),
         ({f"{root}/test_batch": b"" for root in "ab"}, "contains more than one test_batch"),
     ],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import zipfile
 from pathlib import Path
 
@@ -42,7 +43,7 @@ def test_joins_speeches_and_strips_stage_directions() -> None:
     assert group_by_speaker(PLAY) == {"ANN": "Who's there?\nNobody,--I think--so.\nWell then!\n", "BOB": "I.\n"}
 
 
-def test_holds_out_last_fifth_and_drops_minor_speakers(tmp_path: Path) -> None:
+def test_holds_out_last_fifth_and_drops_minor_speakers(tmp_path: Path, monkeypatch) -> None:
     lengths = {"ANN": 81 * 10 + 80, "BOB": 81 * 2 - 1, "CAT": 81 * 2}  # BOB has only one sample
     letters = "abcdefghijklmnopqrstuvwxyz" * 40
     # each size includes the newline
@@ -50,6 +51,9 @@ def test_holds_out_last_fifth_and_drops_minor_speakers(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "x.whl", "w") as archive:
         archive.writestr("x/plays/comedies/one.md", play)
         archive.writestr("README.md", play)
+    with pytest.raises(ValueError, match="checksum mismatch"):
+        read_plays(tmp_path / "x.whl")
+    monkeypatch.setattr("testbed.workload.datasets.shakespeare.SHA256", hashlib.sha256(play.encode()).hexdigest())
     data = read_plays(tmp_path / "x.whl")
     assert data["train_groups"].tolist() == [0] * 8 + [1]
     assert data["test_groups"].tolist() == [0] * 2 + [1]
