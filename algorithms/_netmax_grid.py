@@ -53,6 +53,7 @@ SLACK = 0.1  # relative tolerance of a worker's mean iteration time around M t
 MIXING_RATE = 0.3  # fraction of the disagreement that a pull removes, with `unequal_rates`
 VELOCITY_DECAY = 0.8  # of the moving average v_i, with `unequal_rates`
 MAX_AHEAD = 4  # steps during one pull, with `unequal_rates`
+BLOCK_ENTRIES = 2**16  # of the matrices that are solved at once, which should fit in the CPU's cache
 GRID_OPTIONS = ("grid", "accuracy", "steps", "prune", "unequal_rates")  # setting any of them selects `solver: grid`
 
 
@@ -251,13 +252,22 @@ def search_policy(times: Matrix, adj: Matrix, hyper: SolverOptions) -> Policy | 
     if max_lr_rho <= 0:
         return None
 
-    # All grid points are solved at once: point k has lr_rho[k] and the mean iteration time means[k] = M t.
+    # Point k of the grid has lr_rho[k] and the mean iteration time means[k] = M t.
     grid = np.arange(1, hyper.grid + 1) / hyper.grid
     lr_rho = max_lr_rho * np.repeat(grid, hyper.grid)
     min_time = (compute + np.outer(lr_rho, overhead)).max(axis=1)
     means = min_time + np.tile(grid, hyper.grid) * (t_max - min_time)
-    probs, feasible = solve_lp(times, adj, lr_rho, means)
 
+    block_size = max(1, BLOCK_ENTRIES // size**2)
+    blocks = (slice(first, first + block_size) for first in range(0, len(means), block_size))
+    policies = (_search_points(times, adj, hyper, lr_rho[block], means[block]) for block in blocks)
+    return min(filter(None, policies), key=lambda policy: policy.cost, default=None)
+
+
+def _search_points(times: Matrix, adj: Matrix, hyper: SolverOptions, lr_rho: Matrix, means: Matrix) -> Policy | None:
+    """Return the lowest-cost policy among some points of the grid, which are solved at once."""
+    size = len(times)  # M
+    probs, feasible = solve_lp(times, adj, lr_rho, means)
     mixing = compute_mixing_matrix(probs, lr_rho, adj)  # Y_P
     lambda_2 = np.linalg.eigvalsh(mixing)[:, -2]
     feasible &= (lambda_2 > 0) & (lambda_2 < 1)

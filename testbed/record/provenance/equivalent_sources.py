@@ -6,6 +6,8 @@ from collections.abc import Mapping
 
 EQUIVALENT_SOURCES = {
     "12837177df5d4636": "bda9c1767d70269c",  # _netmax_grid.py
+    "787fa7d565389449": "bda9c1767d70269c",  # _netmax_grid.py
+    "202d2b41d1acbe55": "26ca3e0c4b828181",  # _netmax_planner.py
     "fb9a2ef37e3c2a4e": "23e1af2737523023",  # adpsgd.py
     "3e3295f7c8c8a22a": "0db1a0cf8d669c6d",  # adpsgd_pull.py
     "6375a11e3896b6c7": "d70fcaf0f806036e",  # async_diloco.py
@@ -17,6 +19,7 @@ EQUIVALENT_SOURCES = {
     "5ba54054cdf03c22": "06b3d5a7d6bf3890",  # hips.py
     "155f6bfc148c202f": "b62561fd15de9da9",  # lb_bsp.py
     "816935ea7f21ee69": "9d51b836894fefda",  # netmax.py
+    "13e37272a2715b2d": "9d51b836894fefda",  # netmax.py
     "7bd792459cb00ba8": "efa4ffa8f9dabeb9",  # prague.py
     "920b66be360359ec": "ae8f6b3277a252e5",  # ssp.py
 }

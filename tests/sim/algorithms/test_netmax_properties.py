@@ -244,3 +244,38 @@ def test_latest_pulls_decide_whether_a_link_is_slow(pulls: list[float], reported
     for seconds in pulls:
         planner.add_sample(2, seconds)
     assert planner.estimate_times(node, [0.5, 1.0, 4.0], current_peer=1, elapsed=0.0) == [0.5, 1.0, reported]
+
+
+def test_search_for_idle_links_compares_each_name_at_most_once() -> None:
+    comparisons = []
+
+    class Name(str):
+        __slots__ = ()
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            comparisons.append(other)
+            return str.__eq__(self, other)
+
+    size = 200
+    algorithm = NetMax(Hyper())
+    algorithm.peer = 3
+    algorithm.measured_at = [0.0 if rank < 100 else 99.0 for rank in range(size)]  # the interval is 15 s
+    probed = []
+    algorithm._planner.probe = lambda _node, peers, _measure: probed.extend(peers)
+    node = SimpleNamespace(now=lambda: 100.0, workers=[Name(rank) for rank in range(size)])
+    algorithm._probe_idle_links(node, [Name(rank) for rank in range(1, size, 2)])
+    assert probed == [1, *range(5, 100, 2)]
+    assert len(comparisons) <= size
+
+
+@pytest.mark.parametrize("points", [1, 7])
+def test_grid_solver_finds_the_same_policy_in_blocks(points, monkeypatch) -> None:
+    rng = np.random.default_rng(0)
+    times = rng.uniform(FAST_PULL, 10 * FAST_PULL, (8, 8))
+    np.fill_diagonal(times, STEP)
+    whole = find_best_policy(times, Hyper(solver="grid"))
+    monkeypatch.setattr("algorithms._netmax_grid.BLOCK_ENTRIES", points * times.size)
+    in_blocks = find_best_policy(times, Hyper(solver="grid"))
+    assert (in_blocks.cost, in_blocks.lr_rho) == (whole.cost, whole.lr_rho)
+    np.testing.assert_array_equal(in_blocks.probs, whole.probs)
