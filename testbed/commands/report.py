@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -96,7 +97,10 @@ def report(
 
 
 def _write_paper(comparison: DirectoryComparison, main_only: bool) -> None:
-    out_dir, count = comparison.write_paper(main_only=main_only)
+    from testbed.runner.reporting.report_cache import reuse_outputs
+
+    with reuse_outputs(comparison) as outputs:
+        out_dir, count = replace(comparison, outputs=outputs).write_paper(main_only=main_only)
     echo_unwrapped(f"LaTeX with the main figures, the table and the setup: {out_dir / 'results.tex'}")
     for file_name, title in MAIN_PAPER_FILES.items():
         if not main_only and (out_dir / file_name).is_file():

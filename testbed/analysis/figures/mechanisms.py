@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from matplotlib.figure import Figure
@@ -12,6 +13,7 @@ from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.comparison import save_figure
 from testbed.analysis.figures.peer_selection import plot_slow_link
 from testbed.analysis.figures.timeline import plot_overlap
+from testbed.analysis.outputs import Outputs
 
 
 @dataclass(frozen=True)
@@ -29,11 +31,16 @@ MECHANISMS = {
 """The figures by file stem."""
 
 
-def save_mechanism_figures(comparison: Comparison, out_dir: Path) -> list[Path]:
-    """Write each figure that applies as PNG and PDF, and return their paths."""
+def save_mechanism_figures(comparison: Comparison, out_dir: Path, outputs: Outputs | None = None) -> list[Path]:
+    """Write each figure that applies as PNG and PDF, unless `outputs` has it, and return their paths."""
+    outputs = outputs or Outputs(out_dir)
     paths = []
-    for stem, mechanism in MECHANISMS.items():
+    for stem in MECHANISMS:
         with comparison.guard.attempt(f"{stem}.png"):
-            if (figure := mechanism.plot(comparison)) is not None:
-                paths += save_figure(figure, out_dir, stem)
+            paths += outputs.write(stem, partial(_save_mechanism, comparison, out_dir, stem))
     return paths
+
+
+def _save_mechanism(comparison: Comparison, out_dir: Path, stem: str) -> list[Path]:
+    figure = MECHANISMS[stem].plot(comparison)
+    return [] if figure is None else save_figure(figure, out_dir, stem)

@@ -1,4 +1,4 @@
-"""A record of an experiment's last report, so that a repeated command need not draw it again.
+"""A record of the report and the paper in a directory, so that a repeated command draws only what is missing.
 
 The record is in the user's cache directory, because results may come from someone else.
 """
@@ -8,17 +8,19 @@ from __future__ import annotations
 import hashlib
 import os
 import pickle
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from importlib.metadata import version
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
+from testbed.analysis.outputs import Outputs
 from testbed.atomic_write import write_atomically
 from testbed.errors import IncompleteError, UserError
 from testbed.paths import PACKAGE, get_cache_dir
-from testbed.record.annotations.files import FILES as ANNOTATIONS
 from testbed.record.annotations.files import hash_annotations
+from testbed.record.annotations.selection import list_config_dirs
 from testbed.record.provenance.environment import hash_package
 from testbed.record.run_dir import LOCK_FILE
 from testbed.runner.reporting.comparison import REPORT_FILE, DirectoryComparison, ExperimentComparison
@@ -26,63 +28,85 @@ from testbed.runner.reporting.comparison import REPORT_FILE, DirectoryComparison
 if TYPE_CHECKING:
     from testbed.analysis.report.section import SectionBuilder
 
+    ReportWriter: TypeAlias = Callable[[DirectoryComparison, Sequence[SectionBuilder]], Iterable[Path]]
+
 LIBRARIES = ("matplotlib", "numpy", "pandas", "plotly")
 
 
-def restore_report(comparison: DirectoryComparison, sections: Sequence[SectionBuilder]) -> list[Path]:
-    """Return the files of the last report if neither they nor their inputs have changed, or else an empty list.
+@contextmanager
+def reuse_outputs(comparison: DirectoryComparison) -> Iterator[Outputs]:
+    """Yield the outputs whose inputs have not changed, and then record the new ones.
 
-    The comparison then also gets that report's bottlenecks, which take longer than the rest of the result.
+    The comparison also gets the recorded bottlenecks, which take longer than the rest of the result. Nothing is
+    recorded if a part failed, whose warning must then appear again.
     """
-    try:
-        digest, _, content = _get_record_path(comparison).read_bytes().partition(b"\n")
-        if digest != _hash_state(comparison, sections):
-            return []
-        files, bottlenecks = pickle.loads(content)
-    except (OSError, EOFError, pickle.UnpicklingError):
-        return []
-    if isinstance(comparison, ExperimentComparison):
-        comparison.analysis.bottlenecks = bottlenecks
-    return list(files)
+    directory = comparison.path / comparison.subdir
+    record = get_cache_dir() / "reports" / _hash(directory.resolve())[:32]
+    parts = {}
+    with suppress(OSError, EOFError, pickle.UnpicklingError):
+        digest, _, content = record.read_bytes().partition(b"\n")
+        if digest == _hash_inputs(comparison).encode():
+            parts, bottlenecks = pickle.loads(content)
+            if isinstance(comparison, ExperimentComparison):
+                comparison.analysis.bottlenecks = bottlenecks
+    outputs = Outputs(directory, parts)
+    yield outputs
 
-
-def record_report(comparison: DirectoryComparison, sections: Sequence[SectionBuilder], files: Sequence[Path]) -> None:
-    """Record the files that were just written, unless a part failed, whose warning must then appear again."""
-    is_complete = any(file.name == REPORT_FILE for file in files)
-    if not is_complete or any(analysis.guard.caveats for _, analysis in comparison.comparisons):
+    has_failed = outputs.has_failed or any(analysis.guard.caveats for _, analysis in comparison.comparisons)
+    if has_failed or outputs.parts == parts:
         return
-    bottlenecks = None
-    if isinstance(comparison, ExperimentComparison):
-        bottlenecks = comparison.analysis.bottlenecks
-    path = _get_record_path(comparison)
+    bottlenecks = comparison.analysis.bottlenecks if isinstance(comparison, ExperimentComparison) else None
     with suppress(OSError, UserError, IncompleteError):  # the cache may be read-only or full
-        path.parent.mkdir(parents=True, exist_ok=True)
-        write_atomically(path, _hash_state(comparison, sections) + b"\n" + pickle.dumps((files, bottlenecks)))
+        content = pickle.dumps((outputs.parts, bottlenecks))
+        write_atomically(record, _hash_inputs(comparison).encode() + b"\n" + content)
 
 
-def _get_record_path(comparison: DirectoryComparison) -> Path:
-    return get_cache_dir() / "reports" / hashlib.sha256(bytes(comparison.path.resolve())).hexdigest()[:32]
+def update_report(
+    comparison: DirectoryComparison, sections: Sequence[SectionBuilder], outputs: Outputs, write: ReportWriter
+) -> list[Path]:
+    """Return the files of the report, and call `write` if one has changed, or if the sections that tools add have."""
+    built = []
+    if isinstance(comparison, ExperimentComparison):
+        built = [comparison.analysis.guard.call("a tool's section", build, comparison.results) for build in sections]
+    paths = outputs.write(f"report {_hash(built)}", lambda: write(replace(comparison, outputs=outputs), sections))
+    if not any(path.name == REPORT_FILE for path in paths):
+        outputs.has_failed = True
+    return paths
 
 
-def _hash_state(comparison: DirectoryComparison, sections: Sequence[SectionBuilder]) -> bytes:
-    """Return a digest of the result, the stored files, the outputs and the code that draws them."""
-    state: list[object] = [comparison.path, comparison.subdir, comparison.sweep]
+def _hash_inputs(comparison: DirectoryComparison) -> str:
+    """Return a digest of the result, the stored runs, and the code and the settings that draw them."""
+    state: list[object] = [comparison.path, comparison.sweep]
     for _, results in comparison.configs:
         state += [list(results.specs), results.power, results.pricing]
-    if isinstance(comparison, ExperimentComparison):
-        state += [comparison.analysis.guard.call("a tool's section", build, comparison.results) for build in sections]
-    state += [hash_package(), *map(version, LIBRARIES)]
+    state += [hash_package(), *map(version, LIBRARIES), *_describe_style()]
     state += _describe_files(PACKAGE / "analysis" / "report")  # templates, styles and scripts
-    state += _describe_files(comparison.path)
-    return hashlib.sha256(ascii(state).encode()).hexdigest().encode()
+    root = comparison.path.resolve()
+    for directory in (root, *list_config_dirs(root)):
+        state.append(hash_annotations(directory))
+        for run in sorted(directory.glob("*/seed=*")):
+            state += _describe_files(run)
+    return _hash(state)
+
+
+def _describe_style() -> Iterator[object]:
+    """Yield Matplotlib's settings, and the state of its list of fonts."""
+    import matplotlib
+
+    settings = matplotlib.rcParams
+    yield [settings[key] for key in settings if key not in ("backend", "font.family")]
+    yield settings["font.family"][0]  # importing the figures appends fallbacks
+    yield [path.stat().st_mtime_ns for path in sorted(Path(matplotlib.get_cachedir()).glob("fontlist*.json"))]
 
 
 def _describe_files(root: Path) -> Iterator[object]:
     for directory, _, names in sorted(os.walk(root)):
-        if any(name in ANNOTATIONS for name in names):
-            yield directory, hash_annotations(Path(directory))
         for name in sorted(names):
             path = Path(directory, name)
-            if name not in (LOCK_FILE, *ANNOTATIONS) and path.suffix != ".pyc":
+            if name != LOCK_FILE and path.suffix != ".pyc":
                 status = path.stat()
                 yield path, status.st_size, status.st_mtime_ns
+
+
+def _hash(value: object) -> str:
+    return hashlib.sha256(ascii(value).encode()).hexdigest()

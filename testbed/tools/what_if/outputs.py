@@ -11,6 +11,7 @@ from testbed.atomic_write import write_atomically
 from testbed.errors import UserError, convert_write_errors
 from testbed.paths import restore_ownership
 from testbed.runner.reporting.comparison import REPORT_FILE, WRITE_HINT, write_report
+from testbed.runner.reporting.report_cache import reuse_outputs, update_report
 from testbed.runner.reporting.stored_runs import compare_experiment
 from testbed.spec.engines import ENGINES
 from testbed.spec.loader.sweep import Sweep
@@ -49,5 +50,5 @@ def _update_report(root: Path) -> bool:
     if comparison is None or read_findings(comparison.results) is None:
         log.info("the report of %s was not updated, because its runs have other settings or code", root)
         return False
-    with restore_ownership(root):
-        return root / REPORT_FILE in list(write_report(comparison, [build_section]))
+    with restore_ownership(root), reuse_outputs(comparison) as outputs:
+        return root / REPORT_FILE in update_report(comparison, [build_section], outputs, write_report)

@@ -3,6 +3,7 @@
 import shutil
 from pathlib import Path
 
+import matplotlib
 import pandas as pd
 import pytest
 
@@ -68,6 +69,7 @@ def test_each_change_draws_the_report_once(monkeypatch):
         "edited output": lambda: figure.write_text("edited"),
         "target": lambda: file.write_text(file.read_text().replace("80%", "70%")),
         "repeated run": lambda: shutil.rmtree("results/e/ssgd"),
+        "style": lambda: monkeypatch.setitem(matplotlib.rcParams, "axes.facecolor", "grey"),
         "code": lambda: monkeypatch.setattr(report_cache, "hash_package", lambda: "other"),
     }
     for name, change in changes.items():
@@ -76,6 +78,41 @@ def test_each_change_draws_the_report_once(monkeypatch):
         for _ in range(2):
             testbed.run(file, progress=False)
             assert len(reports) == 1, name
+
+
+@pytest.mark.exhaustive
+def test_commands_draw_only_what_is_missing(tmp_path):
+    root = Path("results/e")
+
+    def list_drawn(*arguments):
+        before = {path: path.stat().st_mtime_ns for path in root.rglob("*.*")}
+        result = run_cli(tmp_path, *arguments)
+        assert result.returncode == 0, result.stderr
+        images = [*root.rglob("*.png"), *root.rglob("*.html")]
+        return {str(path.relative_to(root)) for path in images if path.stat().st_mtime_ns != before.get(path)}
+
+    Path("e.yaml").write_text(EXPERIMENT)
+    report = list_drawn("run", "e.yaml")
+    assert {"report.html", "time_to_accuracy.png"} <= report
+    main = list_drawn("report", "e.yaml", "--main-only")
+    rest = list_drawn("report", "e.yaml", "--paper")
+    assert "paper/column/over_time.png" in main
+    assert "paper/over_time.png" in rest
+    assert not rest & (main | report)
+    assert all(name.startswith("target=70/") for name in list_drawn("report", "e.yaml", "--target", "70%"))
+    assert not list_drawn("export", "e.yaml", "--to", "tensorboard")
+    assert not list_drawn("report", "e.yaml", "--paper")
+    assert not list_drawn("run", "e.yaml")
+
+    deleted = {path: path.read_bytes() for path in (root / "paper/over_time.pdf", root / "time_to_accuracy.txt")}
+    for path in deleted:
+        path.unlink()
+    assert list_drawn("report", "e.yaml", "--paper") == {"paper/over_time.png", "time_to_accuracy.png", "report.html"}
+    assert {path: path.read_bytes() for path in deleted} == deleted
+
+    Path("e.yaml").write_text(EXPERIMENT + "seeds: 2\n")
+    assert report <= list_drawn("run", "e.yaml")
+    assert main <= list_drawn("report", "e.yaml", "--main-only")
 
 
 @pytest.mark.exhaustive
