@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import builtins
+import io
 import json
 import os
 import socket
@@ -10,6 +12,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -18,6 +21,7 @@ from testbed.usercode.open_monitor import LINK, LIST, MISSED, PAUSED, READ, STAR
 
 _COMMAND = (sys.executable, "-I", "-S", open_monitor.__file__)
 _IGNORED = "ignored"
+_OPEN = io.open
 _labels = ["run"]
 """This process's label, followed by one entry for each active pause."""
 
@@ -94,6 +98,36 @@ def pause_recording() -> Iterator[None]:
     finally:
         _labels.pop()
         _announce_label()
+
+
+@contextmanager
+def bypass_monitor() -> Iterator[None]:
+    """During a pause, let Python's `open` read files without waiting for the monitor. Native code still waits.
+
+    A seccomp filter cannot be suspended, so `open` is replaced by one that marks its calls. On a busy machine, the
+    waits otherwise take longer than decoding small images.
+    """
+    modules = []
+    if open_monitor.ATTACHED_VARIABLE in os.environ:
+        modules = [module for module in (builtins, io) if module.open is _OPEN]  # keep the user's replacement
+    for module in modules:
+        vars(module)["open"] = _OPEN_UNREPORTED
+    try:
+        yield
+    finally:
+        for module in modules:
+            if module.open is _OPEN_UNREPORTED:
+                vars(module)["open"] = _OPEN
+
+
+def _open_unreported(path: str, flags: int) -> int:
+    # A module that was imported during the pause may keep the replacement.
+    if _labels[-1] == PAUSED and flags & os.O_ACCMODE == os.O_RDONLY:
+        flags |= open_monitor.UNREPORTED_FLAGS
+    return os.open(path, flags, 0o666)
+
+
+_OPEN_UNREPORTED = partial(_OPEN, opener=_open_unreported)
 
 
 def _announce_label() -> None:

@@ -42,13 +42,16 @@ LABEL_PREFIX = "/proc/self/testbed-label/"
 """A process labels its later events by trying to open this path, followed by the label."""
 PAUSED = "paused"
 """Label under which nothing is logged."""
+UNREPORTED_FLAGS = os.O_DSYNC | os.O_NOCTTY
+"""Flags that mean nothing together on a file that is only read. The kernel does not report an `openat` with both."""
 ATTACHED_VARIABLE = "TESTBED_RECORDS_FILES"
 ATTACH_TIMEOUT = 60.0
 
+_SYS_OPENAT = 257
 _SYSCALLS = {
     # x86-64 number: (index of the directory argument, index of the path, index of the flags or the kind of event)
     2: (None, 0, 1),  # open
-    257: (0, 1, 2),  # openat
+    _SYS_OPENAT: (0, 1, 2),
     437: (0, 1, UPDATE),  # openat2
     85: (None, 0, WRITE),  # creat
     76: (None, 0, WRITE),  # truncate
@@ -72,6 +75,7 @@ _RET_ALLOW = 0x7FFF0000
 _RET_USER_NOTIF = 0x7FC00000
 _ARCH_X86_64 = 0xC000003E
 _BPF_LOAD = 0x20
+_BPF_AND = 0x54
 _BPF_JUMP_IF_EQUAL = 0x15
 _BPF_RETURN = 0x06
 _NOTIF_RECV = 0xC0502100
@@ -192,10 +196,17 @@ def _prctl(option: int, value: int) -> None:
 
 def _build_filter() -> list[tuple[int, int, int, int]]:
     """Return the BPF instructions as (operation, jump if true, jump if false, operand)."""
+    skip_unreported = [
+        (_BPF_JUMP_IF_EQUAL, 0, 3, _SYS_OPENAT),
+        (_BPF_LOAD, 0, 0, 32),  # the low half of the third argument
+        (_BPF_AND, 0, 0, UNREPORTED_FLAGS | os.O_ACCMODE),
+        (_BPF_JUMP_IF_EQUAL, len(_SYSCALLS), len(_SYSCALLS) + 1, UNREPORTED_FLAGS | os.O_RDONLY),
+    ]
     program = [
         (_BPF_LOAD, 0, 0, 4),  # the architecture
-        (_BPF_JUMP_IF_EQUAL, 0, len(_SYSCALLS) + 1, _ARCH_X86_64),
+        (_BPF_JUMP_IF_EQUAL, 0, 1 + len(skip_unreported) + len(_SYSCALLS), _ARCH_X86_64),
         (_BPF_LOAD, 0, 0, 0),  # the number of the system call
+        *skip_unreported,
     ]
     for index, number in enumerate(_SYSCALLS):
         program.append((_BPF_JUMP_IF_EQUAL, len(_SYSCALLS) - index, 0, number))

@@ -58,6 +58,14 @@ def save_global_rngs() -> Callable[[], None]:
     return restore
 
 
+def describe_global_rngs() -> tuple[object, ...]:
+    """Return a value that changes whenever a number is drawn from a global RNG on the CPU."""
+    import torch
+
+    _, keys, *position = np.random.get_state()
+    return random.getstate(), np.asarray(keys).tobytes(), position, torch.get_rng_state().numpy().tobytes()
+
+
 def list_changed_rngs(seed: int) -> tuple[str, ...]:
     """Return the libraries whose global RNG is no longer in the state that a seed gave it."""
     changed = []

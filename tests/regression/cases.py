@@ -189,6 +189,12 @@ CASES: dict[str, Case] = {
         "failures": {"w2": {"at": "0.4 s", "duration": "1 s", "kind": "pause"}},
         **use_algorithm("ssgd"),
     },
+    "horizon.own_models": {
+        "network": {"workers": 16, "links": {"bandwidth": "50 Mbit/s", "delay": "2 ms"}},
+        "compute": {"step": "101 ms", "slowdown": 1},
+        "horizon": {"time": "1.2 s", "evaluate_every": "0.1 s"},
+        **use_algorithm("adpsgd"),
+    },
     "horizon.adaptive": {
         "workload": {"data": "linear", "model": "softmax"},
         "horizon": {"evaluation": "adaptive", "score": "workers"},

@@ -9,7 +9,7 @@ from testbed.analysis.measures.summary import Summary
 from testbed.analysis.text.formatting import add_remarks, capitalise
 from testbed.analysis.text.outcomes import format_time_or_failure, list_score_doubts
 from testbed.listing import list_names
-from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS
+from testbed.spec.horizon import AVERAGE, CONSENSUS, WORKERS, WORKERS_PER_STRIDE
 
 NAMES = {CONSENSUS: "averaged model", WORKERS: "own model"}
 HELD_NOTE = "Own model: the score of the server's model or, without a server, the mean of the workers' scores."
@@ -149,8 +149,9 @@ def format_score_table(summary: Summary) -> list[list[str]]:
 
 def format_score_note(summary: Summary) -> str:
     """Explain the columns of `format_score_table`."""
+    stride = f"at the end and every fifth time, or less often with over {WORKERS_PER_STRIDE} workers"
     if summary.score == AVERAGE:
-        schedule = "The workers' own models are evaluated every fifth time and at the end."
+        schedule = f"The workers' own models are evaluated {stride}."
         return f"Averaged model: the average of the workers' models. {HELD_NOTE} {schedule}"
-    frequency = ", measured at every fifth evaluation and at the end" if summary.score == CONSENSUS else ""
+    frequency = f", evaluated {stride}" if summary.score == CONSENSUS else ""
     return f"Averaged model: the average of the workers' models. Own model: their mean score{frequency}."

@@ -90,7 +90,17 @@ def test_captures_latest_replicas_of_live_workers() -> None:
 def test_every_fifth_and_last_evaluation_is_per_worker() -> None:
     horizon = Horizon(time=23.0, evaluate_every=2.0, target=0.8)
     assert list(horizon.iter_eval_times()) == [2.0 * index for index in range(1, 12)]
-    assert [time for time in horizon.iter_eval_times() if horizon.evaluates_each_worker(time)] == [10.0, 20.0, 22.0]
+    assert [time for time in horizon.iter_eval_times() if horizon.evaluates_each_worker(time, 15)] == [10, 20, 22]
+
+
+@pytest.mark.parametrize("workers", [1, 15, 16, 31, 80, 400, 10_000])
+def test_own_models_cost_at_most_three_times_the_ranked_one_before_the_end(workers) -> None:
+    horizon = Horizon(time=200.0, evaluate_every=1.0, target=0.8)
+    *earlier, last = horizon.iter_eval_times()
+    count = sum(horizon.evaluates_each_worker(time, workers) for time in earlier)
+    assert count * workers <= 3 * len(earlier)
+    assert count >= min(39, 300 // workers)  # at least half of that budget is used
+    assert horizon.evaluates_each_worker(last, workers)
 
 
 def test_last_evaluation_is_at_horizon() -> None:
