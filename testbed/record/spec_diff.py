@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from testbed.network.default_queues import clear_outer_rtts
 from testbed.record.provenance.user_code import align_paths
 from testbed.spec.engines import ENGINES
 from testbed.spec.hidden_values import mask_differences
@@ -196,7 +197,8 @@ def _normalise(run: RunSpec) -> RunSpec:
     """Reset the settings that cannot affect results, such as names and analysis options.
 
     The target matters only if the run stops on reaching it. A per-algorithm learning rate is duplicated in the
-    workload, and random outages follow from the seed. Only a user's controller sees a script's addresses and ports.
+    workload, and random outages follow from the seed. Default queues follow from the network and a revision.
+    Only a user's controller sees a script's addresses and ports.
     """
     script = None
     if run.network.script and run.network.controller:
@@ -211,7 +213,7 @@ def _normalise(run: RunSpec) -> RunSpec:
         algorithm=replace(
             run.algorithm, lr=None, sgd_momentum=None, lr_cosine=None, copied_from="", stored_traits=None
         ),
-        network=replace(run.network, name="", script=script, controller=controller),
+        network=replace(clear_outer_rtts(run.network), name="", script=script, controller=controller),
         compute=replace(run.compute, profile=""),
         horizon=replace(horizon, sampled_for="", epochs=None),
         failures=run.failure_model.scheduled if run.failure_model else run.failures,

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from testbed.errors import UserError
 from testbed.listing import format_count
+from testbed.network.addressing.script_names import use_script_names
 from testbed.network.capture import SUMMARY_FILE, Capture
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network
-from testbed.network.script_names import use_script_names
 from testbed.record.json_file import read_json
 from testbed.record.run_dir import RunDir
 from testbed.runner.staleness import warn_once

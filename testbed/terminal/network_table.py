@@ -15,8 +15,8 @@ from testbed.analysis.text.environment import choose_rate_unit, format_range
 from testbed.analysis.text.network import describe_channel, describe_topology, format_hosts, format_rate
 from testbed.listing import format_names
 from testbed.network import routes
+from testbed.network.addressing.subnet import number_network
 from testbed.network.model import Channel, Network, Site
-from testbed.network.subnet import number_network
 from testbed.spec.network.topology import Topology
 from testbed.spec.run import Compute
 from testbed.terminal.path_table import render_paths

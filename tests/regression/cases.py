@@ -257,6 +257,10 @@ CASES: dict[str, Case] = {
     "network.ring_pieces": RING_PIECES,
     "network.ring_pacing": RING_PIECES | {"network": RING_PIECES["network"] | {"tcp": {"ring_pacing": True}}},
     "network.later_loss": {"network": {"events": [{"at": "1 s", "site": "site4", "loss": "3%"}]}},
+    "network.default_queues": {
+        "network": {"links": {"bandwidth": "50 Mbit/s", "rtt": "2 ms"}, "lan": {"rtt": "20 ms"}},
+        "workload": {"payload": "1 MB"},
+    },
     "network.unused_links": {"network": UNUSED_LINK, **use_algorithm("prague")},
     "network.loss": {"network": {"links": LINK | {"loss": "3%"}}},
     "network.events": SLOW_LINK,

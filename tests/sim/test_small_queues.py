@@ -36,20 +36,26 @@ def list_warnings(comparison: Comparison) -> list[Caveat]:
 
 @pytest.mark.slow
 def test_advice_removes_the_warning_and_most_of_the_time(tmp_path: Path) -> None:
-    default = train(tmp_path / "default")
-    (warning,) = list_warnings(default)
+    small = train(tmp_path / "small", queue="30 kB")
+    (warning,) = list_warnings(small)
     assert warning.subject == ("fedavg",)
     assert f"{30_000 / (100e6 / 8 * 0.152):.1%}" in warning.text and '"queue: 152 ms"' in warning.action
-    assert describe_bottleneck(default, "fedavg", brief=True) == "queue of the campus\N{EN DASH}isp link"
+    assert describe_bottleneck(small, "fedavg", brief=True) == "queue of the campus\N{EN DASH}isp link"
 
     advised = train(tmp_path / "advised", queue="152 ms")
     assert list_warnings(advised) == [] and advised.bottlenecks["fedavg"].cause != "queue"
-    assert advised.results.messages["arrived"].max() < default.results.messages["arrived"].max() / 2
+    assert advised.results.messages["arrived"].max() < small.results.messages["arrived"].max() / 2
 
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize(("payload", "step", "has_drops"), [("10 kB", "20 ms", False), ("500 kB", "10 s", True)])
 def test_harmless_queue_is_not_named(tmp_path: Path, payload: str, step: str, has_drops: bool) -> None:
-    comparison = train(tmp_path, payload, step)
+    comparison = train(tmp_path, payload, step, queue="30 kB")
     assert comparison.results.links["drops"].any() == has_drops
     assert list_warnings(comparison) == []
+
+
+def test_default_queue_is_that_of_the_advice(tmp_path: Path) -> None:
+    default, advised = train(tmp_path / "default"), train(tmp_path / "advised", queue="152 ms")
+    assert list_warnings(default) == []
+    assert list(default.results.messages["arrived"]) == list(advised.results.messages["arrived"])

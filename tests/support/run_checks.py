@@ -42,7 +42,8 @@ def assert_progress_matches(run: RunSpec, run_dir: RunDir, last: Progress) -> No
     spans = pd.read_parquet(run_dir.table_path("spans"))
     steps = spans[spans["phase"] == "compute"]
     failure_times = {failure.host: failure.time for failure in run.failures}
-    completed = steps[steps["end"] < steps["node"].map(lambda node: failure_times.get(node, last.time)) - 1e-3]
+    margin = 1e-6 if run.engine == "sim" else 1e-3
+    completed = steps[steps["end"] < steps["node"].map(lambda node: failure_times.get(node, last.time)) - margin]
     assert last.samples == (run.workload.batch_size * completed.groupby("node").size()).to_dict()
     utilisation = (completed["end"] - completed["start"]).groupby(completed["node"]).sum() / last.time
     assert last.computing == pytest.approx(utilisation.to_dict(), abs=1e-3)

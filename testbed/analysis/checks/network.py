@@ -12,10 +12,10 @@ from testbed.analysis.checks.checked import Checked
 from testbed.analysis.measures.validity.ordering import MAX_INSPECTED
 from testbed.analysis.measures.validity.packet_loss import MAX_LOSS, has_lossy_changes, has_lossy_path
 from testbed.api.datatypes import Severity
+from testbed.network.addressing.subnet import number_network
 from testbed.network.controller import ERRORS_FILE, LOG_FILE
 from testbed.network.model import Network
 from testbed.network.routes import has_multiple_paths, iter_tied_routes, list_used_sites
-from testbed.network.subnet import number_network
 from testbed.record.caveat import Caveat
 from testbed.record.json_file import read_json
 from testbed.record.results import Results

@@ -19,7 +19,7 @@ from testbed.engines.sim.protocols import OnArrival, PortCounters
 from testbed.engines.sim.tcp.connection import Connection
 from testbed.engines.sim.tcp.losses import LossModel
 from testbed.engines.sim.tcp.sender import MessageSender
-from testbed.network.model import FRAME_SIZE, Tcp
+from testbed.network.model import FRAME_SIZE, HEADER_SIZE, MAX_SLOW_RATE, MSS, Tcp
 from testbed.spec.run import RunSpec
 
 
@@ -90,16 +90,18 @@ class FlowConnection(Connection):
         if self._is_stalled:
             self._is_blocked = True
         else:
-            on_sent = partial(self._on_sent, on_arrival)
+            on_sent = partial(self._on_sent, size, on_arrival)
             self.outgoing = MessageSender(self, size, self._is_control, self._slow_start, on_sent)
         if size > 2 * self.streams * self.window.max_size:  # the socket buffers cannot hold it, so the call blocks
             self._released = asyncio.Event()
             await self._released.wait()
 
-    def _on_sent(self, on_arrival: OnArrival, queue_delay: float) -> None:
+    def _on_sent(self, size: int, on_arrival: OnArrival, queue_delay: float) -> None:
         """Schedule the arrival of a fully transmitted message."""
         self.release()
         due = self._loop.time() + self.delay + queue_delay
+        if 8 * self.path.capacity <= MAX_SLOW_RATE:  # the flow has paid for only part of its last segment's header
+            due += HEADER_SIZE * (-size % MSS) / MSS / self.path.capacity
         self.in_flight.add(due, self.delay, self.window.recovered_at, on_arrival)
 
     def stall(self) -> None:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 from testbed.engines.virtual.guest import Guest
 from testbed.engines.virtual.init import CLI_OUTPUT_FILE, FAILURE_FILE
 from testbed.engines.virtual.pacing import serve_pacer
+from testbed.network.addressing.script_names import use_script_names
 from testbed.network.planner import plan_network
-from testbed.network.script_names import use_script_names
 from testbed.spec.run import RunSpec
 from testbed.spec.serialisation import serialise
 

@@ -19,6 +19,7 @@ from pathlib import Path
 from testbed.breakpoints import reject_breakpoints
 from testbed.compute.backend import ComputeBackend
 from testbed.compute.shared_memory import Slot
+from testbed.network.last_frame import SlowPaths
 from testbed.node.node import NodeImpl
 from testbed.node.placement import NodePlacement, Participants
 from testbed.node.process.journal import Journal
@@ -27,6 +28,7 @@ from testbed.node.process.private_clock import use_private_clock
 from testbed.node.process.supervisor import NodeSupervisor
 from testbed.node.tasks import format_task_error
 from testbed.node.wire.incarnations import Incarnation
+from testbed.node.wire.slow_peers import SlowPeers
 from testbed.node.wire.tcp_info import TcpStats
 from testbed.node.wire.tcp_transport import TcpTransport
 from testbed.record.output import Origin, OutputLog, capture_output
@@ -63,6 +65,8 @@ class RunContext:
     make_transport: Callable[..., TcpTransport] = TcpTransport
     closes_late: bool = False
     """Whether a node keeps its connections open after the end, until it is killed. Its peers' clocks may be behind."""
+    slow_paths: SlowPaths | None = None
+    """The paths on which the shapers release the last frame of a message too early, if there are any."""
 
 
 def run_participant(context: RunContext, placement: NodePlacement, pipes: Pipes, setns: Callable[[], None]) -> None:
@@ -106,9 +110,13 @@ async def _run_node(context: RunContext, placement: NodePlacement, pipes: Pipes,
         if failures := context.run.failures:
             first_outage = min(failure.time for failure in failures)
             incarnation = Incarnation(start_time, clock, node.on_peer_restarted, first_outage)
+        slow_peers = None
+        if context.slow_paths is not None:
+            hosts = {item.name: item.host for item in context.participants}
+            slow_peers = SlowPeers(context.slow_paths, hosts, placement.host, clock)
         callbacks = node.deliver, node.on_peer_lost
         node.transport = transport = context.make_transport(
-            node.name, context.addresses, context.run.tcp, *callbacks, incarnation, participants.wire_names
+            node.name, context.addresses, context.run.tcp, *callbacks, incarnation, participants.wire_names, slow_peers
         )
         transports.append(transport)
         return transport

@@ -18,13 +18,34 @@ MAX_IOVECS = 1000
 """Maximum number of buffers per sendmsg() call. The Linux limit is 1024."""
 MAX_UNSENT = 2**31 - 1
 """Maximum TCP_NOTSENT_LOWAT in bytes (INT_MAX), which exceeds any socket buffer."""
+_MSG_EOR = int(socket.MSG_EOR)
+"""Flag with which TCP appends no later data to the packet of a complete write."""
+
+
+def _split(buffers: list[memoryview], size: int) -> tuple[list[memoryview], list[memoryview]]:
+    """Return the first `size` bytes of the buffers, and the rest."""
+    head = []
+    rest = []
+    for buffer in buffers:
+        if size:
+            head.append(buffer[:size])
+        if size < len(buffer):
+            rest.append(buffer[size:])
+        size = max(0, size - len(buffer))
+    return head, rest
 
 
 class FrameSender:
-    """Outgoing connection to a peer. Concurrent sends are serialised in call order."""
+    """Outgoing connection to a peer. Concurrent sends are serialised in call order.
 
-    def __init__(self, sock: socket.socket, peer: str, conn_id: int) -> None:
+    `get_last_segment` returns the bytes at the end of a frame of a given size that need a packet of their own.
+    """
+
+    def __init__(
+        self, sock: socket.socket, peer: str, conn_id: int, get_last_segment: Callable[[int], int] | None = None
+    ) -> None:
         self._socket, self.peer = sock, peer
+        self._get_last_segment = get_last_segment
         self.conn_id = conn_id
         """Connection ID: 0 for the control connection, 1 and up for successive bulk connections."""
         self._lock = asyncio.Lock()
@@ -120,14 +141,15 @@ class FrameSender:
         if self._full:
             await self._wait_writable()
             self._full = False
-        remaining = self._try_write(buffers)
+        last_segment = self._get_last_segment(total) if self._get_last_segment else 0
+        remaining = self._try_write(buffers, last_segment)
         while remaining:
             is_partial = sum(len(buffer) for buffer in remaining) < total
             if is_partial and not self.conn_id:
                 # Cancelling a partial write would close the control connection and disconnect the peer. Lift the limit
                 # temporarily so that the kernel accepts the remainder.
                 self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0)
-                remaining = self._try_write(remaining)
+                remaining = self._try_write(remaining, last_segment)
                 self._socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, self._unsent_limit)
                 self._full = True
                 if not remaining:
@@ -138,20 +160,23 @@ class FrameSender:
                 if is_partial:
                     self.close()
                 raise
-            remaining = self._try_write(remaining)
+            remaining = self._try_write(remaining, last_segment)
 
-    def _try_write(self, buffers: list[memoryview]) -> list[memoryview]:
-        """Write without blocking and return the unwritten buffers."""
+    def _try_write(self, buffers: list[memoryview], last_segment: int) -> list[memoryview]:
+        """Write without blocking and return the unwritten buffers. The last `last_segment` bytes start a packet."""
+        if last_segment and (size := sum(map(len, buffers)) - last_segment) > 0:
+            head, buffers = _split(buffers, size)
+            if unwritten := self._send_buffers(head, _MSG_EOR):
+                return unwritten + buffers
+        return self._send_buffers(buffers, 0)
+
+    def _send_buffers(self, buffers: list[memoryview], flags: int) -> list[memoryview]:
         try:
-            sent = self._socket.sendmsg(buffers[:MAX_IOVECS])
+            sent = self._socket.sendmsg(buffers[:MAX_IOVECS], (), flags)
         except BlockingIOError:
             return buffers
-        remaining = []
-        for buffer in buffers:
-            if sent < len(buffer):
-                remaining.append(buffer[sent:])
-            sent = max(0, sent - len(buffer))
-        return remaining
+        _, unwritten = _split(buffers, sent)
+        return unwritten
 
     async def _wait_writable(self) -> None:
         loop = asyncio.get_running_loop()

@@ -20,6 +20,7 @@ from testbed.network.model import Tcp
 from testbed.node.wire.incarnations import Incarnation
 from testbed.node.wire.receiver import FrameReceiver, ReceivingSocket
 from testbed.node.wire.sender import FrameSender
+from testbed.node.wire.slow_peers import SlowPeers
 from testbed.node.wire.striping import ReorderBuffer, StripeAssembler, StripedSender
 from testbed.node.wire.tcp_info import TcpStats
 from testbed.node.wire.wire_format import HELLO, SHORT, Frame, FrameHeader, pack
@@ -71,8 +72,9 @@ class TcpTransport:
 
     def __init__(
         self, name: str, addresses: Addresses, tcp: Tcp, deliver: DeliverCallback, on_lost: PeerLostCallback,
-        incarnation: Incarnation | None = None, names: WireNames | None = None,
+        incarnation: Incarnation | None = None, names: WireNames | None = None, slow_peers: SlowPeers | None = None,
     ) -> None:  # fmt: skip
+        self._slow_peers = slow_peers
         self._incarnation = incarnation
         self._names = names or WireNames({})
         self._resets: Counter[str] = Counter()
@@ -141,6 +143,8 @@ class TcpTransport:
     def abort(self) -> None:
         """Reset every connection, as if this process had been killed."""
         self._aborted = True
+        if self._slow_peers is not None:
+            self._slow_peers.discard()
         if self._server is not None:
             self._server.close()
         self._disconnect(lambda peer: True, list(self._incoming))
@@ -195,12 +199,16 @@ class TcpTransport:
         if receiver not in self._incoming:  # closed by this node
             return
         del self._incoming[receiver]
+        if self._slow_peers is not None:
+            self._slow_peers.flush(receiver.peer)
         if self._bulk_receivers.pop((receiver.peer, receiver.conn_id), None) is not None:
             self._get_buffer(receiver.peer).mark_closed(receiver.conn_id)
         if is_corrupt or not receiver.conn_id:
             self._mark_lost(receiver.peer or "an unknown node", reason)
 
     def _mark_lost(self, peer: str, reason: str) -> None:
+        if self._slow_peers is not None:
+            self._slow_peers.flush(peer)
         if peer not in self._lost_peers:
             self._lost_peers[peer] = reason
             self._on_lost(peer, reason)
@@ -220,11 +228,22 @@ class TcpTransport:
             loop.call_exception_handler({"message": f"{header.tag!r} from {sender} failed", "exception": error})
 
     def _on_frame(self, receiver: FrameReceiver, header: FrameHeader, vector: Vector) -> None:
+        if header.tag == SHORT and not receiver.conn_id:
+            self._on_short(receiver, header)
+            return
         if receiver.conn_id:
-            self._get_buffer(receiver.peer).receive(receiver.conn_id, header, vector)
-        elif header.tag != SHORT:
-            self._dispatch(receiver.peer, header, vector)
-        elif (key := (receiver.peer, int(header.meta["bulk"]))) in self._bulk_receivers:
+            deliver = partial(self._get_buffer(receiver.peer).receive, receiver.conn_id, header, vector)
+        else:
+            deliver = partial(self._dispatch, receiver.peer, header, vector)
+        if self._slow_peers is None:
+            deliver()
+        else:
+            self._slow_peers.await_last_frame(receiver.peer, header.size, receiver.came_whole, deliver)
+
+    def _on_short(self, receiver: FrameReceiver, header: FrameHeader) -> None:
+        if self._slow_peers is not None:
+            self._slow_peers.credit(receiver.peer, header.size)
+        if (key := (receiver.peer, int(header.meta["bulk"]))) in self._bulk_receivers:
             self._bulk_receivers[key].expect_short(header.version)
         else:
             self._pending_short.setdefault(key, []).append(header.version)
@@ -257,7 +276,8 @@ class TcpTransport:
         """Register a new connection and send its HELLO frame."""
         if bulk:
             self._num_opened[peer] = self._num_opened.get(peer, 0) + 1
-        connection = FrameSender(sock, peer, self._num_opened[peer] if bulk else 0)
+        get_last_segment = partial(self._slow_peers.get_segment_size, peer) if self._slow_peers else None
+        connection = FrameSender(sock, peer, self._num_opened[peer] if bulk else 0, get_last_segment)
         self._all_outgoing.append(connection)
         if not bulk:
             connection.on_close(lambda reason: self._mark_lost(peer, reason))

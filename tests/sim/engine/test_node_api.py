@@ -256,7 +256,7 @@ def test_transfer_time_is_latency_plus_transmission_time() -> None:
     channel = Channel(10e6, 0.010)
     result = run(body, workers=2, network=star([(channel, channel)] * 2), sim=FlowModel(slow_start=False))
     size = next(row["bytes"] for row in result.messages if row["tag"] == "bulk")
-    assert get_notes(result, "at") == [pytest.approx(5 + 0.020 + size * 8 * 1514 / 1448 / 10e6, abs=1e-6)]
+    assert get_notes(result, "at") == [pytest.approx(5 + 0.020 + 8 * (size + 66 * -(-size // 1448)) / 10e6, abs=1e-6)]
 
 
 def test_same_seed_gives_same_records() -> None:

@@ -23,6 +23,7 @@ class Port(NamedTuple):
     queue: float = math.inf
     loss: float = 0.0
     on_host: bool = False
+    has_burst: bool = True
 
 
 class Result(NamedTuple):
@@ -45,7 +46,7 @@ def transfer(
     for index, size in enumerate(sizes):
         options = True, BUFFER, send_buffer or BUFFER, send_buffer is not None, max_rate
         core.submit(0.0, (runtime.CONNECT, *options, last, *range(last), 1, last))
-        core.submit(0.0, (runtime.WRITE_MESSAGE, index, size))
+        core.submit(0.0, (runtime.WRITE_MESSAGE, index, size, 0))
     arrivals = [math.inf] * len(sizes)
     while notifications := core.advance(1e4):
         for notification in notifications:

@@ -24,14 +24,14 @@ def time_last_message(
 
     def configure_link(time: float, delay: float = rtt / 2, loss: float = 0.0) -> None:
         for port in (0, 1):
-            core.submit(time, (runtime.CONFIGURE_PORT, port, rate / 8, delay, QUEUE, loss, False))
+            core.submit(time, (runtime.CONFIGURE_PORT, port, rate / 8, delay, QUEUE, loss, False, True))
 
     core.submit(0.0, (runtime.SETUP, 2, 1, MSS, 10, True, restarts))
     configure_link(0.0)
     core.submit(0.0, (runtime.CONNECT, True, BUFFER, BUFFER, False, math.inf, 1, 0, 1, 1))
     for time in sorted([*writes, *changes]):
         if time in writes:
-            core.submit(time, (runtime.WRITE_MESSAGE, 0, writes[time] * MSS))
+            core.submit(time, (runtime.WRITE_MESSAGE, 0, writes[time] * MSS, 0))
         else:
             configure_link(time, **changes[time])
     arrival = math.inf

@@ -73,8 +73,8 @@ def test_compiler_is_pinned(file: str) -> None:
 
 @pytest.mark.parametrize(("segments", "rounds", "last_window"), [(10, 0, 10), (30, 1, 20), (70, 2, 40)])
 def test_slow_start_doubles_the_window(segments: int, rounds: int, last_window: int) -> None:
-    """The last packet waits for all others in its window, less the bucket's credit."""
-    expected = rounds * RTT + DELAY + (last_window - 3) * SEGMENT_TIME
+    """The last window is transmitted without a pause."""
+    expected = rounds * RTT + DELAY + last_window * SEGMENT_TIME
     assert get_latencies(transfer([(1.0, segments)])) == [pytest.approx(expected, abs=0.1 * SEGMENT_TIME)]
 
 
@@ -85,9 +85,10 @@ def test_restart_after_idle(restart: bool, rounds: int) -> None:
 
 
 def test_counts_data_and_acknowledgements() -> None:
+    """Four packets have two segments. The last two segments have a packet each."""
     result = transfer([(1.0, 10)])
     assert [get_total(result, "hub>site1", column) for column in ("bytes", "packets", "drops")] == [15140, 10, 0]
-    assert [get_total(result, "site1>hub", column) for column in ("bytes", "packets", "drops")] == [5 * 66, 5, 0]
+    assert [get_total(result, "site1>hub", column) for column in ("bytes", "packets", "drops")] == [6 * 66, 6, 0]
 
 
 @pytest.mark.parametrize("congestion", ["cubic", "reno"])
@@ -98,9 +99,9 @@ def test_long_transfer_fills_the_link_despite_overflow(congestion: str) -> None:
 
 
 def test_tail_drop_waits_for_a_loss_probe() -> None:
-    """The queue holds four of five packets. The probe follows the last ACK by two RTTs and reveals the second loss."""
+    """The queue holds eight of ten segments. The probe follows the last ACK by two RTTs and reveals the other loss."""
     result = transfer([(1.0, 10)], replace(LINK, queue=8 * 1514))
-    assert get_total(result, "hub>site1", "drops") == 1
+    assert get_total(result, "hub>site1", "drops") == 2
     assert RTT + 2 * RTT + RTT + DELAY < get_latencies(result)[0] < 4.5 * RTT + DELAY
 
 
@@ -123,10 +124,10 @@ def test_retransmission_timeout_backs_off_during_an_outage() -> None:
 
 
 def test_queue_drains_at_a_new_rate() -> None:
-    """One packet has left when the rate falls tenfold. It is charged for one segment, and three more packets follow."""
+    """The rate falls tenfold just after the first packet has left, so all ten segments take ten times as long."""
     slower = Event("moment", (("site1", "hub"),), {"at": 1 + DELAY + 1e-6, "rate": 1e6})
     result = transfer([(1.0, 10)], replace(LINK, queue=100_000), events=(slower,))
-    assert get_latencies(result) == [pytest.approx(DELAY + 70 * SEGMENT_TIME, abs=0.2 * SEGMENT_TIME)]
+    assert get_latencies(result) == [pytest.approx(DELAY + 100 * SEGMENT_TIME, abs=0.2 * SEGMENT_TIME)]
 
 
 @pytest.mark.parametrize("loss", [0.01, 0.3])
@@ -139,7 +140,7 @@ def test_delivers_everything_in_order_and_repeats_exactly(loss: float) -> None:
 
 def test_broadcast_exceeds_the_exchange_buffer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runtime, "CAPACITY", 64)
-    assert get_latencies(transfer([(1.0, 1)], workers=50)) == pytest.approx([DELAY] * 50)
+    assert get_latencies(transfer([(1.0, 1)], workers=50)) == pytest.approx([DELAY + SEGMENT_TIME] * 50)
 
 
 def test_public_wasmtime_call_gives_the_same_result(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -166,7 +167,8 @@ def test_connections_recover_from_any_mix_of_loss_overflow_and_outages() -> None
 
         def configure(time: float, port: int, loss: float, core: runtime.Core = core, rng: Random = rng) -> None:
             delay, queue = rng.choice([0, draw(1e-5, 0.3)]), draw(mss + 152, 1e6)  # noqa: B023
-            core.submit(time, (runtime.CONFIGURE_PORT, port, draw(1e4, 1e9), delay, queue, loss, port < on_host))  # noqa: B023
+            flags = port < on_host, rng.random() < 0.5  # noqa: B023
+            core.submit(time, (runtime.CONFIGURE_PORT, port, draw(1e4, 1e9), delay, queue, loss, *flags))
 
         mss, on_host = rng.choice([524, 1448, 1448, 8948]), rng.choice([0, 2, 4])
         segments = min(rng.choice([1, 10, 45]), 65536 // mss)
@@ -181,7 +183,8 @@ def test_connections_recover_from_any_mix_of_loss_overflow_and_outages() -> None
         for connection in connections:
             time += draw(1e-4, 3)
             configure(time, rng.randrange(4), rng.choice([0, 0, 0.05, 1]))
-            core.submit(time, (runtime.WRITE_MESSAGE, connection, int(draw(48, 3e5))))
+            size = int(draw(48, 3e5))
+            core.submit(time, (runtime.WRITE_MESSAGE, connection, size, rng.choice([0, size % mss])))
         for port in range(4):
             configure(time, port, 0)
         notifications = chain.from_iterable(iter(partial(core.advance, 1e5), []))

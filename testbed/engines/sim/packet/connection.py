@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import Protocol
 
 from testbed.engines.sim.packet import runtime
 from testbed.engines.sim.paths import PathTable
 from testbed.engines.sim.protocols import OnArrival
+from testbed.network.last_frame import LastFrame
 
 HELLO_SIZE = 80
 """Size in bytes of the frame with which the real transport opens a connection."""
@@ -36,12 +38,14 @@ class PacketConnection:
     """
 
     __slots__ = (
-        "_arrivals", "_id", "_is_aborted", "_is_connected", "_lock", "_network", "_num_senders", "_send_buffer",
-        "_undelivered", "_unsent_limit", "_waiters", "endpoints", "established",
+        "_arrivals", "_id", "_is_aborted", "_is_connected", "_last_arrival", "_last_frame", "_lock", "_network",
+        "_num_senders", "_send_buffer", "_undelivered", "_unsent_limit", "_waiters", "endpoints", "established",
     )  # fmt: skip
 
-    def __init__(self, network: ConnectionOwner, source: str, target: str) -> None:
+    def __init__(self, network: ConnectionOwner, source: str, target: str, last_frame: LastFrame | None = None) -> None:
         self._network, self.endpoints = network, (source, target)
+        self._last_frame = last_frame
+        self._last_arrival = -math.inf
         self.established = self._is_connected = self._is_aborted = False
         self._id, self._send_buffer = -1, 0
         self._arrivals: list[tuple[int, OnArrival]] = []
@@ -80,13 +84,24 @@ class PacketConnection:
             self._network.num_pending -= 1
             size, on_arrival = self._arrivals.pop(0)
             self._undelivered -= size
-            on_arrival()
+            self._await_last_frame(size, on_arrival)
             return
         if kind == runtime.ESTABLISHED:
             self._network.num_pending -= 1
             self._is_connected = True
             self.write(HELLO_SIZE)
         self._wake()
+
+    def _await_last_frame(self, size: int, on_arrival: OnArrival) -> None:
+        if self._last_frame is not None:
+            loop = self._network.loop
+            now = loop.time()
+            arrival = self._last_frame.get_arrival(self._last_frame.get_size(size), now)
+            if arrival > now or self._last_arrival >= now:
+                self._last_arrival = max(arrival, self._last_arrival)
+                loop.call_at(self._last_arrival, on_arrival)
+                return
+        on_arrival()
 
     async def shake_hands(self) -> None:
         if self._id < 0 and not self._is_aborted:
@@ -101,7 +116,9 @@ class PacketConnection:
 
     def _write_message(self, size: int, on_arrival: OnArrival) -> None:
         network = self._network
-        network.core.submit(network.loop.time(), (runtime.WRITE_MESSAGE, self._id, size))
+        now = network.loop.time()
+        last_segment = self._last_frame.get_segment_size(size, now) if self._last_frame else 0
+        network.core.submit(now, (runtime.WRITE_MESSAGE, self._id, size, last_segment))
         self._arrivals.append((size, on_arrival))
         self._undelivered += size
         if size > self._unsent_limit:

@@ -20,6 +20,7 @@ from testbed.engines.sim.packet.connection import InstantConnection, PacketConne
 from testbed.engines.sim.paths import PathTable
 from testbed.engines.sim.protocols import Connection, PortCounters
 from testbed.network.host_settings import HostSettings, list_host_settings
+from testbed.network.last_frame import SlowPaths
 from testbed.network.model import Channel, Link
 from testbed.network.routes import get_connection_limit
 from testbed.network.sysctl import compute_buffer_size, compute_send_limit
@@ -39,6 +40,8 @@ class PacketNetwork:
         self.paths, self.core, self.loop = PathTable(run.network), runtime.Core(), asyncio.get_running_loop()
         self.num_pending = 0
         self._monitor = PortMonitor(self.paths)
+        self._slow_paths = SlowPaths(run.network, run.changes)
+        self._has_slow_paths = self._slow_paths.exist
         self._connections: list[PacketConnection] = []
         self._ecmp_routes: dict[PacketConnection, tuple[tuple[int, ...], tuple[int, ...]]] = {}
         self._num_opened: Counter[str] = Counter()
@@ -65,7 +68,7 @@ class PacketNetwork:
     def _configure_port(self, port: int) -> None:
         paths, channel = self.paths, self.paths.channels[port]
         settings = paths.capacities[port], channel.delay, paths.queue_sizes[port], channel.loss, port in paths.own_ports
-        self.core.submit(self.loop.time(), (runtime.CONFIGURE_PORT, port, *settings))
+        self.core.submit(self.loop.time(), (runtime.CONFIGURE_PORT, port, *settings, not channel.is_slow))
 
     @property
     def busy(self) -> bool:
@@ -74,7 +77,8 @@ class PacketNetwork:
     def open(self, source: str, target: str, is_control: bool) -> Connection:
         if not self.paths.get_route(source, target) and not self.paths.get_route(target, source):
             return InstantConnection(self.loop)
-        connection = PacketConnection(self, source, target)
+        last_frame = self._slow_paths.find(source, target) if self._has_slow_paths else None
+        connection = PacketConnection(self, source, target, last_frame)
         if self._uses_ecmp:
             rng = self._make_flow_rng(source, target, is_control)
             self._ecmp_routes[connection] = self.paths.draw_routes(source, target, rng)

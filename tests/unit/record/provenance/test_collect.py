@@ -93,7 +93,7 @@ def test_compares_only_shared_components() -> None:
         assert compute_provenance(other, {}) != entries
         assert diff_provenance(compute_provenance(other, {}), entries) == []
     assert find_changed_keys(dict.fromkeys(entries, "0"), compute_provenance(others[1], {})) == [
-        "core", "engine.virtual", "algorithm.ssgd", "optimiser.sgd", "partition.iid",
+        "core", "engine.virtual", "algorithm.ssgd", "optimiser.sgd", "partition.iid", "network.slow_ports",
     ]  # fmt: skip
 
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
+from testbed.network.addressing.subnet import number_network
 from testbed.network.model import Network, Tcp
 from testbed.network.planner import plan_network
-from testbed.network.subnet import number_network
 from testbed.spec.network.topology import parse_topology
 from tests.support.cli import run_cli
 from tests.support.network_files import TOPOLOGIES

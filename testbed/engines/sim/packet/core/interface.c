@@ -72,9 +72,9 @@ static double *execute(double *words) {
     double *args = words + 1;
     if (command == SETUP) return set_up(args);
     if (command == CONNECT) return connect(args);
-    if (command == CONFIGURE_PORT) { /* port, rate, delay, queue size, loss, whether a sending host owns it */
-        configure_port(&ports[(uint32_t)args[0]], args[1], args[2], args[3], args[4], args[5]);
-        return args + 6;
+    if (command == CONFIGURE_PORT) { /* port, rate, delay, queue size, loss, whether a host owns it, and has a burst */
+        configure_port(&ports[(uint32_t)args[0]], args[1], args[2], args[3], args[4], args[5], args[6]);
+        return args + 7;
     }
     if (command == SET_GSO) { /* segments per GSO packet */
         settings.gso_segments = args[0];
@@ -86,8 +86,13 @@ static double *execute(double *words) {
         c->buffer.max_size = args[2];
         return args + 3;
     }
-    if (command == WRITE_MESSAGE || command == WRITE_DATA) {
-        write_data(c, args[1], command == WRITE_MESSAGE);
+    if (command == WRITE_MESSAGE) { /* connection, size, bytes at the end that start a packet */
+        if (args[2] && args[2] < args[1]) end_record(c, c->buffer.written + (int64_t)(args[1] - args[2]));
+        write_data(c, args[1], true);
+        return args + 3;
+    }
+    if (command == WRITE_DATA) {
+        write_data(c, args[1], false);
         return args + 2;
     }
     if (command == WATCH_UNSENT) {

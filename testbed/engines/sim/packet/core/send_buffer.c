@@ -50,6 +50,12 @@ void write_data(Connection *c, int64_t size, bool is_message) {
     c->sender.keeps_up = false;
 }
 
+void end_record(Connection *c, int64_t offset) {
+    Item *end = new_item(c, DATA);
+    end->edge = offset;
+    append(&c->buffer.record_ends, end);
+}
+
 void watch_buffer(Connection *c) {
     c->buffer.watches_buffer = c->buffer.accepted < c->buffer.written;
     if (!c->buffer.watches_buffer) notify(c, WRITABLE);

@@ -32,6 +32,7 @@ static int32_t count_segments(int32_t payload) { return (payload + settings.mss 
 static int32_t get_rest_of_block(const Connection *c) {
     int64_t start = c->board.next_offset;
     int64_t end = c->sender.block_end > start ? c->sender.block_end : start + c->buffer.block_size;
+    if (c->buffer.record_ends.head) end = MIN(end, c->buffer.record_ends.head->edge);
     return MIN(end, c->buffer.accepted) - start;
 }
 
@@ -56,6 +57,10 @@ static bool send_packet(Connection *c, int64_t first, int32_t count, int32_t pay
         if (sender->block_end <= c->board.next_offset) sender->block_end = c->board.next_offset + c->buffer.block_size;
         record_transmission(c, payload);
         if (sender->keeps_up || c->board.next_offset == c->buffer.accepted) sender->block_end = 0;
+        if (c->buffer.record_ends.head && c->buffer.record_ends.head->edge == c->board.next_offset) {
+            free_item(pop(&c->buffer.record_ends));
+            sender->block_end = 0;
+        }
         if (c->board.next_offset == c->buffer.written) on_all_sent(c);
     }
     c->sender.last_sent = now;

@@ -108,6 +108,7 @@ typedef struct {
     int64_t written, accepted; /* ends of the application's data, and of the part that is in the buffer */
     int32_t size, max_size, block_size;
     bool watches_unsent, watches_buffer;
+    List record_ends;          /* unsent offsets that no packet spans (MSG_EOR) */
 } SendBuffer;
 
 typedef struct {
@@ -194,6 +195,7 @@ Item *new_packet(Connection *c, int kind, int32_t size);
 void init_send_buffer(Connection *c, int32_t max_size, bool autotuned);
 void write_data(Connection *c, int64_t size, bool is_message); /* a message causes DELIVERED when it has been read */
 void watch_unsent(Connection *c, int64_t limit); /* WRITABLE now if at most `limit` is unsent, else when nothing is */
+void end_record(Connection *c, int64_t offset);
 void watch_buffer(Connection *c);                /* WRITABLE when all written data is in the socket buffer */
 void refill_send_buffer(Connection *c);
 void on_all_sent(Connection *c);
