@@ -23,7 +23,7 @@ def make_star(link: dict, **keys: object) -> Topology:
     [
         ({}, {}, 45e6, LARGE),
         ({}, {}, 1e6, 10),
-        ({"queue": "10 ms"}, {}, 45e6, 10),
+        ({"rtt": "40 ms"}, {}, 45e6, 10),
         ({"bandwidth": "100 Mbit/s", "queue": "1 s"}, {}, 45e6, 10),
         ({"qdisc": "red"}, {}, 45e6, 10),
         ({"loss": "0.1%"}, {}, 45e6, 1),
