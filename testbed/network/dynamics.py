@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise, permutations
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from testbed.network.default_queues import resize_default_queues
 from testbed.network.link_state import Effect, build_timeline
 from testbed.network.model import Change, Network
 from testbed.network.routes import find_site_paths, find_used_links
@@ -87,8 +88,13 @@ def expand_events(
 ) -> tuple[Change, ...]:
     """Expand events into the link changes before `horizon`, using one RNG per event."""
     effects: list[Effect] = []
+    scheduled: list[Effect] = []
     for event, rng in zip(events, rngs, strict=True):
-        effects += expand_event(network, event, rng, horizon)
+        expanded = expand_event(network, event, rng, horizon)
+        effects += expanded
+        if event.kind == "moment":
+            scheduled += [replace(effect, loss=None) for effect in expanded]
+    effects += resize_default_queues(network, build_timeline(network, scheduled, horizon))
     return build_timeline(network, effects, horizon)
 
 

@@ -17,7 +17,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from testbed.network.model import HEADER_SIZE, MAX_SLOW_RATE, Change, Network
-from testbed.network.routes import find_site_paths
+from testbed.network.routes import find_site_paths, is_routed
 
 
 class _Schedule(NamedTuple):
@@ -89,9 +89,13 @@ class SlowPaths:
 
     @property
     def exist(self) -> bool:
-        """Whether any port is slow at any time."""
-        sites = (site for site in self._network.sites if site.hosts)
-        return bool(self._slow_hops) or any(site.port.is_slow or site.uplink_port.is_slow for site in sites)
+        """Whether any port between two hosts is slow at any time."""
+        network = self._network
+        if any(site.port.is_slow or site.uplink_port.is_slow for site in network.sites if site.hosts):
+            return True
+        hops = self._slow_hops
+        links = (link for link in network.links if (link.a, link.b) in hops or (link.b, link.a) in hops)
+        return any(is_routed(network, link) for link in links)
 
     def find(self, source: str, target: str) -> LastFrame | None:
         """Return the last frame of messages between two hosts, or None if their path is never slow."""

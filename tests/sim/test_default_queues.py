@@ -77,6 +77,12 @@ def test_queue_follows_events_and_relaxations():
     network = make_chain(SHORT, FAR)
     slowed = expand(network[:-1] + ", events: [{at: 1 s, between: [a, m], bandwidth: 8 Mbit/s}]}")
     assert slowed.changes[0].link.channel("a").queue == 200_000
+    longer = expand(network[:-1] + ", events: [{at: 1 s, duration: 2 s, between: [m, b], rtt: 390 ms}]}")
+    queues = [(item.time, item.link.channel("a").queue) for item in longer.changes if item.link.a == "a"]
+    assert queues == [(1, 4_000_000), (3, 2_000_000)]
+    fast = make_chain("bandwidth: 10 Gbit/s, rtt: 10 ms", FAR, middle="[w3]")
+    (change,) = expand(fast[:-1] + ", events: [{at: 1 s, between: [a, m], bandwidth: 8 Mbit/s}]}").changes
+    assert change.link.channel("a").queue == 200_000
     assert expand(network, "relax: {latency: 2}").network.links[0].channel("a").queue == 1_000_000
     assert expand(network, "relax: {queues: 2}").network.links[0].channel("a").queue == 4_000_000
 

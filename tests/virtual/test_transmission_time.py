@@ -14,8 +14,9 @@ import pytest
 from testbed.engines.sim.engine import SimEngine
 from testbed.network.dynamics import Event
 from testbed.network.model import Channel, Link, Network, Site, Tcp
+from testbed.record.revisions import list_components
 from testbed.record.run_dir import RunDir
-from testbed.spec.run import Compute, FlowModel, RunSpec, Workload
+from testbed.spec.run import Compute, Failure, FlowModel, RunSpec, Workload
 from tests.support.small_runs import make_scenario_run, make_small_run, run_virtual, star
 from tests.virtual.scenarios.lone_messages import SIZES
 
@@ -114,3 +115,23 @@ def test_last_frame_finishes_at_an_increased_rate(engine, tmp_path, request):
     first = messages.sort_values("sent").iloc[0]
     bits_left = count_wire_bits(first["bytes"]) - 100e3 * (0.15 - 0.01)
     assert first["arrived"] == pytest.approx(0.15 + bits_left / 10e6, abs=1e-4)
+
+
+@pytest.mark.parametrize("engine", ["packet", "virtual"])
+def test_last_message_precedes_the_news_of_a_crash(engine, tmp_path, request):
+    overrides = {"network": star(Channel(100e3, 0.01)), "compute": Compute(0.02), "failures": (Failure("w1", 1.005),)}
+    messages = execute(make_scenario_run("last_words", 3, **overrides), engine, tmp_path, request)
+
+    (arrival,) = messages[messages["sent"] > 0.9]["arrived"]
+    (notes,) = map(pd.read_parquet, tmp_path.rglob("notes.parquet"))
+    assert arrival == pytest.approx(1.01 + count_wire_bits(1048) / 100e3, abs=1e-3)
+    assert list(notes[notes["name"] == "received"]["value"]) == [2]
+
+
+def test_idle_slow_link_outdates_no_run():
+    fast = star(Channel(1e9, 0.01))
+    stub = Link("hub", "stub", Channel(1e6, 0.01), Channel(1e6, 0.01))
+    network = replace(fast, sites=(*fast.sites, Site("stub", ())), links=(*fast.links, stub))
+    assert "network.slow_ports" not in list_components(make_small_run(network=network))
+    assert "network.slow_ports" in list_components(make_small_run(network=star(Channel(100e6, 0.01))))
+    assert "network.slow_ports" not in list_components(make_small_run(network=star(Channel(101e6, 0.01))))

@@ -56,6 +56,7 @@ class FlowConnection(Connection):
     """Implementation of `testbed.engines.sim.protocols.Connection`. It is reserved until a message is transmitted."""
 
     __slots__ = ("_is_blocked", "_is_control", "_is_stalled", "_released", "_slow_start")
+    last_frame_end = -math.inf
 
     def __init__(
         self, scheduler: FlowScheduler, source: str, target: str, tcp: Tcp, rng: np.random.Generator, is_control: bool,

@@ -27,6 +27,8 @@ class Connection(Protocol):
     """
 
     established: bool
+    last_frame_end: float
+    """Time until which a received message waits for its last frame; see `testbed.network.last_frame`."""
 
     @property
     def delay(self) -> float:

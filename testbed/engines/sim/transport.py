@@ -7,6 +7,7 @@ striped. Each connection sends messages sequentially. The network model determin
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
@@ -168,7 +169,16 @@ class SimTransport:
         for name, other in self._registry.items():
             if other._peers.get(self._name) is self or self._peers.get(name) is other:
                 other._peers.setdefault(self._name, self)
-                self._loop.call_later(self._get_connection(name, 0).delay, other.on_reset, self)
+                self._loop.call_later(self._get_connection(name, 0).delay, self._reset, other)
+
+    def _reset(self, peer: SimTransport) -> None:
+        """Reset a peer's connections. The reset follows any last frame that is still being transmitted."""
+        connections = (self._connections.get((peer._name, stream)) for stream in range(self._tcp.streams + 1))
+        due = max((connection.last_frame_end for connection in connections if connection), default=-math.inf)
+        if due < self._loop.time():
+            peer.on_reset(self)
+        else:
+            self._loop.call_at(due, peer.on_reset, self)
 
     def silence(self) -> None:
         """Stop sending and acknowledging data, without notifying any peer."""

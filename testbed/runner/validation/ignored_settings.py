@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from testbed.spec.loader.sweep import Sweep, SweepConfig
     from testbed.spec.run import RunSpec
 
+WINDOWS = "congestion windows"
+
 
 def list_ignored(sweep: Sweep) -> list[str]:
     """Return the labels of the network settings that the engine ignores in any configuration."""
@@ -31,9 +33,9 @@ def format_ignored(labels: Iterable[str]) -> str:
 
 def require_simulated_axes(sweep: Sweep) -> None:
     """Raise UserError if two values of an axis differ only in settings that the engine ignores."""
-    if not sweep.has_matrix or not list_ignored(sweep):
-        return
     runs = _pick_runs(sweep)
+    if not sweep.has_matrix or not any(map(_list_axis_labels, runs.values())):
+        return
     alike: dict[str, list[SweepConfig]] = {}
     for config in sweep.configs:
         experiment = config.experiment
@@ -42,7 +44,7 @@ def require_simulated_axes(sweep: Sweep) -> None:
     for first, second in (pair for configs in alike.values() for pair in combinations(configs, 2)):
         axes = [axis for axis in first.values if first.values[axis] != second.values[axis]]
         one, other = runs[first.experiment.name], runs[second.experiment.name]
-        labels = list(dict.fromkeys([*_list_labels(one), *_list_labels(other)]))
+        labels = list(dict.fromkeys([*_list_axis_labels(one), *_list_axis_labels(other)]))
         if len(axes) == 1 and labels and (one.network, one.tcp) != (other.network, other.tcp):
             values = f'"{first.values[axes[0]]}" and "{second.values[axes[0]]}"'
             problem = f"the sim engine gives the same runs for {values}, because it ignores {format_ignored(labels)}"
@@ -60,9 +62,15 @@ def _list_labels(run: RunSpec) -> list[str]:
     return [label for label in list_unsupported(run) if label != PACKETS]
 
 
+def _list_axis_labels(run: RunSpec) -> list[str]:
+    """Also return TCP's settings if the user has turned its windows off. Only an axis makes them a question."""
+    has_no_windows = ENGINES[run.engine].simulated and not (run.sim.slow_start or run.simulates_packets)
+    return [*_list_labels(run), WINDOWS] if has_no_windows else _list_labels(run)
+
+
 def _reset_ignored(run: RunSpec) -> RunSpec:
     """Return a simulated run without its names, and with the default of each setting that it ignores."""
-    labels = _list_labels(run)
+    labels = _list_axis_labels(run)
 
     def reset(channel: Channel) -> Channel:
         channel = replace(channel, jitter=0.0, qdisc="fifo", ecn=None, ecn_threshold=None)
@@ -82,4 +90,6 @@ def _reset_ignored(run: RunSpec) -> RunSpec:
     tcp = run.tcp
     if "dctcp" in labels:
         tcp = replace(tcp, congestion="reno")
+    if WINDOWS in labels:
+        tcp = replace(tcp, congestion="reno", slow_start_after_idle=True)
     return replace(run, experiment="", network=network, tcp=tcp)

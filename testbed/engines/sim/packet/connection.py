@@ -38,14 +38,15 @@ class PacketConnection:
     """
 
     __slots__ = (
-        "_arrivals", "_id", "_is_aborted", "_is_connected", "_last_arrival", "_last_frame", "_lock", "_network",
+        "_arrivals", "_id", "_is_aborted", "_is_connected", "_last_frame", "_lock", "_network",
         "_num_senders", "_send_buffer", "_undelivered", "_unsent_limit", "_waiters", "endpoints", "established",
+        "last_frame_end",
     )  # fmt: skip
 
     def __init__(self, network: ConnectionOwner, source: str, target: str, last_frame: LastFrame | None = None) -> None:
         self._network, self.endpoints = network, (source, target)
         self._last_frame = last_frame
-        self._last_arrival = -math.inf
+        self.last_frame_end = -math.inf
         self.established = self._is_connected = self._is_aborted = False
         self._id, self._send_buffer = -1, 0
         self._arrivals: list[tuple[int, OnArrival]] = []
@@ -97,9 +98,9 @@ class PacketConnection:
             loop = self._network.loop
             now = loop.time()
             arrival = self._last_frame.get_arrival(self._last_frame.get_size(size), now)
-            if arrival > now or self._last_arrival >= now:
-                self._last_arrival = max(arrival, self._last_arrival)
-                loop.call_at(self._last_arrival, on_arrival)
+            if arrival > now or self.last_frame_end >= now:
+                self.last_frame_end = max(arrival, self.last_frame_end)
+                loop.call_at(self.last_frame_end, on_arrival)
                 return
         on_arrival()
 
@@ -181,6 +182,7 @@ class InstantConnection:
     """A connection over a path without delay, loss or a rate limit, such as the loopback interface."""
 
     delay = 0.0
+    last_frame_end = -math.inf
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

@@ -17,6 +17,8 @@ _REDIRECTS_ALL = re.compile(
     r".* (u32 match (ip (src|dst) 0\.0\.0\.0/0|u32 0 0( at 0)?)|matchall)( (flowid|classid) \S+)?( action connmark)?"
     r" action mirred egress redirect( index \d+)? dev (?P<device>\S+)"
 )
+_MAY_CARRY_TRAFFIC = re.compile(r"\S*[$`]|\S+\.\d+ ")
+"""A device that the shell names, or a VLAN."""
 
 
 class IngressReader:
@@ -32,9 +34,18 @@ class IngressReader:
         self._notes = notes
         self._used: set[str] = set()
 
-    def list_unused(self) -> list[str]:
-        """Return the devices that get no traffic from the interfaces that have been read."""
-        return [device for device in self._devices if device not in self._used]
+    def note_unused(self) -> None:
+        """Note the devices that get no traffic from the interfaces that have been read."""
+        action = "use a name such as h1-eth0"
+        for device, steps in self._devices.items():
+            if device in self._used:
+                continue
+            shaping = [step for step in steps if {"add", "replace", "change"}.intersection(step["tc"])]
+            if shaping and _MAY_CARRY_TRAFFIC.match(device):
+                text = f"cannot import the tc command on line {shaping[0]['line']} (its device is not a link's)"
+                self._notes.lose_shaping(text, device, action)
+            else:
+                self._notes.add("ignored tc commands for devices that get no link's traffic", device, action)
 
     def apply(self, sent: Egress, receiver: Mapping[str, Any], link: str) -> Egress:
         """Return a direction of a link, given the shaping at its sender and the interface that receives it."""
@@ -74,7 +85,7 @@ class IngressReader:
                 if step["is_conditional"]:
                     self._notes.add(DEPENDENT_SHAPING, line)
                 redirect = redirect or {**step, "device": match["device"]}
-            else:
+            elif "mirror" not in words or {"police", "drop", "redirect"}.intersection(words):
                 text = f"cannot import the tc command on {line} (it does not redirect all traffic to an ifb device)"
                 self._notes.lose_shaping(text, interface["name"], SHAPE_PEER)
         return redirect

@@ -35,6 +35,7 @@ _CALLS_TC = re.compile(r"\btc (-\S+ )*(qdisc|class|filter) (?!show|list|ls)")
 _SHAPES = re.compile(
     r"\btc (-\S+ )*((qdisc|class|filter) (add|replace|change)|-b(atch)? )"
     r"|^ovs-vsctl .*(\bqos=@|ingress_policing_rate=[1-9])|^tcset |^wondershaper (?!.*(clear|remove|-c))"
+    r"|^iptables (?!.*-[DL] ).*-m (hashlimit|statistic)\b.*\b(DROP|REJECT)\b"
 )
 _KEYWORDS = ("if", "for", "while", "until", "case")
 _ENABLES_FORWARDING = re.compile(r"(ip_forward|\.forwarding) ?= ?1|echo 1 > \S*ip_forward")
@@ -86,7 +87,12 @@ class Command:
     @property
     def shapes(self) -> bool:
         """Whether the command adds shaping to a link."""
-        return self.program != "echo" and bool(_SHAPES.search(str(self)))
+        if self.program == "echo":
+            return False
+        words = (self.path or self.program, *self.arguments)
+        sources = (_read_script(word) for word in words if self.is_workload and word.endswith(".sh"))
+        commands = (command for source in sources if source for command in split_commands(source))
+        return any(command.program != "echo" and _SHAPES.search(str(command)) for command in (self, *commands))
 
     @property
     def is_ingress(self) -> bool:
@@ -127,10 +133,15 @@ def mentions_network_change(source: str) -> bool:
 def _may_change_network(word: str) -> bool:
     """Return whether a word names a script that changes the network, or a shell script that cannot be read."""
     is_script = word.endswith((".sh", ".py")) or word.startswith("./")
-    if is_script and os.path.isfile(word):
-        with suppress(OSError), open(word, errors="replace") as file:
-            return mentions_network_change(file.read(MAX_SOURCE_SIZE))
-    return word.endswith(".sh")
+    source = _read_script(word) if is_script else None
+    return word.endswith(".sh") if source is None else mentions_network_change(source)
+
+
+def _read_script(path: str) -> str | None:
+    if os.path.isfile(path):
+        with suppress(OSError), open(path, errors="replace") as file:
+            return file.read(MAX_SOURCE_SIZE)
+    return None
 
 
 def is_option(argument: object) -> bool:

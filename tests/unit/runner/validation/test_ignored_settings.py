@@ -35,6 +35,7 @@ def check(directory: Path, keys: str, engine: str | None = None, only: tuple[str
         ("matrix: {queue: {drops: {network.links.ecn: false}, marks: {network.links.ecn: 30 kB}}}", '"drops" and'),
         (FLOWS + "matrix: {network.mtu: [1500, 9000]}", '"1500" and "9000"'),
         ("sim: {slow_start: false}\nmatrix: {network.links.loss: [0%, 1%]}", '"0%" and "1%"'),
+        ("sim: {slow_start: false}\nmatrix: {network.tcp.congestion: [cubic, bbr]}", '"cubic" and "bbr"'),
     ],
 )
 def test_axis_over_an_ignored_setting_is_refused(tmp_path: Path, keys: str, values: str) -> None:
@@ -48,6 +49,8 @@ def test_axis_over_an_ignored_setting_is_refused(tmp_path: Path, keys: str, valu
     [
         "matrix: {network.links.loss: [0%, 1%]}",
         "matrix: {network.mtu: [1500, 9000]}",
+        FLOWS + "matrix: {network.tcp.congestion: [cubic, bbr]}",
+        "sim: {slow_start: false}\nmatrix: {network.links.bandwidth: [1 Mbit/s, 2 Mbit/s]}",
         FLOWS + "matrix: {network.links.bandwidth: [1 Mbit/s, 2 Mbit/s]}",
         "matrix: {network.links.jitter: [5 ms], workload.lr: [0.1, 0.2]}",
         "matrix: {network.links.jitter: [5 ms], 'algorithms[0]': [ssgd, adpsgd]}",

@@ -47,6 +47,20 @@ def test_direct_link_is_used_although_a_detour_is_shorter(keys: dict) -> None:
     assert compute_rtt(parse_topology(DETOUR | keys, []).network, "server", "w3") == pytest.approx(0.230)
 
 
+def test_direct_link_is_used_in_both_directions() -> None:
+    direct = {"between": ["a", "c"], "bandwidth": "100 Mbit/s", "delay": "90 ms", "backward": {"delay": "150 ms"}}
+    network = parse_topology(TRIANGLE | {"links": [*TRIANGLE["links"][:2], direct]}, []).network
+    assert compute_rtt(network, "server", "w3") == pytest.approx(0.240)
+
+
+@pytest.mark.parametrize(("extra", "rtt"), [(["a z", "z b"], 0.006), (["x b"], 0.302)])
+def test_slow_links_through_routers_are_used_only_if_they_are_direct(extra: list[str], rtt: float) -> None:
+    links = [{"between": pair.split(), "bandwidth": "1 Gbit/s", "rtt": "2 ms"} for pair in ("a x", "x y", "y b")]
+    links += [{"between": pair.split(), "bandwidth": "1 Mbit/s", "rtt": "300 ms"} for pair in extra]
+    sites = {name: {} for link in links for name in link["between"]} | {"a": {"hosts": ["w1"]}, "b": {"hosts": ["w2"]}}
+    assert compute_rtt(parse_topology({"sites": sites, "links": links}, []).network, "w1", "w2") == pytest.approx(rtt)
+
+
 def test_routes_stay_if_no_link_is_bypassed() -> None:
     links = [*TRIANGLE["links"][:2], TRIANGLE["links"][2] | {"rtt": "200 ms"}]
     assert parse_topology(TRIANGLE | {"links": links}, []).network.routes == "least-delay"

@@ -105,6 +105,11 @@ def test_commands_that_shape_nothing_are_accepted(lines: list[str]) -> None:
         (["h2.cmd('tc qdisc replace dev h2-eth0 root cake bandwidth 2mbit')"], "use netem, tbf or htb"),
         (["h2.cmd('for d in h2-eth0; do tc qdisc add dev $d root netem rate 2mbit; done')"], "call tc directly"),
         (["h2.cmd('tc -batch shaping.txt')"], "call tc directly"),
+        (["h2.cmd('iptables -A INPUT -m statistic --mode random --probability 0.1 -j DROP')"], "call tc directly"),
+        (["h2.cmd('tc qdisc replace dev h2-eth0 root netem loss gemodel 5% 10%')"], '"bursts"'),
+        (["h2.cmd('tc qdisc replace dev h2-eth0 root netem corrupt 5%')"], "plain loss"),
+        (["h2.cmd('IF=h2-eth0; tc qdisc replace dev $IF root netem rate 2mbit')"], "h1-eth0"),
+        (["h2.cmd('tc qdisc add dev h2-eth0.10 root netem rate 2mbit')"], "h1-eth0"),
         (["os.system('ovs-vsctl set interface s1-eth3 ingress_policing_rate=2000')"], "call tc directly"),
         (
             [line.replace("h2", "s1").replace("eth0", f"eth{port}") for port in (1, 2)
@@ -116,6 +121,32 @@ def test_commands_that_shape_nothing_are_accepted(lines: list[str]) -> None:
 def test_other_shaping_is_refused_with_its_line(lines: list[str], replacement: str) -> None:
     with pytest.raises(tb.UserError, match=rf"cannot import .*line {FIRST_LINE + len(lines) - 1}\b.*{replacement}"):
         load(*lines)
+
+
+def test_shaping_within_a_delay_is_refused() -> None:
+    with pytest.raises(tb.UserError, match=r"cannot import netem's loss.*h3 to s1"):
+        load("net.addLink(net.addHost('h3'), s1, delay='5ms loss 5%')")
+
+
+def test_shell_file_is_refused_only_if_it_shapes() -> None:
+    Path("limit.sh").write_text("#!/bin/sh\ntc qdisc replace dev $1 root netem rate 2mbit\n")
+    Path("show.sh").write_text("# tc qdisc add dev $1 root netem rate 2mbit\ntc qdisc show dev $1\n")
+    assert list_rates(load("h2.cmd('bash ./show.sh h2-eth0')")) == [100e6] * 3
+    with pytest.raises(tb.UserError, match=f"bash on line {FIRST_LINE}"):
+        load("h2.cmd('bash ./limit.sh h2-eth0')")
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [INGRESS, REDIRECT.replace("redirect", "mirror")],
+        ["h2.cmd('tc qdisc replace dev h2-eth0 root netem rate 100mbit corrupt 0%')"],
+        ["h2.cmd('tc qdisc del dev $IF root')"],
+        ["h2.cmd('iptables -A INPUT -p udp -j DROP')"],
+    ],
+)
+def test_commands_that_shape_nothing_are_not_refused(lines: list[str]) -> None:
+    assert list_rates(load(*lines)) == [100e6] * 3
 
 
 def test_refused_script_can_be_shown(tmp_path: Path) -> None:

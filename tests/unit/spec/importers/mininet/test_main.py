@@ -315,7 +315,7 @@ def test_tc_commands(commands: str, channel: Channel) -> None:
 
 def test_tc_queues_and_unsupported_options() -> None:
     assert apply_tc("qdisc add root tbf rate 8mbit burst 32kbit latency 50ms")[0].byte_limit == 50_000 + 4096
-    assert apply_tc("qdisc add root netem delay 1ms reorder 5%")[1] == ['netem "reorder 5%"']
+    assert apply_tc("qdisc add root netem delay 1ms gap 5")[1] == ['netem "gap 5"']
     for command in ("add root netem delay $D", "add root tbf rate 1mbit", "add parent 7:1 netem", "change root netem"):
         with pytest.raises(TcError):
             apply_tc(f"qdisc {command}")

@@ -101,7 +101,7 @@ def test_switches_are_sites_and_host_links_are_lans() -> None:
         ({"delay": "5 ms"}, Channel(delay=0.005), "which tc rejects"),
         ({"delay": "9ms", "jitter": "3ms"}, Channel(delay=0.009, jitter=0.003 / math.sqrt(3)), "uniform jitter"),
         ({"delay": "9ms 3ms distribution normal"}, Channel(delay=0.009, jitter=0.003), ""),
-        ({"delay": "9ms reorder 5%"}, Channel(delay=0.009), 'not honoured: netem "reorder 5%"'),
+        ({"delay": "9ms gap 5"}, Channel(delay=0.009), 'not honoured: netem "gap 5"'),
         ({"jitter": "3ms"}, Channel(), "not honoured: jitter without a delay"),
         ({"bw": 0}, Channel(), "bw=0"),
         ({"max_queue_size": 50}, Channel(), "not honoured: the queue options"),

@@ -102,7 +102,9 @@ def describe(topology):
     """Return the settings of a network, without the sizes of its WAN queues, which follow Mininet's in a script."""
     network = topology.network
     links = [
-        replace(link, forward=replace(link.forward, queue=None), backward=replace(link.backward, queue=None))
+        replace(
+            link, forward=replace(link.forward, queue=None), backward=replace(link.backward, queue=None), outer_rtt=0
+        )
         for link in network.links
     ]
     controller = network.controller and replace(network.controller, exports=None, project=".")

@@ -168,6 +168,12 @@ def test_single_udp_summary_gives_the_offered_rate_less_its_loss(
     assert sample(trace, overhead=(1448 + 42) / 1448) == pytest.approx([rate] * 4, rel=1e-3)
 
 
+def test_udp_summary_is_read_without_intervals_or_headings(tmp_path: Path) -> None:
+    summary = format_line(0, 4, 10, "0.700 ms  2416/3452 (70%)")
+    for text in (CLIENT3 + UDP_HEADING + summary, format_text([10] * 4, "863") + summary):
+        assert sample(load(tmp_path, text), overhead=(1448 + 42) / 1448) == pytest.approx([3] * 4, rel=1e-3)
+
+
 def test_parallel_udp_streams_lose_their_own_fractions(tmp_path: Path) -> None:
     streams = {"[  4]": (10, "50/100"), "[  6]": (10, "90/100"), "[SUM]": (20, "140/200")}
     intervals = [format_line(t, t + 1, rate, "25", name) for t in range(4) for name, (rate, _) in streams.items()]
