@@ -13,8 +13,8 @@ from testbed.record.annotations.scale_error import ScaleEstimate, write_scale_er
 from testbed.record.annotations.seed_plan import SeedPlan, write_seed_plan
 from testbed.record.annotations.selection import Selection, write_selection
 from testbed.record.caveat import Caveat, write_caveats
-from testbed.runner.reporting.comparison import write_report
-from testbed.runner.reporting.report_cache import record_report, restore_report
+from testbed.runner.events import Listener
+from testbed.runner.experiment import report_comparison
 from testbed.runner.reporting.stored_runs import compare_directory
 from tests.support.cli import run_without_report
 from tests.support.web_server import read_loaded, serve_results
@@ -70,11 +70,10 @@ def to_text(page):
 
 def update_report(root):
     """Return whether the report had to be drawn, as at the end of `testbed run`."""
-    comparison = compare_directory(root)
-    if restore_report(comparison, ()):
-        return False
-    record_report(comparison, (), list(write_report(comparison)))
-    return True
+    page = root / "report.html"
+    before = page.stat().st_mtime_ns if page.exists() else None
+    report_comparison(compare_directory(root), Listener())
+    return page.stat().st_mtime_ns != before
 
 
 def test_each_annotation_changes_the_digest(tmp_path):
