@@ -182,10 +182,11 @@ def test_only_the_controls_earlier_runs_must_be_repeated(tmp_path):
 
 
 @pytest.mark.slow
-def test_says_which_columns_an_outage_affects(tmp_path):
+@pytest.mark.parametrize("target", [{}, {"target": "99%"}])
+def test_says_which_columns_an_outage_affects(tmp_path, target):
     write_sites(tmp_path)
     failures = {"w1": "2 s", "w2": {"at": "1 s", "duration": "0.4 s"}}
-    results = run_sites(tmp_path, horizon={"time": "20 s"}, failures=failures)
+    results = run_sites(tmp_path, horizon={"time": "20 s"} | target, failures=failures)
     note = get_table(results).note
     assert 'for "Together"' in note and 'for "Pooled"' in note and 'Outages of w1 and w2 may lower "Alone"' in note
     assert "epochs" not in note
@@ -246,3 +247,39 @@ def test_every_output_has_the_table(tmp_path, sections):
         assert "Centralised (reference)" in text
         for value in frame[["alone", "together", "pooled"]].to_numpy().flat:
             start = text.index(f"{100 * value:.1f}", start) + 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sections", [{}, {"matrix": {"compute.step": ["100 ms", "200 ms"]}}])
+def test_headline_denies_no_gain_that_the_table_shows(tmp_path, sections):
+    """Each label is the sign of `a`. Lima never trains on a negative sample, but it is tested on one."""
+    for site, train, test in (("oslo", 20, 100), ("lima", 0, 1), ("pune", 20, 100)):
+        for split, count in (("train", train), ("test", test)):
+            values = np.repeat([-1.0, 1.0], [count, 20]) * np.linspace(1, 2, count + 20)
+            pd.DataFrame({"a": values, "b": 1 + values % 0.01, "y": (values > 0).astype(int)}).to_csv(
+                tmp_path / f"{site}_{split}.csv", index=False
+            )
+    results = run_sites(tmp_path, algorithms=["fedavg", "local"], horizon={"epochs": 20}, **sections)
+    assert set(results.by_site.query("together > alone")["site"]) == {"lima"}
+    assert "However, lima ends with a better score together than alone" in results.answer
+    caveats = [Comparison(item.records).caveats for item in results.configurations or [results]]
+    assert "no benefit" not in f"{results.answer} {caveats}"
+
+
+def test_headline_gives_the_epochs_of_a_last_round_that_overshoots(tmp_path):
+    write_sites(tmp_path)
+    algorithms = [{"fedavg": {"local_steps": 14}}]  # a round has 3 * 14 * 10 samples, or two epochs
+    assert run_sites(tmp_path, algorithms=algorithms, horizon={"epochs": 3}).answer.startswith("After 3 to 4 epochs,")
+    assert run_sites(tmp_path, name="y", algorithms=algorithms).answer.startswith("After 6 epochs,")
+
+
+@pytest.mark.slow
+def test_diverged_runs_print_neither_a_score_nor_a_warning_of_a_library(tmp_path):
+    write_sites(tmp_path, is_regression=True)
+    horizon = {"time": "20 s", "evaluate_every": "1 s", "target": {"train_loss": 0.1}}
+    sections = make_sections(tmp_path, {"lr": 5}, algorithms=["fedavg", "diloco", "local"], horizon=horizon)
+    (tmp_path / "x.yaml").write_text(yaml.safe_dump(sections))
+    result = run_cli(tmp_path, "run", "x.yaml")
+    assert "Warning:" not in result.stderr and "encountered" not in result.stdout + result.stderr
+    rows = [line.split()[-2:] for line in result.stdout.splitlines() if line.startswith(("FedAvg  ", "DiLoCo  "))]
+    assert rows == [["diverged", "diverged"]] * 2

@@ -132,7 +132,8 @@ def test_answer_agrees_with_the_recorded_tables(tmp_path):
     assert summary["total_bytes_between_sites"].to_dict() == between_sites.to_dict()
     assert summary["time_taken"].to_dict() == pytest.approx(scored["time"].to_dict(), abs=0.1)
 
-    assert f"After 2 epochs, {results.styles.set_index('algorithm')['name'][results.ranking[0]]} has" in output
+    winner = results.styles.set_index("algorithm")["name"][results.ranking[0]]
+    assert f"After 2 to {scored['samples'].max() / NUM_SAMPLES:.3g} epochs, {winner} has" in output
     assert "Algorithm Accuracy Own model Epochs Time Traffic" in output
     assert all(step in output for step in ("Tune the algorithms", "seeds: 1..6", "Emulate the network"))
     assert results.leads["lead"].tolist() == pytest.approx([np.ptp(scored["accuracy"])])
@@ -215,8 +216,8 @@ def test_tuning_selects_by_the_last_scores_and_conflicts_with_a_new_target(tmp_p
         (["fedavg", "fedprox"], {"rounds": 5}, "5 rounds", ""),
         (["fedavg", "ssgd"], {"rounds": 10, "time": "3 s"}, "3 s or 10 rounds", "horizon.time for FedAvg"),
         (["fedavg", "ssgd"], {"rounds": 1000, "time": "3 s"}, "3 s,", ""),
-        (["fedavg", "ssgd"], {"rounds": 1000, "epochs": 1}, "1 epoch,", ""),
-        ([{"fedavg": {"local_steps": 100}}, "ssgd"], {"epochs": 1}, "1 epoch,", "FedAvg processes 4.3x as many"),
+        (["fedavg", "ssgd"], {"rounds": 1000, "epochs": 1}, "1 to 1.", ""),
+        ([{"fedavg": {"local_steps": 100}}, "ssgd"], {"epochs": 1}, "1 to 4.", "FedAvg processes 4.3x as many"),
     ],
 )
 def test_unequal_budgets_get_one_warning(tmp_path, algorithms, horizon, budget, warning):

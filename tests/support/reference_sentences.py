@@ -51,7 +51,7 @@ def is_rounded(text: str, value: float) -> bool:
 
 
 def is_final(answer: Answer, text: str, entry: Entry) -> bool:
-    if math.isinf(entry.final):
+    if math.isinf(entry.final) or len(entry.diverged) == len(entry.times):
         return text == "diverged"
     return is_rounded(text, answer.experiment.convert(entry.final))
 
@@ -360,11 +360,19 @@ def _(answer, time, own_time):
     return is_own and is_rounded(time, control.time)
 
 
-@sentence(r"No algorithm is clearly faster than the control, so .*")
-@sentence(r"No algorithm is clearly better than the control \(SCORE\), so .*")
-def _(answer, *score):
+@sentence(r"No algorithm is clearly faster than the control, so (one final average|the target shows no benefit) .*")
+def _(answer, conclusion):
+    needs_average = answer.control.own_time > answer.control.time
     is_beaten = any(answer.is_ahead(entry, answer.control) for entry in answer.ranked)
-    return not is_beaten and all(is_final(answer, text, answer.control) for text in score)
+    return not is_beaten and needs_average == (conclusion == "one final average")
+
+
+@sentence(r"No algorithm is clearly better than the control \(SCORE\), so (one final average|the final scores) .*")
+def _(answer, score, conclusion):
+    needs_average = answer.experiment.own_gap > 0
+    is_beaten = any(answer.is_ahead(entry, answer.control) for entry in answer.ranked)
+    is_right = is_final(answer, score, answer.control) and needs_average == (conclusion == "one final average")
+    return not is_beaten and is_right
 
 
 @sentence(r"With the data pooled, centralised takes TIME( \(some seeds miss the target\))?")

@@ -9,9 +9,8 @@ from operator import attrgetter
 
 from testbed.analysis.checks.control import (
     CONTROL_ACTION,
-    CONTROL_PROBLEM,
     SCORE_ACTION,
-    SCORE_PROBLEM,
+    conclude,
     describe_control,
     describe_control_score,
 )
@@ -113,19 +112,19 @@ def _merge_scale_errors(configs: Sequence[tuple[Mapping[str, str], Summary]]) ->
 
 
 def _merge_controls(configs: Sequence[tuple[Mapping[str, str], Summary]], goal: str) -> Iterator[Caveat]:
-    num_solved = 0
-    num_matched = 0
+    conclusions: dict[tuple[str, str], list[str]] = {}
     for _, summary in configs:
-        if summary.has_target and select_caveats(describe_control(summary.algorithms, goal)):
-            num_solved += 1
-        if not summary.has_target and any(describe_control_score(summary.algorithms, summary.metric)):
-            num_matched += 1
-    if num_matched:
-        text = f"No algorithm is clearly better than the control in {num_matched} of {len(configs)} configurations"
-        yield Caveat("control", "warning", f"{text}, where {SCORE_PROBLEM}", action=SCORE_ACTION)
-    if num_solved:
-        text = f"No algorithm is clearly faster than the control in {num_solved} of {len(configs)} configurations"
-        yield Caveat("control", "warning", f"{text}, where {CONTROL_PROBLEM}", action=CONTROL_ACTION)
+        rows = summary.algorithms
+        if summary.has_target and select_caveats(describe_control(rows, goal)):
+            conclusions.setdefault(("faster", CONTROL_ACTION), []).append(conclude(rows, None, summary.gaining_sites))
+        if not summary.has_target and any(describe_control_score(rows, summary.metric)):
+            conclusion = conclude(rows, summary.metric, summary.gaining_sites)
+            conclusions.setdefault(("better", SCORE_ACTION), []).append(conclusion)
+    for (quality, action), found in sorted(conclusions.items()):
+        text = f"No algorithm is clearly {quality} than the control in {len(found)} of {len(configs)} configurations"
+        if found[0] and len(set(found)) == 1:
+            text += f", where {found[0]}"
+        yield Caveat("control", "warning", text, action=action)
 
 
 def restore_caveats(summary: Summary) -> Summary:

@@ -12,9 +12,13 @@ from testbed.analysis.measures.curves import (
 from testbed.analysis.measures.failures.resilience import Incidents
 from testbed.analysis.measures.inference import confidence_intervals as stats
 from testbed.analysis.measures.program_usage import get_active_ends
+from testbed.analysis.quantities import format_number
 from testbed.record.results import Results
 from testbed.record.tables import EXIT_CODE
 from testbed.spec.horizon import Horizon
+
+MAX_OVERSHOOT = 1.05
+"""Multiple of a limit on samples up to which runs are said to end at that limit."""
 
 
 def get_early_ends(results: Results) -> dict[tuple[str, int], float]:
@@ -66,8 +70,17 @@ def group_by_limit(results: Results, incidents: Mapping[str, Incidents]) -> dict
 
 
 def format_budget(results: Results, incidents: Mapping[str, Incidents]) -> str:
-    """Format the limits that ended the runs, such as "30 s" or "30 s or 20 rounds"."""
-    limits = results.horizon.limits
+    """Format the limits that ended the runs, such as "30 s" or "30 s or 20 rounds".
+
+    A run finishes the round in which its samples run out. If that adds much, the limit is a range: "4 to 4.57 epochs".
+    """
+    horizon = results.horizon
+    limits = horizon.limits
+    samples = results.metrics.groupby(RUN_KEY)["samples"].max().groupby("algorithm").median().max()
+    if horizon.samples and samples > MAX_OVERSHOOT * horizon.samples:
+        limit = horizon.epochs or horizon.samples
+        most = format_number(limit * samples / horizon.samples)
+        limits[horizon.samples_key] = f"{limit:,.10g} to {most} {'epochs' if horizon.epochs else 'samples'}"
     return " or ".join(limits[key] for key in group_by_limit(results, incidents) or limits)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.measures.summary import Summary
@@ -54,8 +55,10 @@ def build_cost_table(comparison: Comparison) -> Table | None:
         ]
 
     def format_finals(label: str) -> Cell | None:
+        if comparison.ranking[label].has_always_diverged:
+            return None
         scores = finals[finals.index.get_level_values("algorithm") == label]
-        return format_span(list(scores), summary.format_score)
+        return format_span(list(scores), partial(summary.format_score, beside=[scores.min(), scores.max()]))
 
     columns: list[Column[str]] = [("Algorithm", summary.get_name)]
     for name, (heading, formatter) in quantities.items():

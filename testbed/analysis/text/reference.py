@@ -63,7 +63,7 @@ def _classify(summary: Summary, row: AlgorithmSummary) -> tuple[str, float, str]
     if sum(not failure.time and failure.kind != PAUSE for failure in failures) == row.num_seeds:
         return NEVER_TRAINS, 0.0, ""
     if row.has_diverged:
-        return "diverges" if len(row.diverged_seeds) == row.num_seeds else "diverges in some seeds", 0.0, ""
+        return "diverges" if row.has_always_diverged else "diverges in some seeds", 0.0, ""
     if row.final is None:
         return "has no score", 0.0, ""
     kind = "ends at {}"

@@ -21,33 +21,47 @@ MIN_EPOCH_RATIO = 0.5
 """Fraction of the epochs of the best algorithm below which the reference has seen little of the data."""
 
 
-class _Config(NamedTuple):
-    """The scores of one configuration."""
+class SiteResult(NamedTuple):
+    """The scores of one configuration, with all that their table needs."""
 
     axis_values: Mapping[str, str]
     scores: SiteScores
-    comparison: Comparison
+    names: Mapping[str, str]
+    remarks: tuple[str, ...] = ()
+    """Clauses about outages and references."""
 
     def get_name(self, column: str) -> str:
         """Return the display name of the algorithm behind a column."""
         label = self.scores.labels.get(column, "")
-        return self.comparison.display_names.get(label, label)
+        return self.names.get(label, label)
 
 
-_Row = tuple[_Config, dict[Any, Any]]
+_Row = tuple[SiteResult, dict[Any, Any]]
+
+
+def collect_sites(comparison: Comparison, axis_values: Mapping[str, str] = {}) -> SiteResult | None:
+    """Return the scores by site of a configuration, if it has any."""
+    if not isinstance(scores := comparison.site_comparison, SiteScores):
+        return None
+    config = SiteResult(axis_values, scores, comparison.display_names)
+    outages = tuple(_describe_outages(scores, comparison))
+    if POOLED in scores.labels and len(comparison.results.references) > 1:
+        return config._replace(remarks=(f'"Pooled" is {config.get_name(POOLED)}', *outages))
+    return config._replace(remarks=outages)
 
 
 def tabulate_sites(
     comparisons: Iterable[tuple[Mapping[str, str], Comparison]], max_sites: int | None = None
 ) -> Table | None:
-    """Build the table for the configurations that have scores by site, given with their axis values; None if none has.
+    """Call `build_site_table` for the configurations that have scores by site, given with their axis values."""
+    return build_site_table([item for values, own in comparisons if (item := collect_sites(own, values))], max_sites)
+
+
+def build_site_table(configs: Sequence[SiteResult], max_sites: int | None = None) -> Table | None:
+    """Build the table of sites, or return None without configurations.
 
     Of more than `max_sites` sites, it keeps those with the most test samples.
     """
-    configs = []
-    for values, comparison in comparisons:
-        if isinstance(scores := comparison.site_comparison, SiteScores):
-            configs.append(_Config(values, scores, comparison))
     if not configs:
         return None
     rows: list[_Row] = []
@@ -72,7 +86,7 @@ def tabulate_sites(
     return build_table(_format_title(configs), rows, columns, " ".join(notes))
 
 
-def _format_title(configs: Sequence[_Config]) -> str:
+def _format_title(configs: Sequence[SiteResult]) -> str:
     metric, *others = {config.scores.metric for config in configs}
     quantity = "score" if others else metric.label.removeprefix("test ")
     kinds = {config.scores.has_own_samples for config in configs}
@@ -108,7 +122,7 @@ def _format_score(column: str, row: _Row) -> Cell | str | None:
     return format_score_cell(config.scores.metric, site[column]) or Cell("-")
 
 
-def _count_gains(configs: Sequence[_Config]) -> str:
+def _count_gains(configs: Sequence[SiteResult]) -> str:
     """Say how many sites gain and lose, over all configurations."""
     column = TOGETHER if any(TOGETHER in config.scores.labels for config in configs) else POOLED
     gains: list[float] = []
@@ -121,16 +135,15 @@ def _count_gains(configs: Sequence[_Config]) -> str:
     return f"{capitalise(column)} is better than alone {scope}, and worse {scope.split(maxsplit=1)[0]} {num_worse}."
 
 
-def _describe_outages(config: _Config) -> Iterator[str]:
+def _describe_outages(scores: SiteScores, comparison: Comparison) -> Iterator[str]:
     """Say which columns have the scores of models that an outage stopped or reset."""
-    comparison = config.comparison
-    for column, label in config.scores.labels.items():
+    for column, label in scores.labels.items():
         incidents = comparison.summary.incidents[label]
         if incidents.stalls or incidents.worker_failures:
             yield f'an outage interrupted the training for "{capitalise(column)}"'
     hosts = []
     for run in iter_runs(comparison.results):
-        if run.spec.algorithm.label == config.scores.labels[ALONE]:
+        if run.spec.algorithm.label == scores.labels[ALONE]:
             failed = {failure.host for failure in run.failures}
             hosts += [worker for worker in run.spec.network.workers if worker in failed]
     if hosts:
@@ -138,7 +151,7 @@ def _describe_outages(config: _Config) -> Iterator[str]:
         yield f'outages of {workers} may lower "Alone", which has a dash if a worker is down at the end of any run'
 
 
-def _list_notes(config: _Config) -> Iterator[str]:
+def _list_notes(config: SiteResult) -> Iterator[str]:
     """Yield a sentence for each reason why the scores could mislead."""
     frame = config.scores.frame
     if (frame["workers"] > 1).any():
@@ -146,9 +159,7 @@ def _list_notes(config: _Config) -> Iterator[str]:
     if frame["test_samples"].between(1, MIN_TEST_SAMPLES - 1).any():
         yield f"Scores on fewer than {MIN_TEST_SAMPLES} test samples are unreliable, even with more seeds."
     scope = "".join(f"with {axis} = {value}, " for axis, value in config.axis_values.items())
-    if POOLED in config.scores.labels and len(config.comparison.results.references) > 1:
-        yield capitalise(f'{scope}"Pooled" is {config.get_name(POOLED)}.')
-    for text in _describe_outages(config):
+    for text in config.remarks:
         yield capitalise(f"{scope}{text}.")
     epochs = config.scores.epochs
     if epochs.keys() >= {POOLED, TOGETHER} and epochs[POOLED] < MIN_EPOCH_RATIO * epochs[TOGETHER]:
