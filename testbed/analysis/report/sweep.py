@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 import plotly.graph_objects as go
@@ -93,10 +94,11 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
         y_axis = build_log_axis(escape(format_time_label(sweep)), low, high)
     names, charts = sweep.display_names, []
     for index, panel in enumerate(panels[:MAX_PANELS]):
-        traces = [
-            trace for rank, (label, rows) in enumerate(panel.series.items())
-            for trace in _build_traces(label, names[label], rows, styles[label], top, (rank + 0.5) / len(panel.series))
-        ]  # fmt: skip
+        traces = []
+        num_missed = np.zeros(len(panel.ticks))
+        for label, rows in panel.series.items():
+            traces += _build_traces(label, names[label], rows, styles[label], top, num_missed)
+            num_missed = num_missed + np.isinf(rows[:, 0])
         x_axis = {
             "title": {"text": escape(panel.x_label)}, "tickvals": list(range(len(panel.ticks))), "automargin": True,
             "ticktext": list(map(escape, panel.ticks)), "zeroline": False, "range": [-0.3, len(panel.ticks) - 0.7],
@@ -109,23 +111,35 @@ def plot_sweep(sweep: SweepSummary, styles: Mapping[str, tuple[str, str]]) -> tu
         notes.insert(0, "Markers show the mean over seeds.")
     if any(np.isinf(rows[:, 0]).any() for panel in panels for rows in panel.series.values()):
         notes.append("Triangles at the top: target not reached.")
+    if any(_is_clipped(rows).any() for panel in panels for rows in panel.series.values()):
+        notes.append("A whisker that ends in an arrow includes a seed that missed the target.")
     if panels[MAX_PANELS:] or sweep.algorithms[MAX_ALGORITHMS_SHOWN:]:
         notes.append(f"The charts show at most {MAX_PANELS} panels and {MAX_ALGORITHMS_SHOWN} algorithms.")
     return charts, " ".join(notes)
 
 
+def _is_clipped(rows: FloatArray) -> Any:
+    """Return whether each point has an interval without an upper end."""
+    return np.isfinite(rows[:, 0]) & np.isinf(rows[:, 2])
+
+
 def _build_traces(
-    label: str, name: str, rows: FloatArray, style: tuple[str, str], top: float, offset: float
+    label: str, name: str, rows: FloatArray, style: tuple[str, str], top: float, num_missed: FloatArray
 ) -> list[go.Scatter]:
-    (colour, dash), x = style, np.arange(len(rows)) + 0.16 * (offset - 0.5)  # the offset separates equal times
+    """Return an algorithm's traces. At each tick, its triangle encloses the `num_missed` ones of other algorithms."""
+    colour, dash = style
+    x = np.arange(len(rows))
+    clipped = _is_clipped(rows)
     missed = np.isinf(rows[:, 0])
     median, low, high = np.where(missed[:, None], np.nan, np.minimum(rows, top)).T
     common = {"legendgroup": label, "name": escape(name)}
-    error = {"type": "data", "array": high - median, "arrayminus": median - low, "thickness": 1.5, "width": 0}
+    error = {"type": "data", "array": high - median, "arrayminus": median - low, "thickness": 1.5, "width": 4}
     line = {"color": colour, "dash": dash, "width": 2}
-    marker = {"color": colour, "symbol": "triangle-up-open", "size": 10}
+    marker = {"color": colour, "symbol": "triangle-up-open", "size": 10 + 7 * num_missed[missed], "opacity": 1}
+    arrow = {"color": colour, "symbol": "arrow-up", "size": 11}
     return [
         go.Scatter(x=x, y=median, mode="lines+markers", line=line, error_y=error, hovertemplate="%{y:,.3~r}", **common),
         go.Scatter(x=x[missed], y=np.full(missed.sum(), top), mode="markers", marker=marker,
                    hovertemplate="target not reached", **common),
+        go.Scatter(x=x[clipped], y=high[clipped], mode="markers", marker=arrow, hoverinfo="skip", **common),
     ]  # fmt: skip

@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
+from matplotlib.path import Path
 
 from testbed.analysis.figures.drawing import paper_layout as paper
 from testbed.analysis.figures.drawing.paper_layout import LABEL_SIZE, SMALL_SIZE, FigureLike
@@ -23,6 +24,8 @@ COLUMNS = 3
 MAX_HEIGHT = 8.5
 """Maximum height of a publication figure in inches."""
 MISSING_POINT = (math.nan, math.nan, math.nan)
+ARROWHEADS = {"low": Path([(-1, 1.6), (0, 0), (1, 1.6)]), "high": Path([(-1, -1.6), (0, 0), (1, -1.6)])}
+"""Markers for the end of a whisker that continues beyond the frame."""
 
 
 def get_sweep_styles(sweep: SweepSummary) -> dict[str, Style]:
@@ -70,25 +73,33 @@ def add_sweep_panels(
     return [(panel, frame[frame["panel"] == index]) for index, panel in enumerate(grid)]
 
 
-def get_offset(index: int, count: int) -> float:
-    """Return the shift along the x-axis that separates the equal values of `count` algorithms."""
-    return min(0.06, 0.3 / count) * (index - (count - 1) / 2)
-
-
 def draw_lines(
     axes: Axes, points: pd.DataFrame, styles: dict[str, Style], top: float, bottom: float = -math.inf
 ) -> None:
     """Draw a line with whiskers per algorithm. An infinite value is a hollow marker near `top`."""
-    for index, (label, style) in enumerate(styles.items()):
-        rows = points[points["algorithm"] == label].set_index("x").reindex(range(len(axes.get_xticks())))
-        x = rows.index.to_numpy() + get_offset(index, len(styles))
+    x = np.arange(len(axes.get_xticks()))
+    num_censored = np.zeros(len(x))
+    for label, style in styles.items():
+        rows = points[points["algorithm"] == label].set_index("x").reindex(x)
         values = rows["value"].to_numpy(dtype=float)
-        finite, censored = np.isfinite(values), np.isinf(values)
-        kwargs: dict[str, Any] = {"color": style.colour, "zorder": 3}
-        axes.plot(x, np.where(finite, values, np.nan), zorder=3, **style.line)
-        ends = rows[["low", "high"]].to_numpy(dtype=float).clip(bottom, top)
-        axes.vlines(x[finite], ends[finite, 0], ends[finite, 1], linewidth=1.3, **kwargs)
-        axes.plot(x[censored], [top / 1.15] * int(censored.sum()), "^", markersize=5, markerfacecolor="white", **kwargs)
+        axes.plot(x, np.where(np.isfinite(values), values, np.nan), zorder=3, **style.line)
+        _draw_whiskers(axes, rows[np.isfinite(values) & (rows["low"] < rows["high"])], style.colour, bottom, top)
+        hollow: dict[str, Any] = {"color": style.colour, "markerfacecolor": "none", "zorder": 3, "clip_on": False}
+        for position in x[np.isinf(values)]:  # each marker encloses those before it
+            axes.plot(position, top / 1.15, "^", markersize=5 + 4 * num_censored[position], **hollow)
+            num_censored[position] += 1
+
+
+def _draw_whiskers(axes: Axes, rows: pd.DataFrame, colour: str, bottom: float, top: float) -> None:
+    """Draw intervals with caps, which tell overlapping ones apart, or with an arrowhead where they are clipped."""
+    ends = rows[["low", "high"]].clip(bottom, top)
+    style: dict[str, Any] = {"color": colour, "zorder": 3}
+    axes.vlines(rows.index, ends["low"], ends["high"], linewidth=1.0, **style)
+    for end, arrowhead in ARROWHEADS.items():
+        is_clipped = ends[end] != rows[end]
+        for marker, size, shown in (("_", 5, ends[~is_clipped]), (arrowhead, 9, ends[is_clipped])):
+            if len(shown):
+                axes.plot(shown[end], linestyle="", marker=marker, ms=size, mfc="none", clip_on=False, **style)
 
 
 def draw_epoch_times(fig: FigureLike, sweep: SweepSummary, styles: dict[str, Style], columns: int) -> None:
