@@ -33,7 +33,8 @@ def open_report(browser: Browser, path: Path, width: int) -> MonitoredPage:
 
 def list_visible(page: Page) -> list[str]:
     """Return the algorithms that any chart shows."""
-    labels = page.evaluate("""() => [...document.querySelectorAll(".chart")].flatMap((chart) => chart.data || [])
+    labels = page.evaluate("""() => [...document.querySelectorAll("figure:not([hidden]) .chart")]
+        .flatMap((chart) => chart.data || [])
         .filter((trace) => trace.visible !== false && trace.legendgroup).map((trace) => trace.legendgroup)""")
     return sorted(set(labels))
 
@@ -47,8 +48,8 @@ def test_opens_with_the_answer_and_has_navigation(browser: Browser, report: Path
     expect(page.get_by_role("heading", name="Costs")).to_be_visible()
     table = page.get_by_role("region", name="Comparison")
     assert table.evaluate("region => region.scrollWidth <= region.clientWidth")
-    heading = table.locator("td").first.evaluate("cell => getComputedStyle(cell, '::before').content")
-    assert heading == ('"Time to 80%"' if width == PHONE else "none")
+    assert table.locator("td").first.get_attribute("data-heading") == ("Time to 80%" if width == PHONE else None)
+    expect(table.locator("thead")).to_be_visible(visible=width != PHONE)
     expect(page.get_by_text("add tune: {trials: 12}")).to_be_visible()
     expect(page.locator(".settings")).to_be_hidden()
     page.get_by_role("link", name="Setup").click()
@@ -69,9 +70,11 @@ def test_charts_share_the_legend(browser: Browser, report: Path) -> None:
     expect(page.locator("[data-label]")).to_be_visible()  # only FedAvg has worker spans
     button.click()
     assert list_visible(page) == ["ssgd"]
+    expect(page.locator("#phases-0")).to_be_hidden()
     expect(page.locator("[data-label]")).to_be_hidden()
     button.click()
     assert list_visible(page) == ["fedavg", "ssgd"]
+    expect(page.locator("#phases-0").get_by_text("w0")).to_be_visible()
     button.dispatch_event("dblclick")
     assert list_visible(page) == ["fedavg"] and tab.errors == []
 

@@ -88,7 +88,8 @@ def test_curve_crosses_target_at_expected_time(browser: Browser, address: str) -
     page.goto(f"{address}demo/")
     fraction = page.evaluate("""() => {
         const plot = document.querySelector("figure svg.plot").getBoundingClientRect();
-        const target = document.querySelector("figure line.target").getBoundingClientRect().top;
+        const line = document.querySelector("figure line.target").getBoundingClientRect();
+        const target = (line.top + line.bottom) / 2;
         const curve = [...document.querySelectorAll("figure path.curve")]
             .find((path) => path.textContent === "FedAvg");
         const points = Array.from({length: 2001}, (_, n) => curve.getPointAtLength(n * curve.getTotalLength() / 2000))
@@ -125,8 +126,8 @@ def _check_live_updates(page: Page, results: Path) -> None:
 
 
 @pytest.mark.exhaustive
-def test_filters_work_without_javascript_in_dark_mode(browser: Browser, address: str) -> None:
-    page = MonitoredPage(browser, PHONE, java_script_enabled=False, color_scheme="dark").page
+def test_filters_work_without_javascript_in_dark_mode(launch, address: str) -> None:
+    page = MonitoredPage(launch("dark"), PHONE, java_script_enabled=False, color_scheme="dark").page
     page.goto(address)
     expect(page.locator("#count")).to_have_text("2 experiments", timeout=TIMEOUT_MS)
     page.get_by_label("Algorithm").select_option("fedavg")
@@ -134,3 +135,17 @@ def test_filters_work_without_javascript_in_dark_mode(browser: Browser, address:
     expect(page.locator("article")).to_have_count(1)
     expect(page.locator("article")).to_contain_text("demo")
     assert page.locator("body").evaluate("body => getComputedStyle(body).backgroundColor") == "rgb(24, 24, 24)"
+
+
+def test_filters_match_the_cards(browser, tmp_path):
+    with serve_results(tmp_path) as address:
+        page = MonitoredPage(browser, LAPTOP).page
+        page.goto(address)
+        write_demo_results(tmp_path)
+        expect(page.get_by_label("Network").locator("option")).to_have_text(["all", "star"], timeout=TIMEOUT_MS)
+        page.get_by_label("Algorithm").select_option("ssgd")
+        page.wait_for_url("**algorithm=ssgd*")
+        page.evaluate("history.back()")
+        page.wait_for_url(address)
+        expect(page.get_by_label("Algorithm")).to_have_value("")
+        page.close()

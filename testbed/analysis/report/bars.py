@@ -73,40 +73,31 @@ def _build_arrows(bar: go.Bar, speedup: Speedup, x_max: float) -> list[go.Scatte
     return arrows
 
 
-def plot_time_breakdown(fractions: pd.DataFrame, results: Results, summary: Summary, seed: str = "") -> Chart | None:
-    """Plot a stacked bar per worker, or one for their mean if there are many.
+def plot_time_breakdown(fractions: pd.DataFrame, results: Results, summary: Summary) -> list[Chart]:
+    """Plot a chart per algorithm, with a named bar per worker, or one for their mean if there are many.
 
-    `fractions` and `seed` are the result of `select_worker_phases`.
+    `fractions` comes from `select_worker_phases`.
     """
-    order = [result.algorithm for result in summary.algorithms if result.algorithm in set(fractions["algorithm"])]
-    if not order:
-        return None
     styles = get_line_styles(results)
-    titles = {label: escape(summary.display_names[label]) for label in order}
-    traces, max_workers = [], int(fractions["algorithm"].value_counts().max())
-    if is_mean := max_workers > MAX_ROWS:
-        fractions = fractions.groupby("algorithm", as_index=False)[list(PHASES)].mean().assign(node="mean")
-        max_workers = 1
-    for group, label in enumerate(order):
+    charts: list[Chart] = []
+    for label in (row.algorithm for row in summary.algorithms):
         rows = fractions[fractions["algorithm"] == label]
-        thickness = 0.8 / len(rows)
-        positions = [group - 0.4 + thickness * (rank + 0.5) for rank in range(len(rows))]
-        names = [escape(str(name)) for name in rows["node"]]
-        colour, _ = styles[label]
+        if rows.empty:
+            continue
+        if len(rows) > MAX_ROWS:
+            rows = rows[list(PHASES)].mean().to_frame().T.assign(node="mean")
+        traces = []
         for phase in PHASES:
             bar = go.Bar(
-                x=rows[phase].to_numpy(float), y=positions, width=thickness * (0.85 if len(rows) < 20 else 1),
-                orientation="h", marker={"color": colour, "opacity": PHASE_OPACITY[phase]}, customdata=names,
-                legendgroup=label, name=titles[label],
-                hovertemplate=f"%{{customdata}}, {PHASE_LABELS[phase]} %{{x:.1%}}",
+                x=rows[phase].to_numpy(float), y=[escape(str(name)) for name in rows["node"]], orientation="h",
+                marker={"color": styles[label][0], "opacity": PHASE_OPACITY[phase]}, legendgroup=label,
+                hovertemplate=f"%{{y}}, {PHASE_LABELS[phase]} %{{x:.1%}}<extra></extra>",
             )  # fmt: skip
             traces.append(bar)
-    axis = {"tickvals": list(range(len(order))), "ticktext": [f"{titles[label]} " for label in order]}
-    figure = build_figure(
-        traces, 60 + len(order) * min(64, max(26, 6 * max_workers)), barmode="stack",
-        margin={"l": 12, "r": 24, "t": 12, "b": 44},
-        xaxis={"tickformat": ".0%", "range": [0, 1], "title": {"text": "Fraction of the whole run"}},
-        yaxis={**axis, "automargin": True, "range": [len(order) - 0.5, -0.5], "zeroline": False, "showgrid": False},
-    )  # fmt: skip
-    title = "Time breakdown" + (", mean over workers" if is_mean else " per worker")
-    return Chart("phases", f"{title}, {seed}" if seed else title, figure)
+        figure = build_figure(
+            traces, 48 + 16 * len(rows), barmode="stack", margin={"l": 12, "r": 24, "t": 4, "b": 44},
+            xaxis={"tickformat": ".0%", "range": [0, 1], "title": {"text": "Fraction of the whole run"}},
+            yaxis={"type": "category", "dtick": 1, "autorange": "reversed", "ticksuffix": " "},
+        )  # fmt: skip
+        charts.append(Chart(f"phases-{len(charts)}", summary.display_names[label], figure, wide=False))
+    return charts

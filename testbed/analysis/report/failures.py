@@ -8,6 +8,7 @@ import numpy as np
 import pandas as pd
 import plotly.graph_objects as go
 
+from testbed.analysis.figures.drawing.styles import CONTROL_GREY
 from testbed.analysis.measures.failures.contributions import compute_mean_shares
 from testbed.analysis.measures.failures.outages import DowntimeProfile, iter_runs
 from testbed.analysis.measures.summary import Summary
@@ -19,7 +20,7 @@ from testbed.spec.run import CRASH, PAUSE, SILENT
 
 DOWNTIME_COLOUR = "rgba(200, 60, 50, 0.45)"
 LATE_JOIN = "not yet joined"
-KIND_COLOURS = {CRASH: "#D55E00", SILENT: "#CC79A7", PAUSE: "#56B4E9", LATE_JOIN: "#999999"}
+KIND_COLOURS = {CRASH: "#D55E00", SILENT: "#CC79A7", PAUSE: "#56B4E9", LATE_JOIN: CONTROL_GREY}
 STRIP_HEIGHT = 0.08
 """Height of the downtime strip as a fraction of the chart height."""
 

@@ -19,16 +19,18 @@ function drawPage() {
   const hidden = new Set();
   let printing = false;
 
-  // The palette includes black, so swap it for white in dark mode.
-  const parseFigures = (isDark) => JSON.parse(
-    isDark ? source.replaceAll("#000000", "#ffffff").replaceAll("rgba(0, 0, 0,", "rgba(255, 255, 255,") : source);
-  let figures = parseFigures(dark.matches);
-
-  const getColours = () => dark.matches && !printing ? ["#d8d8d8", "#3d3d3d"] : ["#333333", "#e2e2e2"];
+  // Charts take their colours from the style sheet, which has a light and a dark shade of each.
+  const getColour = (name) => getComputedStyle(document.body).getPropertyValue(`--${name}`).trim();
+  const parseFigures = () => JSON.parse(source, (key, value) => {
+    const shade = /^(fill)?color$/.test(key) && value[0] === "#" && getColour(`c${value.slice(1)}`);
+    if (!shade) return value;
+    return key === "fillcolor" ? `${shade}26` : shade;  // a band has an opacity of 15%
+  });
+  let figures = parseFigures();
 
   function applyTheme(layout, width) {
-    const [foreground, line] = getColours();
-    const axis = { gridcolor: line, zerolinecolor: line, linecolor: line, fixedrange: isTouch };
+    const foreground = getColour("fg"), line = getColour("line");
+    const axis = { gridcolor: line, zerolinecolor: line, linecolor: line, automargin: true, fixedrange: isTouch };
     return {
       ...layout, width, uirevision: true, dragmode: isTouch ? false : "zoom",
       font: { color: foreground, size: 12, family: "system-ui, sans-serif" },
@@ -39,12 +41,14 @@ function drawPage() {
   }
 
   function draw(element, figure) {
-    element.closest("figure").hidden = !figure;
-    if (!figure) return;
+    const isShown = figure?.data.some((trace) => !hidden.has(trace.legendgroup));
+    element.closest("figure").hidden = !isShown;
+    if (!isShown) return;
     element.style.height = `${figure.layout.height}px`;
     const data = figure.data.map((trace) => ({
       ...trace, visible: !hidden.has(trace.legendgroup),
-      ...(trace.error_x && { error_x: { ...trace.error_x, color: getColours()[0], thickness: 1.5, width: 4 } }),
+      ...(trace.error_x && { error_x: { ...trace.error_x, color: getColour("fg"), thickness: 1.5, width: 4 } }),
+      ...(trace.texttemplate && { textfont: { color: getColour("fg") } }),
     }));
     const width = printing ? element.clientWidth : undefined;
     Plotly.react(element, data, applyTheme(figure.layout, width), { responsive: true, displayModeBar: false });
@@ -81,11 +85,11 @@ function drawPage() {
     button.addEventListener("dblclick", () => show(getVisible().size === 1 && !hidden.has(label) ? allLabels : new Set([label])));
   }
   selector?.addEventListener("change", drawAll);
-  dark.addEventListener("change", () => { figures = parseFigures(dark.matches); drawAll(); });
+  dark.addEventListener("change", () => { figures = parseFigures(); drawAll(); });
   function setPrinting(enabled) {
     printing = enabled;
     document.body.classList.toggle("printing", enabled);
-    figures = parseFigures(dark.matches && !enabled);
+    figures = parseFigures();
     drawAll();
   }
   let collapsed = [];

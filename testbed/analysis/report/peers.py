@@ -9,6 +9,7 @@ import plotly.graph_objects as go
 
 from testbed.analysis.comparison import Comparison
 from testbed.analysis.figures.drawing.run_selection import format_run, select_run
+from testbed.analysis.figures.drawing.styles import CONTROL_GREY
 from testbed.analysis.figures.slow_pulls import measure_slow_pulls
 from testbed.analysis.measures.peer_selection import POLICY_METRIC, SELECTIONS, count_pulls, list_planning_algorithms
 from testbed.analysis.report.heatmaps import plot_heatmap
@@ -30,7 +31,7 @@ def plot_peer_selection(comparison: Comparison) -> list[Chart]:
         name, shares = comparison.display_names[label], _group_by_bandwidth(pulls)
         colour, _ = get_line_styles(results)[label]
         outline = {"color": "rgba(0,0,0,0)", "line": {"color": colour, "width": 2}}  # legends ignore opacity
-        markers = {"color": "#999999"}, outline, {"color": colour}
+        markers = {"color": CONTROL_GREY}, outline, {"color": colour}
         traces = [
             go.Bar(x=shares.index, y=shares[column].to_numpy(), name=column, marker=marker, hovertemplate="%{y:.1%}")
             for column, marker in zip(SELECTIONS, markers, strict=True)

@@ -21,3 +21,22 @@ document.addEventListener("click", (event) => {
   const order = heading.getAttribute("aria-sort") === "ascending" ? "descending" : "ascending";
   sortTable(heading.closest("table"), heading.cellIndex, order);
 });
+
+// Gives each table the first layout that fits the page: as it is, with wrapped text, or with a block per row.
+function fitTables() {
+  for (const region of document.querySelectorAll(".scrollable")) {
+    for (const layout of ["plain", "wrapped", "stacked"]) {
+      region.dataset.layout = layout;
+      if (region.scrollWidth <= region.clientWidth) break;
+    }
+    if (region.dataset.layout !== "stacked") continue;
+    const headings = [...region.querySelector("thead tr:last-child").cells].map((cell) => cell.dataset.heading ?? cell.textContent);
+    for (const row of region.querySelectorAll("tbody tr")) {
+      for (const cell of row.cells) cell.dataset.heading = headings[cell.cellIndex];
+    }
+  }
+}
+
+fitTables();
+addEventListener("resize", fitTables);
+document.addEventListener("toggle", fitTables, true);

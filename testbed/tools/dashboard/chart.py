@@ -53,7 +53,7 @@ class Line:
     stalls: tuple[tuple[float, float], ...] = ()
     """Positions of the stalled runs, in percent from the left and the top."""
     points: tuple[tuple[float, float], ...] = ()
-    """Positions of markers."""
+    """Positions of circles, which on a learning curve mark where it reaches the target."""
 
 
 @dataclass(frozen=True)
@@ -78,6 +78,7 @@ class Chart:
     """SVG path of the number of hosts that are down, along the bottom edge."""
     downtime_label: str = ""
     x_label: str = "Time (s)"
+    notes: Sequence[str] = ()
 
     @property
     def legend(self) -> list[LineStyle]:
@@ -95,7 +96,7 @@ def assign_line_styles(
 
 def plot_curves(
     title: str, curves: Sequence[tuple[LineStyle, Curve]], metric: Metric, targets: Iterable[float], horizon: float,
-    x_label: str = "Time (s)", log_start: float = 0.0,
+    x_label: str = "Time (s)", log_start: float = 0.0, notes: Sequence[str] = (),
 ) -> Chart:  # fmt: skip
     """Plot curves on shared axes, clipping outliers. With `log_start`, the x-axis is logarithmic and starts there."""
     goals = sorted(set(targets) - {NO_TARGET})
@@ -128,7 +129,8 @@ def plot_curves(
             band = _format_path([*upper, *reversed(lower)]) + "Z"
         stalls = tuple((to_x(time) / 10, min(100.0, max(0.0, to_y(score) / 10))) for time, score in curve.stalls)
         path = _format_path(_find_corners(xs, [to_y(score) for score in curve.scores]))
-        lines.append(Line(style, path, band, stalls))
+        points = tuple((to_x(time) / 10, to_y(score) / 10) for time, score in curve.crossings)
+        lines.append(Line(style, path, band, stalls, points))
     strip = label = ""
     if len(profiles) == 1 and (profile := next(iter(profiles))):  # experiments may have different outages
         heights = [round(PLOT_SIZE - STRIP_HEIGHT * count / profile.counts.max()) for count in (*profile.counts, 0)]
@@ -144,6 +146,7 @@ def plot_curves(
         strip,
         label,
         f"{x_label}, logarithmic" if log_start else x_label,
+        notes,
     )
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, format_algorithm
 from testbed.analysis.measures.cost.link_speed import join_measurements
-from testbed.analysis.report.curves import find_log_start
+from testbed.analysis.report.curves import find_log_start, list_curve_notes
 from testbed.analysis.sweep import SweepSummary
 from testbed.analysis.text.environment import describe_network
 from testbed.analysis.text.formatting import capitalise
@@ -382,4 +382,5 @@ def plot_thumbnail(title: str, runs: list[Run], data: PageData | None, labels: I
         targets = [spec.horizon.target] if (spec := read_first_spec(runs)) is not None else []
         metric = metric.as_reported() if spec and spec.algorithm.programs else metric
     title = ", ".join(filter(None, [capitalise(metric.label), title]))
-    return plot_curves(title, lines, metric, targets, end, log_start=start)
+    notes = list_curve_notes([data.summary] if data and data.summary else [])
+    return plot_curves(title, lines, metric, targets, end, log_start=start, notes=notes)

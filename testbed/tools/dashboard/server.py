@@ -7,6 +7,8 @@ import hashlib
 import re
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
@@ -23,10 +25,13 @@ from starlette.routing import Route
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES
 from testbed.analysis.report import settings, tables
-from testbed.analysis.report.build import read_asset
+from testbed.analysis.report.build import read_shared_asset
 from testbed.analysis.report.curves import AXES
 from testbed.analysis.report.job_cost import build_job_table
 from testbed.analysis.sweep import SweepSummary
+from testbed.analysis.tables import Table
+from testbed.analysis.text.axis_labels import format_axis
+from testbed.analysis.text.final_scores.sites import build_site_table
 from testbed.record.annotations.selection import describe_omitted
 from testbed.record.masked_files import mask_file
 from testbed.record.run_dir import RunDir
@@ -82,8 +87,7 @@ class _Pages:
         self._index = index
         directory = files(__package__) / "pages"
         assets = {
-            kind: read_asset(f"shared.{kind}") + (directory / f"page.{kind}").read_text("utf-8")
-            for kind in ("css", "js")
+            kind: read_shared_asset(kind) + (directory / f"page.{kind}").read_text("utf-8") for kind in ("css", "js")
         }
         loader = ChoiceLoader([PackageLoader(str(__package__), "pages"), PackageLoader("testbed.analysis.report", "")])
         self._templates = Environment(
@@ -176,6 +180,7 @@ class _Pages:
             chosen={"plot": plot, "algorithm": algorithm},
             names=names,
             result_table=summary and tables.build_result_table(summary),
+            site_tables=[build_site_table([entry.data.sites] if entry.data.sites else []) for entry in experiments],
             job_table=summary and build_job_table([({}, summary)]),
             headings=[format_headings(entry) for entry in experiments],
             table=build_table(experiments),
@@ -249,6 +254,10 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
     """Return the template variables for the results of a sweep."""
     charts = plot_sweep_panels(sweep)
     is_active = any(entry.status_lines for entry in experiments)
+    by_summary = {id(entry.data.summary): entry for entry in experiments}
+    configs = [(values, by_summary[id(summary)]) for values, summary in sweep.configs]
+    sites = [entry.data.sites._replace(axis_values=values) for values, entry in configs if entry.data.sites]
+    link_rows = partial(_link_configurations, sweep, [f"./{quote(Path(entry.path).name)}/" for _, entry in configs])
     return {
         "headline": format_directory_headline(directory, sweep),
         "problems": list_problems(experiments, sweep),
@@ -259,10 +268,28 @@ def _describe_sweep(directory: Path, sweep: SweepSummary, experiments: Sequence[
         "charts": charts,
         "legend": list(merge_legends(charts).values()),
         "job_table": build_job_table(sweep.configs),
-        "table": tables.build_sweep_overview(sweep),
-        "final_table": tables.build_sweep_scores(sweep),
-        "details": tables.build_sweep_table(sweep),
+        "site_table": build_site_table(sites),
+        "table": link_rows(tables.build_sweep_overview(sweep)),
+        "final_table": link_rows(tables.build_sweep_scores(sweep)),
+        "details": link_rows(tables.build_sweep_table(sweep)),
     }
+
+
+def _link_configurations(sweep: SweepSummary, urls: Sequence[str], table: Table | None) -> Table | None:
+    """Link each row that starts with the values of a configuration to the page of that configuration."""
+    if table is None:
+        return None
+    ticks = {}
+    for axis, values in sweep.axes.items():
+        ticks[axis] = dict(zip(values, format_axis(axis, values, sweep.axis_links.get(axis, ""))[1], strict=True))
+    keys = [tuple(ticks[axis][values[axis]] for axis in ticks) for values, _ in sweep.configs]
+    links = dict(zip(keys, urls, strict=True))
+    rows = []
+    for row in table.rows:
+        cells = row[: len(ticks)]
+        link = links.get(tuple(cell.text for cell in cells), "")
+        rows.append([*(cell._replace(link=link) for cell in cells), *row[len(ticks) :]])
+    return replace(table, rows=rows)
 
 
 def _hash_asset(text: str) -> str:

@@ -1,4 +1,4 @@
-// Refreshes the page in place, preserving checkboxes, expanded sections, sort orders and scroll positions.
+// Refreshes the page in place, preserving checkboxes, expanded sections and sort orders.
 function copyState(from, to) {
   for (const box of from.querySelectorAll("input[type=checkbox]")) {
     for (const other of to.querySelectorAll("input[type=checkbox]")) if (other.value === box.value) other.checked = box.checked;
@@ -21,6 +21,12 @@ function updateChildren(parent, fresh) {
   else parts.forEach((part, index) => { if (!part.isEqualNode(newParts[index])) part.replaceWith(newParts[index]); });
 }
 
+// Shows the filters that the cards were selected with. After Back, a browser keeps the values that led away.
+function showFilters(fields) {
+  const query = new URLSearchParams(location.search);
+  for (const field of document.querySelectorAll(`.filters :is(${fields})`)) field.value = query.get(field.name) ?? "";
+}
+
 let lastHtml = "";
 
 async function refresh() {
@@ -30,14 +36,13 @@ async function refresh() {
   lastHtml = text;
   const fresh = new DOMParser().parseFromString(text, "text/html");
   document.body.dataset.interval = fresh.body.dataset.interval;
-  const getScrollables = () => [...document.querySelectorAll(".scrollable")];
-  const offsets = new Map(getScrollables().map((region) => [region.getAttribute("aria-label"), region.scrollLeft]));
   copyState(document, fresh);
   for (const part of document.querySelectorAll("main, [data-live]")) {
     const other = fresh.getElementById(part.id);
     if (other) updateChildren(part, other);
   }
-  for (const region of getScrollables()) region.scrollLeft = offsets.get(region.getAttribute("aria-label")) ?? 0;
+  fitTables();
+  showFilters("select");
 }
 
 function scheduleRefresh() {
@@ -45,4 +50,5 @@ function scheduleRefresh() {
 }
 
 scheduleRefresh();
+addEventListener("pageshow", () => showFilters("select, [type=search]"));
 for (const field of document.querySelectorAll(".filters select")) field.addEventListener("change", () => field.form.submit());

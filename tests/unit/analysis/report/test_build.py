@@ -44,7 +44,8 @@ class ReportParser(HTMLParser):
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         self.tags.add(tag)
-        self.loads += [(tag, name) for name, url in attrs if name in ("src", "href", "srcset") and url[0] != "#"]
+        links = [(name, url) for name, url in attrs if name in ("src", "href", "srcset")]
+        self.loads += [(tag, name) for name, url in links if url[0] != "#" and url != "data:,"]
         self.handle_data(" ")  # separate adjacent cells
         if tag not in VOID_TAGS:
             self.open.append(tag)
@@ -89,7 +90,7 @@ def test_contains_headline_table_and_charts(tmp_path: Path) -> None:
     assert rows[0].startswith("Algorithm Time to 80% Range over seeds Untuned speedup over SSGD 95% CI of speedup")
     assert rows[1].startswith("FedAvg 22 s 20 to 24 s 2.5x")
     assert rows[2] == "SSGD 55 s 50 to 66 s baseline - 8 MB 8 MB 81.0%"
-    assert {"score-time", "score-sent", "score-rounds", "speedup", "phases"} <= set(page.figures)
+    assert {"score-time", "score-sent", "score-rounds", "speedup", "phases-0"} <= set(page.figures)
 
 
 def test_curves_show_median_in_figure_colours(tmp_path: Path) -> None:
@@ -118,7 +119,7 @@ def test_escapes_recorded_text(tmp_path: Path) -> None:
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
     assert "img" not in page.tags
     assert any(HTML_INJECTION in reason for reason in page.texts["li"])
-    names = [trace["customdata"] for trace in page.figures["phases"]["data"]]
+    names = [trace["y"] for trace in page.figures["phases-0"]["data"]]
     assert names[0] == ["&lt;/script&gt;&lt;img src=x onerror=alert(1)&gt;"]  # Plotly also interprets HTML
 
 
@@ -284,5 +285,5 @@ def test_aggregates_many_workers(tmp_path: Path) -> None:
     spans = [(f"w{rank}", "compute", 0.0, 60.0 if rank % 2 else 120.0) for rank in range(100)]
     FakeRun("fedavg", 1, [(10.0, 0.9)], spans=spans).write(tmp_path, build_star((10e6,) * 100))
     page = parse_report(load_results(tmp_path, "demo"), tmp_path)
-    assert [trace["customdata"] for trace in page.figures["phases"]["data"]] == [["mean"]] * 3
+    assert [trace["y"] for trace in page.figures["phases-0"]["data"]] == [["mean"]] * 3
     assert any("compute 75% of the time and wait 25%. The timeline omits 60 nodes." in text for text in page.texts["p"])

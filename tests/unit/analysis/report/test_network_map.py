@@ -29,9 +29,9 @@ def test_link_shade_follows_utilisation() -> None:
     chart = build_network_map(build_star(), [light, heavy])
     assert chart is not None
     assert [load.peak for load in chart.loads] == ["20%", "40%"]
-    # The half-link at s0 has half of the overall peak utilisation: 0.12 + 0.88 / 2.
-    assert chart.loads[0].shades[-1] == (0.6, "M288.4 150.0L244.2 150.0")
-    assert chart.loads[1].shades[-1][0] == 1.0
+    # The half-link at s0 is 20% used: 0.25 + 0.75 * 0.2.
+    assert chart.loads[0].shades[-1] == (0.4, "M288.4 150.0L244.2 150.0")
+    assert chart.loads[1].shades[-1][0] == 0.55
 
 
 def test_no_map_without_latency() -> None:
