@@ -33,6 +33,7 @@ nav: # generated from docs/index.md by docs/generate_contents.py
       - "Failures": failures.md
       - "Datasets and models": data.md
       - "Custom data and models": custom.md
+      - "Optimisers and schedules": optimisers.md
       - "Sweeps and tuning": sweeps.md
       - "External programs": programs.md
       - "NCCL collectives": collectives.md

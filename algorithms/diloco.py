@@ -48,6 +48,9 @@ from testbed.api import (
     outer_step,
 )
 
+MAX_LR_RATIO = 1e6
+"""Growth of the inner learning rate from which it counts as having been zero, as at the start of a warm-up."""
+
 
 @dataclass(frozen=True)
 class Hyper(GroupOptions, EpochOptions):
@@ -121,7 +124,7 @@ class DiLoCo(Algorithm[Hyper]):
         """Take an outer step in place. `lr_ratio` is the change of the inner learning rate during the round."""
         lr, momentum, nesterov = self.hyper.outer_lr, self.hyper.outer_momentum, self.hyper.nesterov
         model[:], velocity[:] = outer_step(model, velocity, mean, lr, momentum, nesterov=nesterov)
-        if not nesterov:
+        if not nesterov and lr_ratio < MAX_LR_RATIO:
             velocity *= np.float32(lr_ratio)
 
     async def train_eagerly(self, node: Node, model: Vector, optimiser: Optimiser) -> None:
@@ -148,8 +151,8 @@ class DiLoCo(Algorithm[Hyper]):
             return await node.train(model, self.hyper.local_steps, reset=False)
         model = model.copy()
         for _ in range(self.hyper.local_steps):
-            lr = node.lr
-            optimiser.step(model, (await node.gradient(model)).vector, lr)
+            gradient = await node.gradient(model)
+            optimiser.step(model, gradient.vector, node.lr)
         return model
 
     def get_traits(self) -> Traits:

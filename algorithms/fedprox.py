@@ -65,6 +65,11 @@ class Hyper(ServerOptimiserOptions, FederatedOptions, EpochOptions):
         if self.normalise and self.dp_server_noise:
             raise ValueError("normalise rescales the clipped updates, so dp_server_noise cannot hide them; remove one")
 
+    def check(self, run: RunSettings) -> None:
+        super().check(run)
+        if self.normalise and run.has_torch_optimiser:
+            raise ValueError("normalise needs the step length of a built-in optimiser; remove it, or use sgd or adam")
+
     def iter_warnings(self, run: RunSettings) -> Iterator[str]:
         yield from super().iter_warnings(run)
         if self.normalise and run.optimiser == "adaptive_momentum":
@@ -119,8 +124,10 @@ class FedProx(Algorithm[Hyper]):
             probe, probe_optimiser = np.zeros(1, np.float32), node.optimiser()  # measures a_i with unit gradients
             for _ in range(steps):
                 gradient = await node.gradient(model)
-                optimiser.step(model, gradient.vector + rho * (model - message.vector), node.lr)
-                probe_optimiser.step(probe, 1 + rho * probe, node.lr)
+                lr = node.lr
+                optimiser.step(model, gradient.vector + rho * (model - message.vector), lr)
+                if optimiser.accepts_parts:
+                    probe_optimiser.step(probe, 1 + rho * probe, lr)
             node.log("steps", steps)
             weight = node.get_weight(node.name, default=node.num_samples)
             meta = {"samples": weight, "speed": steps / (node.now() - start), "way": float(-probe[0])}

@@ -99,13 +99,16 @@ class SCAFFOLD(Algorithm[Hyper]):
             c = message.vector[len(x) :] if self.hyper.control else c
             c_i = c if node.restarted else c_i  # no correction until c_i is known again
         while True:
-            lr, optimiser = node.lr, node.optimiser()
-            eta, y, grad_sum = np.float32(lr), x.copy(), np.zeros_like(x)
+            optimiser, rates = node.optimiser(), []
+            y, grad_sum = x.copy(), np.zeros_like(x)
             for _ in range(steps):
                 gradient = (await node.gradient(y)).vector
+                lr = node.lr
                 decay = optimiser.decay_factor(lr, gradient=gradient)
-                y = decay * y - eta * (beta * (gradient - c_i + c) + m * direction)
+                y = decay * y - np.float32(lr) * (beta * (gradient - c_i + c) + m * direction)
                 grad_sum += gradient
+                rates.append(lr)
+            eta = np.float32(np.mean(rates))
             if self.hyper.control:
                 c_i = grad_sum / np.float32(steps)
             await node.send(node.server, "own", np.append(y, c_i) if self.hyper.control else y, version=version + 1)

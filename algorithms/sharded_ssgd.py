@@ -54,7 +54,10 @@ class ShardedSSGD(Algorithm[Hyper]):
             measured = received[0][0].vector.nbytes / times
             rates = (rates + measured) / 2 if version > 1 else measured
             mean = weighted_mean([shard.vector for shard, _ in received])
-            await node.broadcast(node.workers, "mean", mean, version=version, meta={"rate": float(rates.min())})
+            meta = {"rate": float(rates.min())}
+            if node.has_lr_schedule:  # one server's rate keeps the replicas identical
+                meta["lr"] = node.lr
+            await node.broadcast(node.workers, "mean", mean, version=version, meta=meta)
 
     async def timed(self, node: Node, tag: str, version: int) -> list[tuple[Message, float]]:
         """Receive one message from each worker, paired with its transfer time in seconds."""
@@ -75,7 +78,8 @@ class ShardedSSGD(Algorithm[Hyper]):
             for server, shard in zip(servers, np.split(gradient.vector, np.cumsum(sizes)[:-1]), strict=True):
                 node.spawn(node.send(server, "part", shard, version=version, meta={"sent": node.now()}))
             means = await node.gather("mean", servers, version=version)
-            optimiser.step(model, np.concatenate([message.vector for message in means]), node.lr, raw=True)
+            mean = np.concatenate([message.vector for message in means])
+            optimiser.step(model, mean, means[0].meta.get("lr", node.lr), raw=True)
             if self.hyper.every and version % self.hyper.every == 0:
                 sizes = self.new_sizes(sizes, [message.meta["rate"] for message in means])  # identical on all workers
             if node.rank == 0:

@@ -22,11 +22,23 @@ from typing import Annotated, Literal
 import numpy as np
 from annotated_types import Ge, Le
 
-from testbed.api import PLAIN_SGD, Algorithm, Node, Range, Task, Traits, Vector, split_evenly, weighted_mean
+from testbed.api import (
+    PLAIN_SGD,
+    Algorithm,
+    Node,
+    Options,
+    Range,
+    RunSettings,
+    Task,
+    Traits,
+    Vector,
+    split_evenly,
+    weighted_mean,
+)
 
 
 @dataclass(frozen=True)
-class Hyper:
+class Hyper(Options):
     """Hyperparameters of streamed aggregation."""
 
     chunks: Annotated[int, Ge(1), Le(10_000)] = 32
@@ -37,6 +49,11 @@ class Hyper:
     """Number of levels of aggregators: the server alone, or also one at each site."""
     bound: Annotated[int, Ge(0), Le(1000)] = 0
     """s: staleness bound in steps."""
+
+    def check(self, run: RunSettings) -> None:
+        super().check(run)
+        if self.bound and run.has_scheduler:
+            raise ValueError("with a bound, replicas could read a PyTorch scheduler at different steps; use lr_cosine")
 
 
 class StreamedAggregation(Algorithm[Hyper]):

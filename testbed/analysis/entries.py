@@ -9,12 +9,13 @@ from typing import Any
 
 from testbed.analysis.algorithm_names import PUBLISHED_NAMES, describe_builtin, get_display_names, mark_derived
 from testbed.analysis.text.tuning import format_choices, read_searched_values
+from testbed.analysis.text.workload import format_length
 from testbed.record.annotations.descriptions import AlgorithmDescription, read_descriptions
 from testbed.record.results import Results
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.tuning import LR, MOMENTUM
+from testbed.spec.sections.tune import LR, MOMENTUM
 from testbed.spec.serialisation import serialise
-from testbed.spec.shown_settings import get_shown_lr
+from testbed.spec.shown_settings import get_shown_lr, get_shown_overrides
 
 
 @dataclass(frozen=True)
@@ -74,9 +75,10 @@ def _get_settings(run: RunSpec, description: AlgorithmDescription) -> dict[str, 
         settings[LR] = lr
     if run.workload.momentum:
         settings[MOMENTUM] = run.workload.momentum
-    if run.workload.lr_cosine:
+    settings |= get_shown_overrides(run)
+    if length := format_length(run.workload.lr_cosine, run.workload.lr_cosine_fraction):
         name = "workload.lr_cosine" if has_cosine_hyperparameter(run, description) else "lr_cosine"
-        settings[name] = f"{run.workload.lr_cosine:,} samples"
+        settings[name] = length
     settings |= {key: value for key, value in description.defaults.items() if value is not None}
     if run.algorithm.hyper.get("local_epochs"):  # the same quantity in another unit
         settings.pop("local_steps", None)

@@ -135,6 +135,8 @@ class Group:
         """
         if self._is_reporter:
             self._node.snapshot(model, self.version)
+        elif self._node.has_lr_schedule:  # the next round may start before the reporter has finished this one
+            self._node.end_round(self.version)
 
     async def _reduce_round(self, tag: str, bits: int | None, vector: Vector, chunks: int) -> Vector:
         """Sum the vectors, and adopt the learning rates of the last member to contribute."""

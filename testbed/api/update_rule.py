@@ -1,18 +1,17 @@
-"""Warnings for algorithms whose update rule replaces the workload's optimiser."""
+"""Declaration that an algorithm's update rule replaces the workload's optimiser."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 
-from testbed.api.options import Options, RunSettings
+from testbed.api.options import Options
 
 
 @dataclass(frozen=True, kw_only=True)
 class UpdateRuleOptions(Options):
     """Base of the hyperparameters of an algorithm that does not call `Optimiser.step` or `Node.train`.
 
-    It has no fields, and warns if the experiment sets an optimiser or a momentum.
+    It has no fields. If the experiment sets an optimiser or a momentum, the entry must set or tune its own `lr`.
     """
 
     def replaces_optimiser(self) -> bool:
@@ -31,11 +30,3 @@ class UpdateRuleOptions(Options):
         """
         beta = getattr(self, "beta", 0.0)
         return beta if isinstance(beta, float) and 0 <= beta < 1 else 0.0
-
-    def iter_warnings(self, run: RunSettings) -> Iterator[str]:
-        """Warn if the workload's optimiser is not plain SGD."""
-        yield from super().iter_warnings(run)
-        if self.replaces_optimiser() and (run.momentum or run.optimiser != "sgd"):
-            setting = f"momentum {run.momentum:g}" if run.optimiser == "sgd" else f"optimiser {run.optimiser}"
-            problem = f"its own update rule replaces the workload's {setting}, but keeps its weight decay"
-            yield f"{problem}; use the algorithm's hyperparameters instead"

@@ -82,6 +82,7 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
     """Print the runs, their workload, and the trials that precede them."""
     from testbed.runner.tuner.search import count_trials
     from testbed.runner.tuner.tuning import assume_finalists
+    from testbed.spec.loader.training_notes import describe_optimisers
     from testbed.spec.search_space import format_values
     from testbed.workload.checks import describe_workload
 
@@ -105,7 +106,7 @@ def _show_runs(sweep: Sweep, file: Path | str) -> None:
     if rule := experiment.stopping_rule:
         goal = f"until a lead or a tie within {100 * rule.margin:g}% is established"
         echo(f"the contenders get up to {rule.max_seeds} seeds, {goal}")
-    for line in describe_workload(runs[0]):
+    for line in [*describe_workload(runs[0]), *describe_optimisers(experiment)]:
         echo(line)
     if sweep.has_matrix:
         axes = {

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from typing import Protocol
 
 from testbed.api import Layer, Tensor, Vector
 from testbed.compute.shared_memory import Job
+from testbed.spec.run import Workload
+from testbed.workload.optimiser import Optimiser, StepCallback
+from testbed.workload.schedule import Span
 
 
 class ComputeBackend(Protocol):
@@ -17,8 +21,29 @@ class ComputeBackend(Protocol):
     """Layout of the model's tensors in the flat vector."""
     dataset_size: int
     """Number of training samples assigned to this node."""
-    lr_span: tuple[int, int] | None
-    """Sample counts between which the next job follows the schedule. By default, every worker takes the same steps."""
+    span: Span
+    """The part of the schedule that the next job covers."""
+
+    def make_optimiser(
+        self, workload: Workload, on_step: StepCallback | None, count_samples: Callable[[], int]
+    ) -> Optimiser:
+        """Return a new optimiser for an algorithm's own steps. `count_samples` gives their position in the schedule."""
+
+    def get_scheduler_factor(self, step: int) -> float:
+        """Return the factor by which the workload's PyTorch scheduler multiplies the learning rate at a step."""
+
+    def expect_samples(self, samples: int, time: float) -> None:
+        """Declare the samples of this node's current job, and the time at which it ends."""
+
+    def count_due(self, time: float) -> int:
+        """Return the samples of all jobs that end at `time`, but have not been counted yet."""
+
+    def complete_rounds(self, count: int) -> None:
+        """Note that this node has completed some number of rounds."""
+
+    @property
+    def num_rounds(self) -> int:
+        """The highest such number of any node."""
 
     def count_samples(self, rank: int) -> int:
         """Return the number of training samples of any worker."""

@@ -222,7 +222,8 @@ class PooledObjective(Objective):
     pool: ComputePool | None = None
 
     def map(self, function: Callable[..., T], arguments: Sequence[tuple[Any, ...]]) -> Iterator[T]:
-        if (pool := self.pool) is None or len(arguments) < 2:
+        # Only this process knows the step of the model that it evaluates.
+        if (pool := self.pool) is None or len(arguments) < 2 or self.workload.traits.reads_progress:
             yield from super().map(function, arguments)
             return
         pending: deque[Callable[[], T]] = deque()

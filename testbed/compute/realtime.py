@@ -133,6 +133,7 @@ class RealTimeBackend(SlotBackend):
     ) -> None:  # fmt: skip
         """Create the backend. By default, a worker's `jobs` run in a fork of this process."""
         slot = 2 * index
+        objective.warm_up_optimiser(objective.initial)
         if jobs is None:
             jobs = ProcessChannel(slots, slot, objective) if rank >= 0 else InlineChannel(slots, slot, objective, sink)
         super().__init__(slots, rank, tensors, jobs, InlineChannel(slots, slot + 1, objective, sink))

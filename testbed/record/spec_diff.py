@@ -21,6 +21,7 @@ from testbed.spec.run import FailureModel, FidelityConfig, FlowModel, RunSpec
 from testbed.spec.shown_settings import serialise_settings
 from testbed.spec.table_reference import TableReference, is_table
 from testbed.spec.throughput import COMPRESSION_METHODS
+from testbed.spec.training import TrainingTraits
 
 MAX_CHANGES = 3
 """Maximum number of differences listed in a message."""
@@ -45,8 +46,6 @@ _SECTIONS = {
     "same_start": "fair (the same start)",
 }
 """Mapping from `RunSpec` field names to experiment file keys, where the two differ."""
-_OVERRIDES = {"workload.lr": "lr", "workload.momentum": "sgd_momentum", "workload.lr_cosine": "lr_cosine"}
-"""The keys with which an entry of `algorithms` replaces those of the workload."""
 _HIDDEN_LEVELS = ("forward", "backward", "numbers", "hyper", "churn")
 """Nesting levels of `RunSpec` that do not appear in experiment files."""
 
@@ -87,7 +86,10 @@ def find_changes(old: RunSpec, new: RunSpec) -> list[Change]:
     before, after = (serialise_settings(_normalise(run)) for run in (old, new))
     for spec, run in ((before, old), (after, new)):
         spec["workload"]["metrics"] = [f"{metric.name} {metric.function}".strip() for metric in run.workload.metrics]
+    has_limits = old.workload.limits and new.workload.limits
     for spec, run in ((before, old), (after, new)):
+        if (old.horizon.limits != new.horizon.limits and not run.workload.validation) or not has_limits:
+            spec["workload"].pop("limits", None)  # another key shows the change
         spec["same_start"] = run.same_start
         spec["horizon"].setdefault("target", NO_TARGET)
         _hide_derived_keys(spec["horizon"])
@@ -121,8 +123,9 @@ def _format_interval(horizon: Horizon) -> str:
 
 def _attribute_to_entry(old: RunSpec, new: RunSpec, change: Change) -> Change:
     """Name the key of the algorithm's entry if it overrides the workload's in either run."""
-    key = _OVERRIDES.get(change.name)
-    if key is None or all(getattr(run.algorithm, key) is None for run in (old, new)):
+    section, _, key = change.name.partition(".")
+    key = "sgd_momentum" if key == "momentum" else key
+    if section != "workload" or not any(key in run.algorithm.overrides for run in (old, new)):
         return change
     return change._replace(name=f"algorithms.{new.algorithm.label}.{key}")
 
@@ -210,10 +213,9 @@ def _normalise(run: RunSpec) -> RunSpec:
     return replace(
         run,
         experiment="",
-        algorithm=replace(
-            run.algorithm, lr=None, sgd_momentum=None, lr_cosine=None, copied_from="", stored_traits=None
-        ),
         network=replace(clear_outer_rtts(run.network), name="", script=script, controller=controller),
+        algorithm=replace(run.algorithm.without_overrides(), copied_from="", stored_traits=None),
+        workload=replace(run.workload, traits=TrainingTraits()),
         compute=replace(run.compute, profile=""),
         horizon=replace(horizon, sampled_for="", epochs=None),
         failures=run.failure_model.scheduled if run.failure_model else run.failures,

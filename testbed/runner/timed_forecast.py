@@ -119,6 +119,7 @@ def _identify_workload(run: RunSpec) -> str:
     """Return a key that omits the settings that sweeps and searches vary with little effect on the time of a step."""
     workload = replace(run.workload, lr=0.0, momentum=0.0, weight_decay=0.0, partition="iid", flip_labels=0)
     workload = replace(workload, lr_drops=(), lr_warm_up=0, lr_cosine=None)
+    workload = replace(workload, lr_drop_fractions=(), lr_warm_up_fraction=0.0, lr_cosine_fraction=0.0, limits=None)
     workload = replace(workload, payload=None, payload_shapes=None, scale=1.0)
     return repr((workload, run.torch))
 

@@ -38,6 +38,7 @@ CHANGED_DEFAULTS = (
     "network.routes",
     "tune.lr",
     "workload.data (training samples)",
+    "workload.optimizer",
     "workload.weighting",
 )
 """The settings to which some version has given another default, as `testbed.record.spec_diff` names them.

@@ -30,6 +30,17 @@ def get_shown_lr(run: RunSpec) -> float | None:
     return run.workload.lr
 
 
+def get_shown_overrides(run: RunSpec) -> dict[str, Any]:
+    """Return the training keys that a run's entry overrides, other than the rate. Each option has its own key."""
+    overrides: dict[str, Any] = {}
+    for key, value in (run.algorithm.training or {}).items():
+        if key == "optimizer_options" and isinstance(value, dict):
+            overrides |= {f"{key}.{option}": item for option, item in value.items()}
+        else:
+            overrides[key] = "none" if value is None else value
+    return overrides
+
+
 def _list_stand_ins(run: RunSpec) -> tuple[str, ...]:
     """Return the keys of the workload that the user did not choose."""
     return tuple(STAND_IN) if run.workload.parameters else ()

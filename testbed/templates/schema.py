@@ -31,6 +31,7 @@ from testbed.spec.sections.algorithms import MAX_LR, build_hparams_section
 from testbed.spec.sections.horizon import HorizonSection
 from testbed.spec.sections.table import TableSection
 from testbed.spec.sections.workload import WorkloadSection
+from testbed.spec.training import TRAINING_KEYS
 
 Schema: TypeAlias = dict[str, Any]
 TITLE = "wan-testbed experiment"
@@ -50,7 +51,7 @@ _ENTRY_KEYS: Schema = {
         "exclusiveMaximum": 1,
         "description": "Overrides workload.momentum.",
     },
-    "lr_cosine": {"type": ["integer", "string"], "minimum": 1, "description": "Overrides workload.lr_cosine."},
+    **{key: {"description": f"Overrides workload.{key}."} for key in TRAINING_KEYS},
     "max_seeds": {"type": "integer", "minimum": 1, "description": "Uses only this many of the experiment's seeds."},
     "tuned": {"type": "boolean", "description": "States that this entry's settings were tuned for this experiment."},
 }

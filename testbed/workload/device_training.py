@@ -7,6 +7,7 @@ matter if the forward pass modifies or moves the module's own parameters.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from typing import Any
 
 import torch
@@ -15,46 +16,89 @@ from testbed.api import Vector
 from testbed.spec.run import Workload
 from testbed.workload.backends.pytorch import TorchBackend
 from testbed.workload.optimiser import EPSILON, Optimiser
+from testbed.workload.torch_optim.handle import TorchOptimiser
+from testbed.workload.torch_optim.stepper import Stepper
 
 
-class DeviceTraining:
-    """Copy of a model and of an optimiser on the device. The optimiser must satisfy `matches_torch`."""
+class DeviceTraining(ABC):
+    """Copy of a model on the device."""
 
-    def __init__(self, net: TorchBackend, workload: Workload, model: Vector, optimiser: Optimiser, device: str) -> None:
+    def __init__(self, net: TorchBackend, model: Vector) -> None:
         self._net = net
-        self._optimiser = optimiser
-        self._steps = optimiser.steps
-        self._model = torch.from_numpy(model.copy()).to(device)  # the caller's array may be read-only or strided
-        self._parameters = net.split(self._model)
-        self._torch_optimiser, keys = _make_optimiser(workload, self._parameters)
-        self._host_state = [torch.from_numpy(vector) for vector in optimiser.list_buffers(model)]
-        self._state = [vector.to(device) for vector in self._host_state]
-        for key, vector in zip(keys, self._state, strict=True):
-            for parameter, part in zip(self._parameters, net.split(vector), strict=True):
-                self._torch_optimiser.state[parameter][key] = part
+        self._model = torch.from_numpy(model.copy()).to(net.device)  # the caller's array may be read-only or strided
+        self._gradients: list[torch.Tensor | None] = []
 
     def compute_gradient(self, inputs: Any, labels: Any) -> float:
         """Compute the gradient of a batch for the next `step`, and return the loss."""
-        gradients, loss = self._net.compute_device_gradient(self._model, inputs, labels)
-        for parameter, gradient in zip(self._parameters, gradients, strict=True):
-            parameter.grad = gradient
+        self._gradients, loss = self._net.compute_device_gradient(self._model, inputs, labels)
         return loss
 
-    def step(self, lr: float) -> None:
-        """Update the model."""
-        self._torch_optimiser.param_groups[0]["lr"] = float(lr)
-        for state in self._torch_optimiser.state.values():
-            if "exp_avg" in state:  # `Optimiser` also counts the steps in which a tensor was unused
-                state["step"] = torch.tensor(float(self._steps), device="cpu")
-        self._torch_optimiser.step()
-        self._steps += 1
+    @abstractmethod
+    def step(self, lr: float, samples: int) -> None:
+        """Update the model, given the rate and the samples of all workers."""
 
     def finish(self) -> Vector:
         """Update the state of the original optimiser, and return the model."""
+        return self._model.cpu().numpy()
+
+
+class TorchTraining(DeviceTraining):
+    """Steps of the user's PyTorch optimiser."""
+
+    def __init__(self, net: TorchBackend, stepper: Stepper, model: Vector, optimiser: TorchOptimiser) -> None:
+        super().__init__(net, model)
+        self._stepper = stepper
+        self._optimiser = optimiser
+
+    def step(self, lr: float, samples: int) -> None:
+        optimiser = self._optimiser
+        # The backend reuses its buffer, whereas an optimiser may keep a gradient.
+        gradients = [None if gradient is None else gradient.clone() for gradient in self._gradients]
+        used = [gradient for gradient in gradients if gradient is not None]
+        if optimiser.max_norm is not None and used:
+            norm = torch.linalg.vector_norm(torch.stack([torch.linalg.vector_norm(gradient) for gradient in used]))
+            factor = (optimiser.max_norm / norm).clamp(max=1)
+            for gradient in used:
+                gradient.mul_(factor)
+        optimiser.state = self._stepper.step(optimiser.state, self._model, gradients, lr, samples)
+        optimiser.steps += 1
+
+
+class BuiltInTraining(DeviceTraining):
+    """Steps of the `torch.optim` equivalent of a built-in optimiser, which must satisfy `matches_torch`."""
+
+    def __init__(self, net: TorchBackend, workload: Workload, model: Vector, optimiser: Optimiser) -> None:
+        super().__init__(net, model)
+        self._optimiser = optimiser
+        self._steps = optimiser.steps
+        self._skips = optimiser.skips.copy()
+        self._parameters = net.split(self._model)
+        self._torch_optimiser, keys = _make_optimiser(workload, self._parameters)
+        self._host_state = [torch.from_numpy(vector) for vector in optimiser.list_buffers(model)]
+        self._state = [vector.to(net.device) for vector in self._host_state]
+        for key, vector in zip(keys, self._state, strict=True):
+            for parameter, part in zip(self._parameters, net.split(vector), strict=True):
+                self._torch_optimiser.state[parameter][key] = part
+        if "exp_avg" in keys:
+            for index, parameter in enumerate(self._parameters):
+                skips = float(self._skips[index]) if len(self._skips) else 0.0
+                self._torch_optimiser.state[parameter]["step"] = torch.tensor(self._steps - skips, device="cpu")
+
+    def step(self, lr: float, samples: int) -> None:
+        self._torch_optimiser.param_groups[0]["lr"] = float(lr)
+        for parameter, gradient in zip(self._parameters, self._gradients, strict=True):
+            parameter.grad = gradient
+        self._torch_optimiser.step()
+        self._steps += 1
+        if len(self._skips):
+            self._skips += [gradient is None for gradient in self._gradients]
+
+    def finish(self) -> Vector:
         for host_vector, vector in zip(self._host_state, self._state, strict=True):
             host_vector.copy_(vector)
         self._optimiser.steps = self._steps
-        return self._model.cpu().numpy()
+        self._optimiser.skips[:] = self._skips
+        return super().finish()
 
 
 def _make_optimiser(workload: Workload, parameters: list[torch.Tensor]) -> tuple[torch.optim.Optimizer, list[str]]:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-SCORING_REVISION = 4
+SCORING_REVISION = 5
 """1 (stored as true) checked the meaning of a model's outputs, 2 also observed the arguments of its loss, 3 omitted
-what only training does, and 4 allows for collate functions that reorder or mix samples."""
+what only training does, 4 allows for collate functions that reorder or mix samples, and 5 gives a Lightning module its
+batch-transfer hooks and a trainer."""
 
 
 class Rescoring(StrEnum):
@@ -24,9 +25,13 @@ class Rescoring(StrEnum):
     RETURNED_SELECTION = "scored only the samples that the step selects"
     SPECTRAL_NORM = "did not update the vectors of spectral_norm"
     BATCH_ORDER = "did not notice that the collate function reorders or mixes samples"
+    BATCH_HOOKS = "did not call the module's batch-transfer hooks"
+    TRAINER = "gave the module no trainer, global_step or batch_idx"
 
     def affects(self, revision: int) -> bool:
         """Return whether a revision had this fault."""
+        if self in (Rescoring.BATCH_HOOKS, Rescoring.TRAINER):
+            return revision <= 4
         if self is Rescoring.BATCH_ORDER:
             return revision <= 3
         if self in (Rescoring.COMPILED, Rescoring.SELECTION, Rescoring.TRAINING_STEP):

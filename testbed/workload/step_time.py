@@ -27,6 +27,7 @@ class StepTimeSampler:
         self._jitter = sample_jitter(compute.jitter, make_jitter_rng(seed, rank))
         self._slowdown = compute.slowdown[rank] if compute.slowdown else 1.0
         self._changes = [change for change in compute.changes if change.rank == rank]
+        self._measured = 0.0
         self._phases: StragglerPhases | None = None
         if compute.stragglers:
             self._phases = StragglerPhases(compute.stragglers, make_rng(seed, RngStream.STRAGGLERS, rank))
@@ -39,16 +40,26 @@ class StepTimeSampler:
         compute = self._compute
         if measured is None:
             nominal = compute.step * self._slowdown
-            fixed_fraction = compute.base / compute.step if compute.base else 0.0
-            scale = fixed_fraction + (1 - fixed_fraction) * (size / self._batch_size)
+            scale = self._get_scale(size)
         else:
             nominal, scale = measured / steps * self._slowdown, 1.0
+            self._measured = nominal
         times: list[float] = []
         time = start
         for _ in range(steps):
             times.append(nominal * next(self._jitter) * self.get_slowdown(time))
             time += times[-1] * scale
         return sum(times) * scale
+
+    def _get_scale(self, size: float) -> float:
+        """Return the duration of a step of `size` samples, relative to that of the workload's batch."""
+        fixed_fraction = self._compute.base / self._compute.step if self._compute.base else 0.0
+        return fixed_fraction + (1 - fixed_fraction) * (size / self._batch_size)
+
+    def estimate_duration(self, size: int, start: float) -> float:
+        """Return the expected seconds of a step at the worker's current speed. A measured one is like the last."""
+        nominal = self._measured or self._compute.step * self._slowdown * self._get_scale(size)
+        return nominal * self.get_slowdown(start)
 
     def sample_schedule(self, steps: int, until: float) -> tuple[list[float], list[tuple[float, float]]]:
         """Sample step times without dynamic slowdowns, and return them with a list of (time, slowdown) changes."""

@@ -90,16 +90,10 @@ def check_further_site(page: Path, results: Path) -> None:
         assert f"{row} {times[row, 'nbsync']} {times[row, 'fedavg']}" in text
 
 
-def check_equal_time(page: Path, results: Path) -> None:
-    lengths = re.findall(r"(\w+)\.lr_cosine=(\S+) epochs", page.read_text())
-    names = ("constant", "cosine")
-    constant, cosine = (tb.load(results / name).summary.set_index("algorithm") for name in names)
-    gains = cosine["final"] - constant["final"]
-    assert gains["ssgd"] > 0 >= gains["nbsync"]
-    assert gains["ssgd"] == pytest.approx(0.02, abs=0.005)
-    for runs in (constant, cosine):
-        completed = runs["epochs_completed"].to_dict()
-        assert {label: float(epochs) for label, epochs in lengths} == pytest.approx(completed, rel=0.02)
+def check_optimisers(page: Path, results: Path) -> None:
+    summary = tb.load(results / "muon").summary
+    assert sorted(summary["algorithm"]) == 2 * ["diloco-adamw"] + 2 * ["diloco-muon"] + 2 * ["nbsync"]
+    assert summary["final"].min() > 0.85
 
 
 def check_break_even(page: Path, results: Path) -> None:
@@ -124,7 +118,7 @@ RECIPE_CHECKS = {
     "custom.md": check_site_gains,
     "write-an-algorithm.md": check_ablation,
     "what-if.md": check_further_site,
-    "targets.md": check_equal_time,
+    "optimisers.md": check_optimisers,
 }
 
 

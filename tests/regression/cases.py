@@ -159,9 +159,8 @@ CASES: dict[str, Case] = {
     "optimiser.adaptive_momentum": {"workload": {"optimiser": "adaptive_momentum"}},
     "workload.flip_labels": {"workload": {"flip_labels": 1}},
     "optimiser.adam": {"workload": {"optimiser": "adam", "lr": 0.003}},
-    **{
-        f"optimiser.adamw.{name}": ADAMW | use_algorithm(name) for name in ("fedavg", "ssgd", "demo", "dgc", "scaffold")
-    },
+    **{f"optimiser.adamw.{name}": ADAMW | use_algorithm(name) for name in ("fedavg", "ssgd")},
+    **{f"optimiser.adamw.{name}": ADAMW | use_algorithm(name, lr=0.003) for name in ("demo", "dgc", "scaffold")},
     "optimiser.adamw.warm_up": ADAMW | use_algorithm("diloco", synchronous_steps=4),
     **{f"workload.clip.{name}": CLIP | use_algorithm(name) for name in ("fedavg", "ssgd", "allreduce", "powersgd")},
     **{f"workload.weight_decay.{name}": DECAY | use_algorithm(name) for name in ("fedavg", "ssgd", "demo")},
@@ -172,6 +171,14 @@ CASES: dict[str, Case] = {
     "workload.scale": PAYLOAD | {"workload": {"payload": "40 MB", "scale": "1/100"}},
     "workload.lr_drops": {"workload": {"lr_warm_up": 400, "lr_drops": {"800": 0.1}}},
     "workload.lr_cosine": {"workload": {"lr_cosine": 1500}},
+    "workload.lr_schedule.own_rate": {"workload": {"lr_cosine": 1500}, **use_algorithm("ssgd")},
+    "workload.lr_schedule.over_selection": {
+        "workload": {"lr_cosine": 1500},
+        **use_algorithm("fedavg", fraction=0.5, over_selection=1.5, local_steps=3),
+    },
+    "workload.lr_schedule.relative": {"workload": {"lr_cosine": "100%"}},
+    "optimiser.custom": {"workload": {"optimizer": "rmsprop", "lr": 0.002}},
+    "optimiser.unused": {"workload": {"model": "./custom.py:rare_bias", "optimizer": "adam", "lr": 0.01}},
     "workload.validation": {"tune": {"lr": [0.05, 0.1]}},
     "workload.validation.custom": {
         "workload": {"data": "./custom.py:with_validation", "model": "softmax"},
@@ -203,7 +210,7 @@ CASES: dict[str, Case] = {
     "workload.weight_decay.custom": {"workload": {"model": "./custom.py:rare_bias", "weight_decay": 0.5}},
     "algorithm.dgc.unused": {
         "workload": ADAMW["workload"] | {"model": "./custom.py:rare_bias"},
-        **use_algorithm("dgc"),
+        **use_algorithm("dgc", lr=0.003),
     },
     "collectives.lr_schedule": {"workload": {"lr_cosine": 1500}, **use_algorithm("diloco", nesterov=False)},
     "workload.lr_schedule.sampled": {"workload": {"lr_cosine": 1500}, **use_algorithm("fedavg", fraction=0.5)},

@@ -44,6 +44,7 @@ EFFECTIVE = {
     "algorithms": ["ssgd"], "seeds": [2], "failures": {"w1": "0.5 s"}, "workload.weighting": "equal",
     "workload.model": "mlp", "workload.batch_size": 4, "workload.lr": 0.2, "workload.lr_drops": {"320": 0.1},
     "workload.lr_warm_up": 500, "workload.lr_cosine": 500, "workload.optimiser": "adam", "workload.momentum": 0.5,
+    "workload.optimiser_options": {"maximize": True},
     "workload.betas": [0.5, 0.9], "workload.weight_decay": 0.1, "workload.clip": 0.01,
     "workload.partition": {"dirichlet": 0.3}, "workload.partition_by": "site", "workload.payload": "400 kB",
     "workload.scale": 0.5, "workload.flip_labels": 1, "compute.step": "40 ms", "compute.slowdown": 2,

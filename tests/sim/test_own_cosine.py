@@ -115,12 +115,9 @@ def test_changed_length_repeats_only_its_own_trials(tmp_path, tune):
 def test_advised_lengths_end_with_the_runs(tmp_path, length):
     project = Project(tmp_path, algorithms=["fedavg", "adpsgd", "local"])
     (caveat,) = list_cosine_warnings(project.run(HARD, f"workload.lr_cosine={length}"))
-    assert "remove" not in caveat.action and "configuration" not in caveat.action
     assert set(caveat.subject) == {"fedavg", "adpsgd"}
-    lengths = {label: int(samples) for samples, label in re.findall(r'(\d+)" in the entry of (\w+)', caveat.action)}
-    assert lengths["fedavg"] == 3 * 10 * STEP  # a round takes a little over 0.5 s
-    project.edit(algorithms=[{label: {"lr_cosine": samples}} for label, samples in lengths.items()])
-    assert not list_cosine_warnings(project.run(HARD, replace=True))
+    assert caveat.action.startswith("set workload.lr_cosine to 100%")
+    assert not list_cosine_warnings(project.run(HARD, "workload.lr_cosine=100%", replace=True))
 
 
 @pytest.mark.slow
@@ -142,42 +139,6 @@ def test_schedule_is_blamed_once_and_only_in_healthy_runs_that_miss(tmp_path, se
     assert [caveat.kind for caveat in list_cosine_warnings(comparison)] == kinds
 
 
-@pytest.mark.parametrize(
-    ("settings", "advice"),
-    [
-        (["workload.lr_cosine=8000"], "lr_cosine: 12000"),
-        (["workload.lr_drops={8000: 0.1}"], "horizon.epochs"),
-        (["workload.lr_warm_up=8000"], "horizon.epochs"),
-        (["algorithms.fedavg.lr_cosine=8000"], "horizon.epochs"),
-        ([], None),
-        (["workload.lr_cosine=8000", "horizon.samples=8000"], None),
-        (["workload.lr_cosine=8000", "algorithms.fedavg.over_selection=1"], None),
-        (["workload.lr_cosine=8000", "algorithms.fedavg.lr_cosine=12000"], None),
-    ],
-)
-def test_dropped_updates_advance_the_schedule(tmp_path, settings, advice):
-    """A round invites three of the four workers, and uses two updates."""
-    project = Project(tmp_path, algorithms=["ssgd", {"fedavg": {"fraction": 0.5, "over_selection": 1.3}}])
-    caveats = list_warnings(project, "over_selection", "network.workers=4", *settings)
-    assert [caveat.subject for caveat in caveats] == ([("fedavg",)] if advice else [])
-    assert all(advice in caveat.action for caveat in caveats)
-
-
-@pytest.mark.parametrize(("plain", "length", "count"), [("fedavg", 12000, 0), ("fedavg", 9000, 1), ("ssgd", 12000, 1)])
-def test_cosine_may_be_stretched_relative_to_the_same_algorithm(tmp_path, plain, length, count):
-    over = {"label": "over", "fraction": 0.5, "over_selection": 1.3, "lr_cosine": length}
-    project = Project(tmp_path, algorithms=[{plain: {"lr_cosine": 8000}}, {"fedavg": over}])
-    assert len(list_warnings(project, "over_selection", "network.workers=4")) == count
-
-
-@pytest.mark.slow
-def test_advice_covers_the_shared_length_and_other_configurations(tmp_path):
-    project = Project(tmp_path, algorithms=["fedavg"], matrix={"compute.step": ["40 ms", "50 ms"]})
-    (caveat,) = [item for item in project.run(HARD, "workload.lr_cosine=700").sweep.caveats if item.kind == "cosine"]
-    assert "remove workload.lr_cosine" in caveat.action
-    assert "Each configuration needs its own" in caveat.action
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(("default", "shown"), [(None, ""), (0.5, ", lr_cosine 0.5")])
 def test_custom_hyperparameter_is_not_taken_for_the_schedule(tmp_path, default, shown):
@@ -185,7 +146,7 @@ def test_custom_hyperparameter_is_not_taken_for_the_schedule(tmp_path, default, 
     (tmp_path / MINE).write_text(ALGORITHM.replace("STEPS", f"10\n        lr_cosine: float | None = {default}"))
     comparison = project.run(HARD, "workload.lr_cosine=700")
     (caveat,) = list_cosine_warnings(comparison)
-    assert "in workload (for mine), and run" in caveat.action
+    assert "set workload.lr_cosine to 100%" in caveat.action
     (entry,) = describe_entries([comparison.results])
     assert "workload.lr_cosine 700 samples" in entry.settings
     assert "".join(re.findall(", lr_cosine [^,]+", entry.settings)) == shown

@@ -33,7 +33,7 @@ os.wait()
 @pytest.mark.slow
 def test_guest_and_host_share_every_slot(kernel, tmp_path, num_nodes, gibibytes):
     """With momentum, a node has five vectors of ResNet-18's 44.7 MB."""
-    layout = SlotLayout(num_nodes, 11_173_962, stateful=True)
+    layout = SlotLayout(num_nodes, 11_173_962, state_size=2 * 11_173_962)
     assert layout.size // 2**30 == gibibytes
     if gibibytes >= 2:
         kernel = find_large_kernel() or pytest.skip("the cached kernel was built without iomem.patch")

@@ -19,8 +19,9 @@ from testbed.record.results import Results
 from testbed.record.run_dir import RunDir
 from testbed.spec.metric import METRICS, Metric
 from testbed.spec.run import RunSpec
-from testbed.spec.sections.tuning import EFFECTIVE_LR, LR, MOMENTUM
+from testbed.spec.sections.tune import EFFECTIVE_LR, LR, MOMENTUM
 from testbed.spec.serialisation import serialise
+from testbed.spec.shown_settings import get_shown_overrides
 
 
 @dataclass(frozen=True)
@@ -144,7 +145,8 @@ def _get_selected(trials: Mapping[str, list[Trial]]) -> dict[str, Mapping[str, A
 
 def _get_settings(run: RunSpec) -> dict[str, Any]:
     """Return the settings that tuning can choose, as the table of trials stores them."""
-    return {LR: run.workload.lr, MOMENTUM: run.workload.momentum, **serialise(dict(run.algorithm.hyper))}
+    settings = {LR: run.workload.lr, MOMENTUM: run.workload.momentum, **get_shown_overrides(run)}
+    return {**settings, **serialise(dict(run.algorithm.hyper))}
 
 
 def _diff_settings(run: RunSpec, selected: Mapping[str, Any]) -> list[str]:

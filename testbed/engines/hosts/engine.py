@@ -414,7 +414,7 @@ class HostsRun(RunHandle):
     def _open_evaluator(self) -> None:
         spool = (self._models_dir / "spool").absolute()
         spool.mkdir(parents=True)
-        no_slots = SlotLayout(0, 1, False)
+        no_slots = SlotLayout(0, 1)
         handles = self._service.add_guest(
             self.id, self.run, self._models_dir / "slots", no_slots, spool, self.run_dir.path
         )

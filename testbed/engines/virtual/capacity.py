@@ -160,6 +160,6 @@ def require_memory(runs: Sequence[RunSpec], jobs: int | None = None) -> None:
 def get_max_workers(memory: int) -> int:
     """Return the maximum number of workers in a run with a small model, a server and one site per node."""
     count = 0
-    while count < MAX_SITES - 1 and compute_node_memory(SlotLayout(count + 2, SMALL_NUMEL, False)) * 2**20 <= memory:
+    while count < MAX_SITES - 1 and compute_node_memory(SlotLayout(count + 2, SMALL_NUMEL)) * 2**20 <= memory:
         count += 1
     return count

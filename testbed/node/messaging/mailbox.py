@@ -68,6 +68,10 @@ class Mailbox:
         for key, front in requeued.items():
             self._unread[key] = front | self._unread[key]
 
+    def has_vectors(self) -> bool:
+        """Return whether any unread message has a vector."""
+        return any(len(message.vector) for messages in self._unread.values() for message in messages.values())
+
     def clear(self) -> None:
         """Forget all messages, pending receives and callbacks, but not the lost peers."""
         for items in (self._unread, self._waiters, self._stale_versions, self.handlers):

@@ -22,6 +22,13 @@ EQUIVALENT_SOURCES = {
     "13e37272a2715b2d": "9d51b836894fefda",  # netmax.py
     "7bd792459cb00ba8": "efa4ffa8f9dabeb9",  # prague.py
     "920b66be360359ec": "ae8f6b3277a252e5",  # ssp.py
+    "95556a00685f0bce": "6e0e6b00a19d55d1",  # diloco.py
+    "7b326021e0f68700": "1638c3ba4e742c4d",  # fedavg.py
+    "3613e989f2cb39a6": "dd3a0db3f627652f",  # fedprox.py
+    "1b65da8c1a727916": "ebb4d35bef4c7f7c",  # scaffold.py
+    "3ab94d05fc358fe3": "f4a4972e6020bac4",  # sharded_ssgd.py
+    "0a02667cc271bacf": "004f423fa0201af6",  # splitfed.py
+    "f5bb4d4530033f20": "971080680639d00d",  # streamed_aggregation.py
 }
 """The digest that a file had before the first of such edits, by its digest after each."""
 

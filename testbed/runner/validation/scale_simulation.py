@@ -52,7 +52,7 @@ class _CountingObjective(SyntheticObjective):
 
     def train(
         self, model: Vector, rank: int, first: int, steps: int, batch_size: int | None = None,
-        optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None,
+        optimiser: Optimiser | None = None, lr: float | Sequence[float] | None = None, *, counts: Sequence[int] = (),
     ) -> tuple[Vector, float]:  # fmt: skip
         gradient, loss = self.gradient(model, rank, first)
         return model - gradient, loss

@@ -10,7 +10,7 @@ import pytest
 
 from testbed.api import AggregationOptions, Algorithm, DivergenceError, Group, GroupOptions
 from testbed.spec.run import Failure
-from testbed.workload.objective import NonFiniteError
+from testbed.workload.training import NonFiniteError
 from tests.support.heterogeneous import NAMES, SETTINGS, build_random_star
 from tests.support.quadratic import WORKLOAD, Quadratic, get_models, get_notes, load_builtin, solve, solve_builtin
 from tests.support.random_failures import check_replicas

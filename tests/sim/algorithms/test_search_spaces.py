@@ -12,7 +12,7 @@ from testbed.runner.loading import read_document
 from testbed.spec.builtin_algorithms import BUILTIN_ALGORITHMS
 from testbed.spec.parsing.yaml_loader import Document
 from testbed.spec.run import AlgorithmConfig
-from testbed.spec.sections.tuning import LR, MOMENTUM
+from testbed.spec.sections.tune import LR, MOMENTUM
 from testbed.workload.objective import Objective
 from tests.support.cli import run_without_report
 

@@ -13,6 +13,7 @@ import pytest
 
 from testbed.paths import list_custom_templates
 from testbed.runner.loading import read_experiment
+from testbed.workload.schedule import Position, compute_lr
 from testbed.workload.seeding import seed_global_rngs
 from tests.support.cli import run_cli, run_without_report
 from tests.support.generated_cifar import IMAGES, install_generated_cifar
@@ -50,7 +51,7 @@ def test_file_states_the_standard_experiment(folder: Path) -> None:
     assert [run.algorithm.name for run in runs] == ALGORITHMS
     for run in runs:
         assert (run.workload.model, len(run.network.workers), run.max_samples) == ("resnet18-bn", 8, 64 * 50)
-        rates = [run.workload.get_lr(50 * epoch) / run.workload.lr for epoch in (31, 32, 47, 48)]
+        rates = [compute_lr(run.workload, Position(50 * epoch)) / run.workload.lr for epoch in (31, 32, 47, 48)]
         assert rates == pytest.approx([1, 0.1, 0.1, 0.01])
 
 

@@ -37,7 +37,7 @@ def objective() -> Objective:
 
 @pytest.fixture
 def slots(objective: Objective) -> Iterator[list[Slot]]:
-    layout = SlotLayout(3, len(objective.initial), False)
+    layout = SlotLayout(3, len(objective.initial))
     with tempfile.TemporaryFile() as file:
         file.truncate(layout.size)
         yield layout.map(file.fileno())

@@ -12,7 +12,8 @@ from testbed.compute.snapshot import Evaluation, Snapshot
 from testbed.record.tables import MEAN
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import Failure, Workload
-from testbed.workload.objective import NonFiniteError, Objective
+from testbed.workload.objective import Objective
+from testbed.workload.training import NonFiniteError
 from tests.support.result_factory import make_run_spec
 
 OBJECTIVE = Objective(Workload("digits", "softmax", 16, 0.1), 2, 1)

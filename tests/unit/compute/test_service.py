@@ -30,7 +30,7 @@ RUN = RunSpec(
     "test", AlgorithmConfig("ssgd", "ssgd"), 3, Network("none", (), (), ("w1", "w2")), Tcp(), WORKLOAD,
     Compute(0.01), Horizon(1, 1, 0.5),
 )  # fmt: skip
-SLOTS = SlotLayout(2, count_parameters("softmax", "digits"), stateful=False)
+SLOTS = SlotLayout(2, count_parameters("softmax", "digits"))
 
 
 class FakeKernel:
@@ -147,7 +147,7 @@ def test_reports_killed_process() -> None:
 @pytest.mark.parametrize("size", [1, 1023, 1024, 1025])
 def test_slots_are_disjoint_and_page_aligned(tmp_path: Path, size: int, stateful: bool) -> None:
     """Job slots have an input and an output, snapshot slots only an input, and the observer slot neither."""
-    layout = SlotLayout(2, size, stateful)
+    layout = SlotLayout(2, size, 2 * size if stateful else 0)
     with (tmp_path / "slots").open("w+b") as file:
         file.truncate(layout.size)
         slots = layout.map(file.fileno())
@@ -198,7 +198,7 @@ def test_evaluation_error_fails_only_its_run(service: ComputeService, tmp_path: 
 def test_submissions_wait_for_a_slow_evaluator(tmp_path: Path) -> None:
     """An evaluation has ten chunks, and an unlimited queue would take a model after each."""
     run = replace(RUN, workload=replace(WORKLOAD, data="fashion-mnist"))
-    layout = SlotLayout(2, count_parameters("softmax", "fashion-mnist"), stateful=False)
+    layout = SlotLayout(2, count_parameters("softmax", "fashion-mnist"))
     with ComputeService(1) as service:
         kernel = FakeKernel(service.add_guest("g", run, tmp_path / "slots", layout), layout)
         num_evaluated = 0

@@ -11,8 +11,9 @@ import pytest
 import torch
 
 from testbed.spec.run import Workload
-from testbed.workload.objective import NonFiniteError, Objective
-from testbed.workload.optimiser import Optimiser
+from testbed.workload.objective import Objective
+from testbed.workload.optimiser import Optimiser, count_state_values
+from testbed.workload.training import NonFiniteError
 from tests.support.stand_in_gpu import use_stand_in_gpu
 
 CODE = """
@@ -48,7 +49,9 @@ def workload(tmp_path_factory: pytest.TempPathFactory) -> Workload:
 
 def train(objective: Objective, rounds: list[int]) -> np.ndarray:
     """Train the worker with flipped labels at falling rates. Return its model, optimiser state and last loss."""
-    state = np.zeros(2 * objective.dimension, np.float32)  # as in a slot of shared memory
+    state = np.zeros(
+        count_state_values(objective.workload, objective.tensors) or 2 * objective.dimension, np.float32
+    )  # as in a slot of shared memory
     optimiser = Optimiser(objective.workload, state, tensors=objective.tensors)
     initial = objective.initial.copy()
     model = initial

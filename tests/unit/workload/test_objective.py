@@ -12,7 +12,8 @@ from sklearn.datasets import load_digits
 from testbed.spec.run import Workload
 from testbed.workload.datasets.registry import load_dataset
 from testbed.workload.layout import count_parameters
-from testbed.workload.objective import NonFiniteError, Objective
+from testbed.workload.objective import Objective
+from testbed.workload.training import NonFiniteError
 
 WORKLOAD = Workload("digits", "softmax", batch_size=16, lr=0.05)
 

@@ -12,6 +12,7 @@ import torch
 from testbed.spec.run import Workload
 from testbed.workload.objective import Objective
 from testbed.workload.optimiser import Optimiser
+from testbed.workload.schedule import Position, compute_lr
 
 CASES: list[tuple[dict[str, Any], Callable[[Any], torch.optim.Optimizer]]] = [
     ({}, lambda w: torch.optim.SGD(w, lr=0.1)),
@@ -77,11 +78,15 @@ def test_gradient_clipping() -> None:
 
 def test_warmup_and_cosine_schedule() -> None:
     warmup = Workload("digits", "softmax", 16, 0.2, lr_warm_up=1000)
-    assert [warmup.get_lr(samples) for samples in (0, 500, 1000, 5000)] == pytest.approx([0.02, 0.11, 0.2, 0.2])
+    assert [compute_lr(warmup, Position(samples)) for samples in (0, 500, 1000, 5000)] == pytest.approx(
+        [0.02, 0.11, 0.2, 0.2]
+    )
     cosine = Workload("digits", "softmax", 16, 0.2, lr_cosine=1000, lr_drops=((500, 0.5),))
     # factor = 0.01 + 0.99 * (1 + cos) / 2, with cos(pi/4) = 0.7071 and cos(pi/2) = 0
     expected = [0.2, 0.2 * (0.01 + 0.99 * 0.8535534), 0.1 * 0.505, 0.1 * 0.01, 0.1 * 0.01]
-    assert [cosine.get_lr(samples) for samples in (0, 250, 500, 1000, 9000)] == pytest.approx(expected, rel=1e-6)
+    assert [compute_lr(cosine, Position(samples)) for samples in (0, 250, 500, 1000, 9000)] == pytest.approx(
+        expected, rel=1e-6
+    )
 
 
 def descend(curvature: Any, steps: int, **settings: Any) -> list[Any]:

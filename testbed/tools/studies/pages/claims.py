@@ -29,7 +29,7 @@ from testbed.analysis.text.formatting import (
 from testbed.analysis.text.outcomes import format_outcome, format_score, format_short_speedup, format_speedup
 from testbed.analysis.text.sweep import format_sweep_headline
 from testbed.record.caveat import select_caveats
-from testbed.spec.sections.tuning import TuneSection
+from testbed.spec.sections.tune import TuneSection
 from testbed.tools.studies.claim_schema import Claim, QualityClaim, Study
 from testbed.tools.studies.rank_agreement import compute_agreement
 

@@ -116,7 +116,7 @@ def test_only_the_training_process_loads_the_model_on_a_gpu(tmp_path, monkeypatc
     monkeypatch.setenv(VISIBLE_GPUS, "4,6")
     node_pid = os.getpid()
     monkeypatch.setattr(Objective, "from_run", load)
-    layout = SlotLayout(1, objective.dimension, False)
+    layout = SlotLayout(1, objective.dimension)
     with (tmp_path / "slots").open("w+b") as file:
         file.truncate(layout.size)
         slots = layout.map(file.fileno())

@@ -81,7 +81,7 @@ def test_target_accepts_every_metric(tmp_path: Path, source: str, metric: str, t
             "scale",
             'expected a factor in (0, 1] such as "1/100", got 2.',
         ),
-        ("lr: 0.1}", "lr: 0.1, optimiser: adm}", "optimiser", '"adm" is not a valid value; did you mean "adam"?'),
+        ("lr: 0.1}", "lr: 0.1, optimiser: adm}", "optimiser", '"adm" is not an optimiser; did you mean "adam"?'),
         ("lr: 0.1}", "lr: 0.1, optimiser: nesterov}", "momentum", 'required by nesterov; add e.g. "momentum: 0.9".'),
         (
             "lr: 0.1}",

@@ -11,7 +11,7 @@ from testbed.workload.checks import find_workload_caveats, list_rescorings
 from testbed.workload.dry_run import run_dry
 from testbed.workload.objective import Objective
 from tests.support import custom_workload
-from tests.support.custom_workload import make_run, score
+from tests.support.custom_workload import score
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::FutureWarning")]
 
@@ -87,6 +87,10 @@ def tokens():
 """
 
 
+def make_run(*arguments, **workload):
+    return custom_workload.make_run(*arguments, **workload, optimizer="sgd")
+
+
 @pytest.fixture(autouse=True)
 def user(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
@@ -106,10 +110,8 @@ def user(tmp_path, monkeypatch):
 )
 def test_matches_the_plain_loop(tmp_path, user, model, data, is_weighted):
     run = make_run(tmp_path, "99%", data=f":{data}", model=f":{model}")
-    texts = {caveat.severity: caveat.text for caveat in find_workload_caveats(run)}
-    assert "the algorithm replaces the optimiser" in texts.pop("note")
-    assert ("replaces the module's training_step" in texts.pop("warning", "")) == (model == "NeedsTrainer")
-    assert bool(list_rescorings(run.workload)) == is_weighted
+    assert [caveat.severity for caveat in find_workload_caveats(run)] == ["note"]
+    assert bool(list_rescorings(run.workload)) == (is_weighted or model == "NeedsTrainer")
 
     objective = Objective.from_run(run)
     state = objective.export_state(objective.initial)

@@ -1,0 +1,125 @@
+"""Compare the CPU time of a training step on each engine with that of a plain PyTorch loop.
+
+    python benchmarks/optimiser_step.py [--engines sim virtual] [--algorithms nbsync ...] [--width 32] [--steps 500]
+
+The model is a transformer block, trained with Muon, AdamW and a scheduler. A run's time is that of all its processes,
+including the guest, between two steps in mid run. The plain loop is timed in the same process, before and after.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+CODE = """
+import os
+import time
+
+import psutil
+import torch
+from torch import nn
+from torch.nn import functional as F
+
+WIDTH, STEPS, WARM_UP = {width}, {steps}, 50
+
+def load():
+    tokens = torch.randint(128, (1008, 33), generator=torch.Generator().manual_seed(0))
+    parts = tokens[8:], tokens[:8]
+    return tuple(torch.utils.data.TensorDataset(part[:, :-1], part[:, 1:]) for part in parts)
+
+class Transformer(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.embedding, self.position = nn.Embedding(128, WIDTH), nn.Embedding(32, WIDTH)
+        self.norms = nn.ModuleList(nn.LayerNorm(WIDTH) for _ in range(3))
+        self.qkv, self.proj = nn.Linear(WIDTH, 3 * WIDTH), nn.Linear(WIDTH, WIDTH)
+        self.mlp = nn.Sequential(nn.Linear(WIDTH, 4 * WIDTH), nn.GELU(), nn.Linear(4 * WIDTH, WIDTH))
+        self.head = nn.Linear(WIDTH, 128)
+
+    def forward(self, tokens):
+        x = self.embedding(tokens) + self.position.weight
+        x = x + self.proj(F.scaled_dot_product_attention(*self.qkv(self.norms[0](x)).chunk(3, -1), is_causal=True))
+        return self.head(self.norms[2](x + self.mlp(self.norms[1](x))))
+
+def optimisers(model, lr):
+    hidden = [layer.weight for layer in (model.qkv, model.proj, model.mlp[0], model.mlp[2])]
+    others = [p for p in model.parameters() if not any(p is matrix for matrix in hidden)]
+    items = [torch.optim.Muon(hidden, lr), torch.optim.AdamW(others, lr)]
+    return items, [torch.optim.lr_scheduler.CosineAnnealingLR(item, 10 * STEPS) for item in items]
+
+def time_plain_loop():
+    model = Transformer()
+    items, schedulers = optimisers(model, 0.003)
+    batches = iter(torch.utils.data.DataLoader(load()[0], 8, sampler=[i % 1000 for i in range(8 * STEPS)]))
+    for step in range(STEPS // 2 + 5):
+        if step == 5:
+            start = time.process_time()
+        inputs, targets = next(batches)
+        model.zero_grad()
+        F.cross_entropy(model(inputs).flatten(0, 1), targets.flatten()).backward()
+        for item in items + schedulers:
+            item.step()
+    return (time.process_time() - start) / (STEPS // 2)
+
+def read_cpu_time():
+    processes = psutil.Process(int(os.environ["BENCHMARK_PID"])).children(recursive=True)
+    return sum(sum(process.cpu_times()[:4]) for process in processes)
+
+class Timed(Transformer):
+    calls = 0
+
+    def forward(self, tokens):
+        self.calls += self.training and len(tokens) == 8
+        if self.training and self.calls == WARM_UP:
+            self.plain = time_plain_loop()
+            self.start = read_cpu_time()
+        if self.training and self.calls == WARM_UP + STEPS:
+            step = (read_cpu_time() - self.start) / STEPS
+            print("TIMES", step, (self.plain + time_plain_loop()) / 2, flush=True)
+        return super().forward(tokens)
+"""
+EXPERIMENT = """
+network: {{preset: star, workers: 3, links: {{bandwidth: 100 Mbit/s, rtt: 200 ms}}}}
+workload: {{data: ./task.py:load, model: ./task.py:Timed, optimizer: ./task.py:optimisers, batch_size: 8, lr: 0.003}}
+compute: {{step: 100 ms}}
+algorithms: [{algorithms}]
+horizon: {{samples: {samples}, evaluate_every: 1 h}}
+torch: {{processes: 1}}
+engine: {engine}
+"""
+
+
+def measure(directory: Path, engine: str, algorithms: list[str], steps: int) -> None:
+    """Run the algorithms in turn, and print their times."""
+    text = EXPERIMENT.format(algorithms=", ".join(algorithms), samples=8 * (steps + 200), engine=engine)
+    (directory / f"{engine}.yaml").write_text(text)
+    command = [sys.executable, "-m", "testbed", "run", f"{engine}.yaml", "--jobs", "1"]
+    environment = {**os.environ, "BENCHMARK_PID": str(os.getpid())}
+    subprocess.run(command, cwd=directory, env=environment, check=True, stdout=subprocess.DEVNULL, timeout=3600)
+    for algorithm in algorithms:
+        logs = (directory / "results" / engine / algorithm).rglob("*.log")
+        line = next(line for log in logs for line in log.read_text().splitlines() if "TIMES" in line)
+        step, plain = map(float, line.split()[-2:])
+        print(f"{engine:8} {algorithm:8} {1e3 * step:6.2f} ms, plain {1e3 * plain:6.2f} ms, ratio {step / plain:.2f}")
+
+
+def main() -> None:
+    """Measure each engine."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--engines", nargs="+", default=["sim", "virtual"])
+    parser.add_argument("--algorithms", nargs="+", default=["nbsync", "diloco", "fedavg", "ssgd"])
+    parser.add_argument("--width", type=int, default=32)
+    parser.add_argument("--steps", type=int, default=500)
+    arguments = parser.parse_args()
+    with tempfile.TemporaryDirectory() as directory:
+        (Path(directory) / "task.py").write_text(CODE.format(width=arguments.width, steps=arguments.steps))
+        for engine in arguments.engines:
+            measure(Path(directory), engine, arguments.algorithms, arguments.steps)
+
+
+if __name__ == "__main__":
+    main()
