@@ -9,7 +9,7 @@ from itertools import pairwise, permutations
 from random import Random
 
 from testbed.network import presets
-from testbed.network.model import FRAME_SIZE, MAX_SLOW_RATE, MSS, Channel, Network, Tcp
+from testbed.network.model import FRAME_SIZE, MSS, Channel, Network, Tcp
 from testbed.network.routes import find_site_paths
 from testbed.spec.horizon import Horizon
 from testbed.spec.run import AlgorithmConfig, Compute, FidelityConfig, RunSpec, Workload
@@ -84,8 +84,6 @@ class Case:
         max_flows = max(Counter(link for path in paths for link in path).values())
         # A token bucket releases its burst (a frame plus 10 microseconds) and one GSO packet ahead of time.
         burst_time = self._compute_tx_time(11 * MSS) + 10e-6
-        if self.rate <= MAX_SLOW_RATE:  # only a message that shares its last packet can be early
-            burst_time = self._compute_tx_time(MSS)
         path_time = max(map(len, paths)) * self.round_trip + 2 * max(0.0, self._compute_tx_time(self.size) - burst_time)
         return max(path_time, self._compute_tx_time(max_flows * self.size) - burst_time)
 
